@@ -33,6 +33,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 sys.path.append(str(Path(__file__).parent))  # This file may be loaded by its path.
 import adjustment_audit
+import carry_audit
 import history_audit
 import payout_audit
 import sales_audit
@@ -68,7 +69,7 @@ from ticket_audit import TICKET_ACK, TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT
 CATALOGUE, TAP, ABORT, REIMBURSEMENT = 9, 16, 17, 21
 SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT = 23, 24, 26, 30, 38, 39
 ADJUSTMENT = 35
-LATEST_RULES = 5
+LATEST_RULES = 6
 VENUE_ACCOUNT = ("top_up_cash", "top_up_cash", "venue_sales", "venue_sales", "venue_sales", "top_up_cash", "moved")
 
 # Schemas of entry bodies, in the notation of `signed_logs.py`.
@@ -190,7 +191,7 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
         if (log := logs.get(entry.log)) and log.lane == CONTROL:
             log.entries = sorted([*log.entries, entry], key=lambda entry: -entry.seq)
     trusted, revoked = find_trusted(logs, root_key)
-    aborts = Aborts(logs, trusted)
+    aborts, signed_in_trust = Aborts(logs, trusted), set(trusted)
     taps = [tap for _, tap in parse_valid(parse_tap, select_entries(logs, MONEY, TAP))]
     ledger = Ledger(
         entries=signed,
@@ -232,6 +233,9 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
         aborted = {tap_id for (_, tap_id), entries in aborts.by_tap.items() if entries}
         accounts = ticket_audit.Accounts(group_taps(valid_taps), taps_of, ledger.adjustments, trusted, aborted)
         read_tickets(ledger, logs, revoked, accounts)
+    if rules >= 6:
+        stored = group_taps([tap for tap in taps if tap.entry.id in signed_in_trust])
+        carry_audit.carry_over(ledger.balances, gather_wristbands(ledger, valid_taps, taps_of, stored, claims, aborts))
     ledger.double_spends = {record: spenders for record, spenders in ledger.double_spends.items() if len(spenders) > 1}
     ledger.forks = ledger.double_spends | ledger.forks
     for wristband, balance in ledger.balances.items():
@@ -367,6 +371,36 @@ def read_tickets(ledger: Ledger, logs: dict[bytes, Log], revoked: set[int], acco
     for (_, log), list_ids in parse_valid(ticket_audit.parse_ack, select_entries(logs, TELEMETRY, TICKET_ACK)):
         acknowledged[log.device] |= list_ids
     ledger.up_to_date_tills = {till for till, list_ids in acknowledged.items() if list_ids >= lists.keys()}
+
+
+def gather_wristbands(
+    ledger: Ledger,
+    valid_taps: list[Tap],
+    stored: dict[bytes, list[Tap]],
+    trusted: dict[bytes, list[Tap]],
+    claims: Claims,
+    aborts: Aborts,
+) -> dict[bytes, carry_audit.Wristband]:
+    """Collect what decides how much each wristband carries over to its replacement (rules 6)."""
+    aborted = {record[:16] for record, keys in aborts.by_record.items() if keys}
+    forked, payouts = {wristband for wristband, _ in (*ledger.forks, *ledger.claimed)}, defaultdict(list)
+    for payout in ledger.payouts:
+        payouts[payout.wristband].append(payout)
+    return {
+        wristband: carry_audit.Wristband(
+            wristband,
+            valid,
+            stored[wristband],
+            trusted[wristband],
+            aborted,
+            ledger.adjustments.get(wristband, []),
+            payouts[wristband],
+            claims.of(wristband).decisions,
+            wristband in forked,
+        )
+        for wristband, valid in group_taps(valid_taps).items()
+        if any(tap.replaces for tap in valid)
+    }
 
 
 def find_uncorroborated(valid_taps: list[Tap], revoked: set[int]) -> set[bytes]:

@@ -20,6 +20,7 @@ from gateway.backends.event import build_event
 from gateway.backends.outbox import BackendOutbox, OutboxChange
 from gateway.backends.sale_event import AnyEvent
 from gateway.backends.sale_outbox import SaleChange, SaleOutbox
+from gateway.settlement.accounting.posted_amounts import WristbandHistory, wristband_revision
 from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION, TAP_RULES_VERSION
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import close, open_database, open_read_only, select, transaction
@@ -125,9 +126,13 @@ class LocalLedger(SqliteLedger):
             {wristband: taps for wristband, taps in independent.items() if wristband not in affected}
         )
         affected.update(recomputed, self.outbox.wristbands_consuming(self._ingest.aborted_records))
-        for wristband in sorted(affected):
-            history = replace(self.reports.card(wristband), payout_entries=self._ingest.payouts.positions(wristband))
+        for wristband in sorted(self._accounts.with_linked(affected)):
+            linked = map(self._history, self._accounts.with_linked([wristband]) - {wristband})
+            history = replace(self._history(wristband), linked_revision=sum(map(wristband_revision, linked)))
             self.outbox.enqueue_wristband(history, self._names.by_serial)
+
+    def _history(self, wristband: bytes) -> WristbandHistory:
+        return replace(self.reports.card(wristband), payout_entries=self._ingest.payouts.positions(wristband))
 
 
 class AccountsLedger(LocalLedger):

@@ -64,7 +64,8 @@ def usable_after(cards: WristbandsView, read: WristbandRecord | None, written: W
 def _excess_minor(cards: WristbandsView, record: WristbandRecord) -> int:
     """While taps are missing, credits do not offset the debits, because a till may have written them to the chip."""
     account = cards.account(record.card)
-    if not account.adjustments and not (cards.has_aborted_credit(record.card) and cards.rules() >= RULES_ADJUSTMENTS):
+    has_aborted_credit = cards.has_aborted_credit(record.card) and cards.rules() >= RULES_ADJUSTMENTS
+    if not (account.adjustments or account.carried or has_aborted_credit):
         return 0
     if (exact_minor := exact_balance(cards, record)) is None:
         return -sum(min(0, amount_minor) for amount_minor in direct_amounts(account))

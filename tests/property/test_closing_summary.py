@@ -18,7 +18,7 @@ from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.scope import WHOLE_EVENT
 from mesh.payments.views.night.shifts import stored_shifts
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
-from tests.support.histories.adjustments import AdjustedHistory
+from tests.support.histories.adjustments import AdjustedHistory, ReplacedHistory
 from tests.support.histories.clone_case import MANAGERS, VENUE, uploads
 from tests.support.histories.decisions import upload
 from tests.support.histories.payouts import PaidOutHistory
@@ -79,7 +79,15 @@ def test_devices_and_the_night_report_agree_with_the_audit(seed):
 
 @pytest.mark.parametrize("seed", seed_sweep(range(100), quick=2, in_ci=2, keep=[48]))
 def test_adjustments_are_posted_alike_in_any_order(new_ledger, seed):
-    history = AdjustedHistory(seed)
+    assert_posted_alike(new_ledger, AdjustedHistory(seed))
+
+
+@pytest.mark.parametrize("seed", seed_sweep(range(100), quick=1, in_ci=3))
+def test_balances_are_carried_over_alike_in_any_order(sqlite_ledgers, seed):
+    assert_posted_alike(sqlite_ledgers.new, ReplacedHistory(seed))
+
+
+def assert_posted_alike(new_ledger, history):
     arrived = history.deliveries()
     with new_ledger(VENUE.root) as ledger:
         upload(ledger, arrived.runs)
@@ -99,7 +107,7 @@ def test_adjustments_are_posted_alike_in_any_order(new_ledger, seed):
 @pytest.mark.parametrize("seed", seed_sweep(range(60), quick=1, in_ci=3))
 def test_the_ledger_and_a_replica_have_the_same_summary(sqlite_ledgers, seed):
     with sqlite_ledgers.new(VENUE.root) as ledger:
-        ledger.accept(uploads(AdjustedHistory(seed).logs))
+        ledger.accept(uploads((ReplacedHistory if seed % 2 else AdjustedHistory)(seed).logs))
         expected, holdings = closing_summary(ledger), ledger.reports.holdings()
         holdings.certificate, views = MANAGERS[0].certificate, holdings.views
         holdings.fold_all()

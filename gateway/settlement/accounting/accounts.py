@@ -3,8 +3,8 @@
 Fast path: a wristband whose taps are all valid is stored as running sums, plus a fingerprint per tap. An independent
 new tap (`ledger.is_independent`) is added to the sums, at a cost that does not grow with the
 ledger. Any other change marks the wristband dirty, and it is recomputed from all its taps. A wristband with an invalid
-tap, a double spend or a cost to the venue is stored as individual posting lines. A bank payout or an expiry leaves the
-sums in use, and adds only the line in its own account.
+tap, a double spend or a cost to the venue is stored as individual posting lines. So is one that may carry a balance
+over a reissue. A bank payout or an expiry leaves the sums in use, and adds only the line in its own account.
 
 An overdraft is a loss, or in suspense while entries are missing. Later entries can change which, so overdrafts are
 classified only when totals are requested.
@@ -22,11 +22,15 @@ from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.online_checks import OnlineCheckTable
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import SUMMED_ACCOUNTS, LedgerRows, WristbandSums
+from gateway.settlement.accounting.wristbands import LedgerWristbands
 from mesh.core.kinds import Kind, Operation
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.views.wristbands.account import ReimbursementClaim, WristbandAccount
+from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.claims import signed_adjustments
 
 PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
@@ -56,8 +60,7 @@ class WristbandAccounts:
         """Post everything ingested since the last call."""
         new = {} if self.on_posted is None else dict(self._ingest.new_taps)
         self.add_new_taps()
-        recomputed = self._ingest.dirty if self.on_posted is None else self._ingest.dirty.copy()
-        self.recompute_dirty()
+        recomputed = self.recompute_dirty()
         if self.on_posted is not None:
             independent = {wristband: taps for wristband, taps in new.items() if wristband not in recomputed}
             self.on_posted(independent, recomputed)
@@ -98,13 +101,13 @@ class WristbandAccounts:
         self._rows.write_sums(added)
         ingest.new_taps.clear()
 
-    def recompute_dirty(self) -> None:
-        """Recompute the postings and online check decisions of all dirty wristbands."""
+    def recompute_dirty(self) -> set[bytes]:
+        """Recompute the postings and online check decisions of all dirty wristbands, and return their ids."""
         dirty, checked = self._ingest.dirty, self._checks.wristbands()
         cap_minor = tap_minor_max(self._logs.document.document())
-        for wristband in self._rows.prefetch_taps(sorted(dirty | self._reissues.successors(dirty))):
-            transactions = self._transactions(wristband)
-            postings = self._compute_postings(wristband, transactions)
+        recomputed = self.with_linked(dirty)
+        for wristband in self._rows.prefetch_taps(sorted(recomputed | self._reissues.successors(dirty))):
+            transactions, postings = self.history(wristband)
             self._write(wristband, transactions, postings)
             if wristband in checked or postings.account.conflicts:
                 self._checks.update_decisions(
@@ -117,11 +120,25 @@ class WristbandAccounts:
                     is_aborted=lambda record: bool(ledger.aborted_by(record, self._logs.contexts, self._ingest.aborts)),
                 )
         dirty.clear()
+        return recomputed
+
+    def with_linked(self, wristbands: Collection[bytes]) -> set[bytes]:
+        """Add the wristbands whose balances depend on these, or the reverse, because reissues connect them."""
+        found = set(wristbands)
+        pending = sorted(found) if self._logs.rules_version() >= RULES_GUEST_ACCOUNTS else []
+        while pending:
+            taps = (tx for one in self._rows.prefetch_taps(pending) for tx in self._rows.taps(one))
+            reissues = [self._logs.tap(tx) for tx in taps if has_reissue([tx])]
+            ends = {decode_record(one[:RECORD_BYTES]).card for tap in reissues for one in (tap.about, tap.written)}
+            pending = sorted(ends - found)
+            found |= ends
+        return found
 
     def _write(self, wristband: bytes, transactions: Sequence[Transaction], postings: ledger.WristbandPostings) -> None:
         sums, fingerprints = [0] * len(SUMMED_ACCOUNTS), None
         lines = postings.lines
-        if postings.is_plain:
+        is_linked = self._logs.rules_version() >= RULES_GUEST_ACCOUNTS and has_reissue(transactions)
+        if postings.is_plain and not is_linked:
             fingerprints = b"".join(map(ledger.tap_fingerprint, transactions))
             for (_, account), amount in postings.lines.items():
                 if account in _COLUMN:
@@ -146,20 +163,17 @@ class WristbandAccounts:
 
     def account(self, wristband: bytes) -> WristbandAccount:
         """Compute a wristband's account from all its taps."""
-        return self._compute_postings(wristband, self._transactions(wristband)).account
+        return self.history(wristband)[1].account
 
     def history(self, wristband: bytes) -> tuple[list[Transaction], ledger.WristbandPostings]:
         """Return a wristband's transactions and the postings computed from them."""
-        transactions = self._transactions(wristband)
-        return transactions, self._compute_postings(wristband, transactions)
+        transactions, postings = self._own_history(wristband)
+        if has_reissue(transactions):
+            postings = ledger.post_carry_over(postings, self.wristbands().account(wristband))
+        return transactions, postings
 
-    def seen_records(self, wristband: bytes) -> list[bytes]:
-        """Return the records that tills have logged because they could not explain them."""
-        return self._ingest.sightings.records(wristband)
-
-    def aborted_by(self, record: bytes) -> set[bytes]:
-        """Return the log keys of the devices whose trusted aborts name the record with this hash prefix."""
-        return ledger.aborted_by(record, self._logs.contexts, self._ingest.aborts)
+    def wristbands(self) -> LedgerWristbands:
+        return LedgerWristbands(self._rows, self._logs, self._ingest, self._own_history)
 
     def disputed(self) -> list[bytes]:
         """Return the sorted ids of the wristbands that may have a case. This scans all taps for gaps."""
@@ -184,10 +198,10 @@ class WristbandAccounts:
         accounts = map(self.account, self._rows.prefetch_taps(sorted(wristbands)))
         return [signed.body for account in accounts for signed in account.adjustments]
 
-    def _compute_postings(self, wristband: bytes, transactions: Sequence[Transaction]) -> ledger.WristbandPostings:
-        ingest, rules = self._ingest, self._logs.rules_version()
+    def _own_history(self, wristband: bytes) -> tuple[list[Transaction], ledger.WristbandPostings]:
+        ingest, rules, transactions = self._ingest, self._logs.rules_version(), self._transactions(wristband)
         claims, payouts = ingest.claims.get(wristband, ()), ingest.payouts.of(wristband)
-        return ledger.compute_postings(
+        return transactions, ledger.compute_postings(
             transactions, self._logs.contexts, ingest.aborts, self._logs.tap, claims, rules, payouts
         )
 

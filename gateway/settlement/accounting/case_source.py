@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import cache, cached_property
+from functools import cached_property
 
 from gateway.settlement.accounting.accounts import WristbandAccounts
 from gateway.settlement.accounting.logs import LedgerLogs
-from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
-from mesh.core.kinds import Kind, Operation
-from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
-from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.core.kinds import Kind
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.register.sales import product_names
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -49,7 +46,7 @@ class LedgerCases:
         return self._product_names(catalogue, product)
 
     def wristband_source(self, devices: DevicesView | None = None) -> WristbandSource:
-        wristbands = _LedgerWristbands(self._rows, self._logs, self._accounts)
+        wristbands = self._accounts.wristbands()
         return WristbandSource(wristbands, devices or self.devices, wristbands.load_tap)
 
     def authors(self) -> DevicesView:
@@ -66,44 +63,3 @@ class LedgerCases:
         for _, entry in self._logs.manager_entries({Kind.DEVICE}):
             devices.fold(entry.body)
         return devices
-
-
-class _LedgerWristbands:
-    """The ledger as `mesh.payments.views.wristbands.witnesses.Wristbands`. Valid until the ledger changes."""
-
-    def __init__(self, rows: LedgerRows, logs: LedgerLogs, accounts: WristbandAccounts) -> None:
-        self._rows, self._logs, self._accounts, self.trust = rows, logs, accounts, logs.trust
-        self._history, self.load_tap = cache(accounts.history), cache(logs.tap)
-        self.rules = logs.rules_version
-
-    def account(self, card: bytes) -> WristbandAccount:
-        return self._history(card)[1].account
-
-    def predecessors(self, card: bytes) -> list[WristbandAccount]:
-        if all(tx.operation != Operation.REISSUE for tx in self.account(card).counted):
-            return []
-        return ReissueTracker(self._rows, self._logs, ()).predecessors(card, self.account)
-
-    def replaced_by_reissue(self, card: bytes) -> frozenset[bytes]:
-        reissues = (tx for tx in self._history(card)[0] if tx.operation == Operation.REISSUE)
-        return frozenset(decode_record(self.load_tap(tx).about).card for tx in reissues)
-
-    def time_ms(self, card: bytes, txn: Transaction) -> int:
-        stored = self._rows.entries(txn.log, txn.seq, txn.seq)
-        return next(decode_entry(data).time_ms for entry_id, data in stored if entry_id.startswith(txn.entry_id))
-
-    def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
-        return [(tx, self.load_tap(tx).written[:RECORD_BYTES]) for tx in self._history(card)[0]]
-
-    def trusted_records(self, card: bytes) -> set[bytes]:
-        return {
-            written
-            for tx, written in self.taps(card)
-            if tx.operation != MOVED_AWAY and not self._logs.contexts[tx.log].is_contested(tx.seq, tx.entry_id)
-        }
-
-    def seen_records(self, card: bytes) -> list[bytes]:
-        return self._accounts.seen_records(card)
-
-    def given_up_by(self, written: bytes) -> set[bytes]:
-        return self._accounts.aborted_by(written)

@@ -49,6 +49,7 @@ from mesh.payments.entries.tap_body import AbortBody, decode_abort
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.payments.views.quota_text import quota_problem
 from mesh.payments.views.wristbands.account import ReimbursementClaim
+from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, signed_adjustments
 from mesh.payments.views.wristbands.payouts import EntryPosition, PayoutsView
 from mesh.payments.views.wristbands.sightings import SightingsView
@@ -300,7 +301,7 @@ class LedgerIngest:
             self._logs.apply_manager_entry(log, *manager_entry)
         self._rows.add_taken(contents.stock_withdrawals)
         if self._logs.rules_version() != rules:
-            self.dirty.update(self.claims, self.payouts.wristbands())
+            self.dirty.update(self.claims, self.payouts.wristbands(), self._reissued_wristbands())
             for revoked in self._logs.revoked_logs():
                 self._invalidate_log(revoked, 0)
         if contents.revocations or contents.manager_entries:
@@ -374,6 +375,11 @@ class LedgerIngest:
         self._rows.keep(RevocationRow(statement.body))
         for log in self._logs.revoke(statement):
             self._invalidate_log(log, 0)
+
+    def _reissued_wristbands(self) -> list[bytes]:
+        tills = (log.number for log in self._logs.by_id.values() if Role.TILL in log.certificate.roles)
+        served = sorted({wristband for log in tills for wristband in self._rows.cards_of_log(log, 0)})
+        return [one for one in self._rows.prefetch_taps(served) if has_reissue(self._rows.taps(one))]
 
     def _invalidate_log(self, log: LedgerLog, from_seq: int) -> None:
         """Mark dirty every wristband that depends on the log's entries from `from_seq` on."""

@@ -11,6 +11,7 @@ venue owes to wristband holders; "suspense" is money that cannot be attributed t
 | payout | card liability | top-up cash |
 | reissue, on the new wristband | moved | card liability |
 | reissue, on the replaced wristband | card liability | moved |
+| balance carried over to a replacement | as its reissue, and added to those lines | |
 | reimbursement, credit for a missing top-up | borne by venue | card liability |
 | bank payout | card liability | bank payouts |
 | donation | card liability | donations |
@@ -243,6 +244,15 @@ def compute_postings(
     return WristbandPostings(
         lines, account, _history_has_gaps(transactions, logs, aborts, load_tap, account.adjustments)
     )
+
+
+def post_carry_over(own: WristbandPostings, account: WristbandAccount) -> WristbandPostings:
+    """Add what `account` carries over to the lines of its reissues."""
+    lines = dict(own.lines)
+    for reissue, _, amount_minor in account.carried:
+        lines[reissue.entry_id, Account.CARD_LIABILITY] -= amount_minor
+        lines[reissue.entry_id, Account.MOVED] += amount_minor
+    return WristbandPostings(lines, account, own.has_holes)
 
 
 def adjustment_lines(adjustment: ManagerAdjustment, in_suspense: Iterable[Transaction]) -> dict[Account, int]:

@@ -7,6 +7,7 @@ entries agree. The dependencies are:
 * Sale, top-up or payout: its own entry, and the wristband's entries with the same tap id or record write.
 * Void: the same, plus the voided sale and all its other voids.
 * Reimbursement, loss, bank payout, adjustment, or tap by a revoked device: the wristband's entire history.
+* From rules version 6, a reissue and all of those: also the histories of the wristbands that reissues connect.
 * For each of those entries: its aborts, and the evidence about its log's trust.
 
 A loss is an overdraft with no gap in the history. A device with partial knowledge may report a false loss, so every
@@ -27,6 +28,7 @@ from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.rules import RULES_ACCOUNTS
 from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.payments.views.wristbands.account import ReimbursementClaim
+from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.payouts import EntryPosition
 
@@ -87,6 +89,8 @@ class WristbandHistory:
     rules: int
     payout_entries: Sequence[EntryPosition] = ()
     """Its bank payouts, with their releases and reversals."""
+    linked_revision: int = 0
+    """The evidence about the wristbands to which or from which it may carry a balance."""
 
     @property
     def managed_entries(self) -> list[EntryPosition | ReimbursementClaim]:
@@ -118,7 +122,7 @@ def posted_amounts(history: WristbandHistory) -> Iterator[PostedAmount]:
         posted = (tx for tx in transactions if _holder_account(history, tx) is not None)
         representative = next(posted, None) or min(transactions, key=lambda tx: tx.entry_id)
         related = dependencies.closure(representative)
-        if any(history.logs[tx.log].is_revoked for tx in related):
+        if any(history.logs[tx.log].is_revoked for tx in related) or (history.linked_revision and has_reissue(related)):
             revision = full_revision
         else:
             revision = sum(_entry_revision(history, tx.tap_id, tx) for tx in related)
@@ -140,6 +144,7 @@ def may_be_overdrawn(transactions: Collection[Transaction], history: WristbandHi
         or len({(tx.author, tx.tap_id) for tx in transactions}) < len(transactions)
         or any(
             tx.operation in {MOVED_AWAY, CORRECTED}
+            or history.linked_revision
             or tx.consumed in history.aborts.of_record
             or _entry_revision(history, tx.tap_id, tx) > 1
             for tx in transactions
@@ -253,6 +258,7 @@ def wristband_revision(history: WristbandHistory) -> int:
     rules = history.rules if is_decided or any(history.logs[tx.log].is_revoked for tx in history.facts) else 0
     return (
         rules
+        + history.linked_revision
         + sum(_entry_revision(history, tx.tap_id, tx) for tx in history.facts)
         + sum(_entry_revision(history, claim.entry_id, claim) for claim in history.claims)
         + sum(1 + _trust_revision(history, abort) for abort in aborts)

@@ -17,10 +17,10 @@ from gateway.settlement.accounting.ingest import BAD_SIGNATURE, LedgerIngest
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rows import LedgerDamaged, LedgerRows, RulesRow
 from mesh.errors import PeerError
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.views.wristbands.payouts import PayoutsView
 
-POSTING_RULES_VERSION: Final = 6
+POSTING_RULES_VERSION: Final = 7
 """Increase this whenever a stored entry would be posted differently, or would move other stock."""
 TAP_RULES_VERSION: Final = 3
 """The oldest version that posts and quarantines entries as the current one does, except for managers' entries."""
@@ -28,6 +28,8 @@ STOCK_RULES_VERSION: Final = 4
 """The oldest version that also moves the same stock."""
 PAYOUT_RULES_VERSION: Final = 5
 """The oldest version that also posts bank payouts. It does not know the accounting rules with adjustments."""
+ADJUSTMENT_RULES_VERSION: Final = 6
+"""The oldest version that also posts adjustments. It carries no balance over to a replacement."""
 PROGRESS_INTERVAL_ENTRIES: Final = 50_000
 
 
@@ -44,8 +46,10 @@ def is_posted_since(oldest: int, rows: LedgerRows, logs: LedgerLogs) -> bool:
 
 def _oldest_equivalent(logs: LedgerLogs, payouts: PayoutsView) -> int:
     """Return the oldest version that posts this event as the current one does."""
-    if logs.rules_version() >= RULES_ADJUSTMENTS:
+    if logs.rules_version() >= RULES_GUEST_ACCOUNTS:
         return POSTING_RULES_VERSION
+    if logs.rules_version() >= RULES_ADJUSTMENTS:
+        return ADJUSTMENT_RULES_VERSION
     return TAP_RULES_VERSION if payouts.is_empty else PAYOUT_RULES_VERSION
 
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod
+from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
 from mesh.payments.views.tickets.duplicates import held_duplicates
@@ -100,11 +101,17 @@ def release_holds(views: DeviceViews, payout: SignedPayout, read_entry: ReadEntr
     cards, card = views.cards, payout.body.card
     statement = wristband_statement(wristband_source(views, read_entry), card)
     holds = set(_assess(views, card, statement).holds) - {Hold.MISSING_TAPS, Hold.RIVAL_PAYOUT}
+    available_minor = statement.available_minor - _passed_on_minor(cards.account(card))
     if rivals_of(payout, cards.account(card).payouts):
         holds.add(Hold.RIVAL_PAYOUT)
-    elif statement.available_minor < statement.paid_before_minor + statement.undecided_minor:
+    elif available_minor < statement.paid_before_minor + statement.undecided_minor:
         holds.add(Hold.OVERDRAWN)
     return tuple(hold for hold in Hold if hold in holds)
+
+
+def _passed_on_minor(account: WristbandAccount) -> int:
+    """Return the overdraft that was carried over to a replacement, which may have spent that money."""
+    return sum(max(0, one.amount_minor) for one in account.carried if one.reissue.operation == MOVED_AWAY)
 
 
 def released_rivals(views: DeviceViews, payout: SignedPayout) -> list[SignedPayout]:

@@ -2,7 +2,7 @@
 
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from tests.support.factory import LogWriter
 from tests.support.histories.disputes import BROKEN
@@ -89,3 +89,22 @@ class AdjustedHistory(PaidOutHistory):
         amounts = {name: self.rng.randint(-300, 300) for name in self.rng.sample(names, 2)}
         serial = self.rng.choice([None, 12345, self.bar_a.device.certificate.serial])
         adjust(self.signers()[0], Reason.CORRECTION, card=card, serial=serial, trader="Tess", **amounts)
+
+
+class ReplacedHistory(AdjustedHistory):
+    """Adds chains of replacements whose old wristbands go on being used, and adopts the rules that carry balances."""
+
+    def __init__(self, seed):
+        super().__init__(seed)
+        weights = {self.reissue: 5, self.merge: 1.5, self.top_up: 4, self.void: 1, self.sell: 2, self.fill_gap: 1}
+        weights |= {self.close_balance: 2, self.correct: 2, self.pay_out: 2, self.decide_case: 1, self.settle_tap: 1}
+        for index, step in enumerate(self.rng.choices(list(weights), list(weights.values()), k=20)):
+            step(self.rng.choice(self.chips[-5:]))
+            if index == 10:
+                self.rules = RULES_GUEST_ACCOUNTS
+                self.edit(rules=self.rules)
+
+    def merge(self, chip):
+        """Move a balance onto a wristband that is in use, which may be one that it came from."""
+        others = [one for one in self.chips[-5:] if one.card != chip.card]
+        self.rng.choice(others).reissue(self.till, chip, min(chip.balance, 500))

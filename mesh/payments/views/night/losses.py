@@ -42,6 +42,7 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.UNTRUSTED_LOG: "Stop any copy of the device, keep its directory, and run 'tapmesh log verify'.",
     LossReason.UNFINISHED_TAP: "Start that reader and tap the wristband again. Until then, nothing is posted.",
     LossReason.DUPLICATE_CREDIT: "The bar is still paid. Readers decline the duplicate once they have synced.",
+    LossReason.CARRIED_OVER: "The bar is still paid. Readers decline that amount once they have synced.",
     LossReason.VOUCHER_USED_TWICE: "The venue pays the bars for all of these sales. See 'tapmesh settlement show'.",
 }
 _SETTLE_WHEN: Final[Mapping[LossReason, str]] = {

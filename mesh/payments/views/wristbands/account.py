@@ -118,6 +118,15 @@ class SignedTopUpCredit(NamedTuple):
     seq: int
 
 
+class CarryOver(NamedTuple):
+    """What a reissue adds to one of its accounts beyond its signed amount (:mod:`.views.wristbands.carry`)."""
+
+    reissue: Transaction
+    other: bytes
+    """The wristband at its other end."""
+    amount_minor: int
+
+
 @dataclass(frozen=True, slots=True)
 class WristbandAccount:
     """The balance and history of one wristband."""
@@ -146,6 +155,8 @@ class WristbandAccount:
     """Bank payouts and donations in all states. Their debits are already included in the balance."""
     adjustments: tuple[SignedAdjustment, ...] = ()
     """The adjustments in effect (:mod:`.views.wristbands.adjustments`), already included in the balance."""
+    carried: tuple[CarryOver, ...] = ()
+    """The amounts carried over from and to other wristbands, already included in the balance."""
 
     @property
     def history(self) -> tuple[Transaction, ...]:

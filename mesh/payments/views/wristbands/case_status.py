@@ -42,7 +42,9 @@ def find_resolution(
     """Return the resolution, or None while the case is open, and the decision about it."""
     own = next((signed for signed in account.decisions if signed.body.consumed == conflict.consumed), None)
     covering, charged_minor = covering_decisions(account, conflict), transferred_minor(account)
-    is_reviewed = reviewed_minor(account) == max(0, charged_minor - account.balance_minor)
+    seen_minor, shortfall_minor = reviewed_minor(account), max(0, charged_minor - account.balance_minor)
+    is_refunded = seen_minor is not None and bool(account.carried) and account.balance_minor >= 0
+    is_reviewed = seen_minor == shortfall_minor or is_refunded
     is_use_after_reissue = sorted(tap.operation == MOVED_AWAY for tap in conflict.facts) == [False, True]
     if is_reviewed and is_use_after_reissue and (charged_minor or not covering):
         return Resolution.CHARGED if charged_minor else Resolution.WRITTEN_OFF, None

@@ -54,6 +54,7 @@ class LossReason(StrEnum):
     CORRECTION = "correction"
     OWN_PURCHASES = "own_purchases"
     DUPLICATE_CREDIT = "duplicate_credit"
+    CARRIED_OVER = "carried_over"
 
 
 REASON_TEXTS: Final[Mapping[LossReason, str]] = {
@@ -78,6 +79,7 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
     LossReason.CORRECTION: "a manager made a correction",
     LossReason.OWN_PURCHASES: "a manager charged the guest for purchases with a replaced wristband",
     LossReason.DUPLICATE_CREDIT: "a ticket's credit was loaded twice, and the duplicate was spent or paid out",
+    LossReason.CARRIED_OVER: "a replacement spent a balance that the office had paid out or debited",
 }
 TOP_UP_REASONS: Final = frozenset({LossReason.MISSING_TOP_UP, LossReason.REJECTED_TOP_UP})
 """These correct the amount that guests paid in, and are therefore no part of the amount lost."""
@@ -195,6 +197,8 @@ def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transa
             return LossReason.DOUBLE_SPEND, taps
     if any(one.body.reason is Reason.DUPLICATE_CREDIT and one.body.wristband_minor for one in account.adjustments):
         return LossReason.DUPLICATE_CREDIT, []
+    if any(one.amount_minor < 0 and one.reissue.operation != MOVED_AWAY for one in account.carried):
+        return LossReason.CARRIED_OVER, []
     if paid_out_minor(account.payouts):
         by_hand = (one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.PAID_BY_HAND)
         return LossReason.ADJUSTED if any(by_hand) else LossReason.PAID_OUT, []

@@ -89,6 +89,10 @@ def account_history(source: CaseSource, card: bytes) -> AccountHistory:
     movements += (
         Movement(Activity.REIMBURSEMENT, _time_ms(source, one), "", one.amount_minor) for one in account.borne
     )
+    for reissue, _, amount_minor in account.carried:
+        is_debt = (amount_minor > 0) == (reissue.operation == MOVED_AWAY)
+        activity = Reason.OWN_PURCHASES if is_debt else _ACTIVITIES[reissue.operation]
+        movements.append(Movement(activity, _time_ms(source, reissue), "", amount_minor))
     for signed in account.adjustments:
         body = signed.body
         device = None if body.serial is None else wristbands.devices.by_serial(body.serial)

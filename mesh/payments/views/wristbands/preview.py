@@ -6,6 +6,9 @@ from collections.abc import Mapping
 from typing import cast
 
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.carry import carry_over, without_carry_over
+from mesh.payments.views.wristbands.reissues import find_predecessors
+from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.statement import wristband_statement
 from mesh.payments.views.wristbands.witnesses import Wristbands, WristbandSource
 
@@ -24,8 +27,11 @@ class _DraftedWristbands:
         return getattr(self._cards, name)
 
     def account(self, card: bytes) -> WristbandAccount:
-        return self._drafts.get(card) or self._cards.account(card)
+        return carry_over(cast("Wristbands", self), card)
+
+    def own_account(self, card: bytes) -> WristbandAccount:
+        return without_carry_over(self._drafts.get(card) or self._cards.own_account(card))
 
     def predecessors(self, card: bytes) -> list[WristbandAccount]:
-        by_taps = {draft.counted: draft for draft in self._drafts.values()}
-        return [by_taps.get(account.counted, account) for account in self._cards.predecessors(card)]
+        replaces = {one: self._cards.replaced_by_reissue(one) for one in with_predecessors(self._cards, card)}
+        return list(find_predecessors(card, self.account, replaces))

@@ -17,6 +17,7 @@ from typing import Final
 
 from mesh.core.tables import Table
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, parent_field, record_hash
 from mesh.payments.views.wristbands.account import ConflictBranches, WristbandAccount
@@ -64,7 +65,10 @@ def disposed_minor(account: WristbandAccount) -> int:
     """Sum what the office paid out, expired or charged. Beside a double spend, only bank payouts count."""
     bodies = [] if account.conflicts else [signed.body for signed in account.adjustments]
     reasons = {Reason.PAID_BY_HAND, Reason.EXPIRY, Reason.OWN_PURCHASES, Reason.DUPLICATE_CREDIT}
-    return paid_out_minor(account.payouts) - sum(min(0, one.wristband_minor) for one in bodies if one.reason in reasons)
+    reasons |= {Reason.CORRECTION} if account.rules >= RULES_GUEST_ACCOUNTS else set()
+    amounts = [one.wristband_minor for one in bodies if one.reason in reasons]
+    amounts += (one.amount_minor for one in account.carried if one.reissue.operation != MOVED_AWAY)
+    return paid_out_minor(account.payouts) - sum(min(0, amount_minor) for amount_minor in amounts)
 
 
 def charge_adjustments(account: WristbandAccount) -> list[ManagerAdjustment]:
@@ -72,8 +76,10 @@ def charge_adjustments(account: WristbandAccount) -> list[ManagerAdjustment]:
 
 
 def transferred_minor(account: WristbandAccount, new: bytes = b"") -> int:
-    """Sum what charges have moved back to this account from the replacement `new`, or from all of them."""
-    return sum(one.wristband_minor for one in charge_adjustments(account) if one.subject.startswith(one.card + new))
+    """Sum what has moved back to this account from the replacement `new`, or from all of them."""
+    charged = sum(one.wristband_minor for one in charge_adjustments(account) if one.subject.startswith(one.card + new))
+    outgoing = (one for one in account.carried if one.reissue.operation == MOVED_AWAY and one.other.startswith(new))
+    return max(0, charged + sum(one.amount_minor for one in outgoing))
 
 
 def latest_review(account: WristbandAccount) -> tuple[int, int] | None:

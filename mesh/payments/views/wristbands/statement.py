@@ -23,13 +23,13 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from mesh.core.entry import decode_entry
-from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import credited_top_ups
+from mesh.payments.views.wristbands.carry import spent_from_invalid_reissues
 from mesh.payments.views.wristbands.evidence import is_tap
 from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
 from mesh.payments.views.wristbands.gaps import Gap
@@ -154,7 +154,7 @@ def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[Witn
     if missing:
         on_chip = decode_record(_newest(shown | cards.trusted_records(card))).balance
         proven = min(balance - max(0, withheld_minor), on_chip + _not_on_chip_minor(account, gaps))
-    available = proven + _rejected_replacements_minor(cards, card) - _spent_from_untrusted_reissues(cards, card)
+    available = proven + _rejected_replacements_minor(cards, card) - spent_from_invalid_reissues(cards, card)
     available -= in_doubt_minor(account.payouts)
     return AccountStatement(
         balance,
@@ -171,9 +171,9 @@ def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[Witn
 
 
 def direct_amounts(account: WristbandAccount) -> list[int]:
-    """Return the amounts of the adjustments that stand for no tap, so that the chip's balance lacks them."""
-    bodies = (signed.body for signed in account.adjustments)
-    return [one.wristband_minor for one in bodies if one.reason not in {Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP}]
+    """Return the adjusted and carried amounts that stand for no tap, so that the chip's balance lacks them."""
+    adjusted = (one.body.wristband_minor for one in account.adjustments if not one.body.posts_taps)
+    return [*adjusted, *(one.amount_minor for one in account.carried)]
 
 
 def _is_lone_abort(gap: HistoryGap) -> bool:
@@ -188,7 +188,7 @@ def _not_on_chip_minor(account: WristbandAccount, gaps: Sequence[HistoryGap]) ->
     restored = sum(max(0, -gap.change_minor) for gap in disputed) + sum(credit.amount_minor for credit in account.borne)
     written_off = sum(gap.posted_minor - gap.change_minor for gap in gaps if gap.is_filled)
     direct = sum(direct_amounts(account))
-    for_taps = sum(signed.body.wristband_minor for signed in account.adjustments) - direct
+    for_taps = sum(one.body.wristband_minor for one in account.adjustments if one.body.posts_taps)
     for_later_taps = max(0, for_taps - sum(gap.posted_minor for gap in gaps))
     return restored + written_off + direct + for_later_taps - moved
 
@@ -200,12 +200,6 @@ def _rejected_replacements_minor(cards: Wristbands, card: bytes) -> int:
     """
     blocked = with_successors(cards, replacements(cards, card, rejected_reissues(cards.account(card))), card)
     return sum(cards.account(replacement).balance_minor for replacement in blocked)
-
-
-def _spent_from_untrusted_reissues(cards: Wristbands, card: bytes) -> int:
-    """Sum the overdrafts of the replacements whose reissue has become invalid, so that this account regained it."""
-    invalid = [txn for txn in cards.account(card).uncounted if txn.operation == MOVED_AWAY]
-    return sum(max(0, -cards.account(new).balance_minor) for new in replacements(cards, card, invalid))
 
 
 def _net_of_credited(debits: Sequence[int], account: WristbandAccount) -> int:

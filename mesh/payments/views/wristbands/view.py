@@ -33,6 +33,7 @@ from mesh.payments.views.wristbands.account import (
     WristbandAccount,
 )
 from mesh.payments.views.wristbands.accounting import Aborts, apply_rules
+from mesh.payments.views.wristbands.carry import carry_over
 from mesh.payments.views.wristbands.claims import decision_claim, decode_manager_claim
 from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.payments.views.wristbands.history import TapRecords
@@ -53,6 +54,7 @@ from mesh.payments.views.wristbands.uncorroborated import uncorroborated_revoked
 from mesh.replication.trust import TrustView
 
 _VOID: Final = int(Operation.VOID)
+_ACCOUNTS_CACHED_MAX: Final = 8
 
 
 @dataclass(slots=True)
@@ -101,8 +103,8 @@ class WristbandsView:
             tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules() >= RULES_ADJUSTMENTS
         )
         self._pool = sharing
-        self._account_cache: tuple[tuple[bytes, int, int, int], bytes, WristbandAccount] | None = None
-        """The last computed account with its inputs. A tap queries the same wristband several times."""
+        self._account_cache: dict[bytes, tuple[tuple[bytes, int, int, int], WristbandAccount]] = {}
+        """The last computed accounts with their inputs. A tap queries the same wristbands several times."""
         self._unpacked: tuple[bytes, list[Transaction]] = b"", []
         """The packed transactions that were last unpacked, and the result."""
         self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
@@ -171,7 +173,7 @@ class WristbandsView:
         one, while a conflict that gains a tap, or disappears and returns, is not reported twice.
         """
         is_new = False
-        for branches in blocking_conflicts(self.account(card)):
+        for branches in blocking_conflicts(self.own_account(card)):
             reported = self._reported.setdefault((card, branches.consumed), set())
             taps = {txn.entry_id for txn in branches.facts}
             is_new |= len(taps & reported) <= 1
@@ -266,11 +268,15 @@ class WristbandsView:
 
     def account(self, card: bytes) -> WristbandAccount:
         """Compute a wristband's account from the entries folded so far. An unknown wristband has an empty account."""
+        return carry_over(self, card)
+
+    def own_account(self, card: bytes) -> WristbandAccount:
+        """Like :meth:`account`, but without what is carried over between a guest's wristbands."""
         stored = self._state.packed.get(card) or b""
         rules = self.rules()
-        cache_key = (card, self.trust.version, self._state.adjustments, rules)
-        if self._account_cache is not None and self._account_cache[0] == cache_key and self._account_cache[1] == stored:
-            return self._account_cache[2]
+        inputs = (stored, self.trust.version, self._state.adjustments, rules)
+        if (cached := self._account_cache.get(card)) is not None and cached[0] == inputs:
+            return cached[1]
         transactions = self._transactions(card)
         claims = filter(self._logs.is_claim_valid, self._state.claims.get(card) or ())
         invalid_ids, read = self._logs.invalid_ids(transactions), partial(_read_records, stored)
@@ -284,8 +290,14 @@ class WristbandsView:
             read=read,
             payouts=self.payouts.of(card),
         )
-        self._account_cache = cache_key, stored, account
+        if len(self._account_cache) >= _ACCOUNTS_CACHED_MAX:
+            self._account_cache.clear()
+        self._account_cache[card] = inputs, account
         return account
+
+    def virtual_record(self, reissue: Transaction) -> bytes:
+        """Return the hash prefix of the record that an outgoing reissue leaves behind."""
+        return self._state.virtual_records[reissue.consumed]
 
     def adjustments(self) -> list[SignedAdjustment]:
         """Return all adjustments in effect, including those that name no wristband."""

@@ -21,7 +21,7 @@ from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.payments.entries.manager_adjustment import Reason
 from tests.support.backends.postgres import SUMS, tell
 from tests.support.factory import LogWriter
-from tests.support.histories.adjustments import AdjustedHistory, adjust, fill
+from tests.support.histories.adjustments import AdjustedHistory, ReplacedHistory, adjust, fill
 from tests.support.histories.clone_case import VENUE, uploads
 from tests.support.histories.payouts import PayoutScene
 from tests.support.settlement.stores import PostgresLedgers
@@ -50,7 +50,7 @@ def deliver(ledger, batches):
 @pytest.mark.full
 @pytest.mark.parametrize("seed", range(3))
 def test_sums_equal_the_ledgers_in_any_order_and_with_a_lagging_gateway(tmp_path, seed):
-    logs, rng, events = AdjustedHistory(seed).logs, Random(seed), []
+    logs, rng, events = (ReplacedHistory if seed % 2 else AdjustedHistory)(seed).logs, Random(seed), []
     for share in (0.8, 1):
         (directory := tmp_path / str(share)).mkdir()
         turns = [(log.log_id, entries) for log in logs for entries in [iter(log.entries)] * len(log.entries)]

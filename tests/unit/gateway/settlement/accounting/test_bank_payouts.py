@@ -18,7 +18,7 @@ from mesh.core.log_flags import LogFlag
 from mesh.errors import LocalError
 from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod, ReversalReason
 from mesh.payments.entries.night_mark import NightEvent, NightMark
-from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_DECISIONS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS, RULES_DECISIONS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.wristbands.losses import LossReason
@@ -50,8 +50,9 @@ def test_late_taps_are_posted_after_a_restart(tmp_path):
     assert post() == (8300, 0, [])
 
 
-def test_summary_lists_the_unspent_part_of_a_reissue_after_a_payout(tmp_path):
-    scene = PayoutScene()
+@pytest.mark.parametrize(("rules", "expected"), [(RULES_ADJUSTMENTS, (7300, 8000)), (RULES_GUEST_ACCOUNTS, (0, 700))])
+def test_summary_lists_the_unspent_part_of_a_reissue_after_a_payout(tmp_path, rules, expected):
+    scene = PayoutScene(rules=rules)
     scene.release(scene.pay(scene.guest))
     with closing(SqliteLedger(tmp_path / DATABASE_FILE, VENUE.root)) as ledger:
         ledger.accept(uploads(scene.logs))
@@ -60,7 +61,7 @@ def test_summary_lists_the_unspent_part_of_a_reissue_after_a_payout(tmp_path):
         replacement.sell(scene.bar_c, 700)
         ledger.accept(uploads(scene.logs))
         summary = closing_summary(ledger)
-    assert (summary.paid_before_reissue_minor, summary.lost_minor, summary.difference_minor) == (7300, 8000, 0)
+    assert (summary.paid_before_reissue_minor, summary.lost_minor, summary.difference_minor) == (*expected, 0)
 
 
 def test_payouts_are_posted_when_the_rules_are_raised_and_until_their_manager_is_revoked(tmp_path):

@@ -1,64 +1,18 @@
-"""A guest pays in 150.00, spends 135.00 at a bar that is out of touch, and has the wristband replaced."""
+"""Charges for what a guest spent with a wristband before it was replaced."""
 
 import pytest
 
 from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.rules import RULES_ACCOUNTS
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.views.payable import Hold
-from mesh.payments.views.wristbands.cases import cases_of
-from mesh.payments.views.wristbands.charges import draft_charge, follow_decision
-from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.resolution import CannotResolve
-from tests.support.factory import LogWriter, Wristband
+from tests.support.factory import LogWriter
 from tests.support.histories.adjustments import fill
-from tests.support.histories.clone_case import VENUE, ClonedWristband
+from tests.support.histories.clone_case import VENUE
 from tests.support.histories.disputes import BROKEN
-from tests.support.histories.payouts import PayingOffice
-
-HOUR_MS = 3_600_000
-
-
-class Scene(PayingOffice, ClonedWristband):
-    """Bar A sells before the replacement, and Bar B after it."""
-
-    def __init__(self, sales=3, **options):
-        super().__init__(**options)
-        self.old, self.new, self.other = (Wristband(VENUE, number) for number in (2, 3, 4))
-        self.old.issue(self.till, 15000)
-        self.till.time_ms += HOUR_MS
-        self.bar_b.time_ms += 2 * HOUR_MS
-        self.reissue = self.new.reissue(self.till, self.old, 15000)
-        self.sales = [self.old.sell(self.bar_a, 4500) for _ in range(sales)]
-
-    def sign(self, charge, by=None):
-        for adjustment in charge.adjustments if charge else ():
-            (by or self.office).append(Kind.MANAGER_ADJUSTMENT, adjustment.encode())
-        return charge
-
-    def charge(self, amount_minor=None, *, band=None, by=None, without=()):
-        source = self.replica(without=without).source
-        return self.sign(draft_charge(source, (band or self.old).card, source.document(), amount_minor), by)
-
-    def resolve(self, action, tap):
-        source = self.replica().source
-        charge = follow_decision(source, self.case(), self.draft(action, tap), source.document())
-        self.decide(action, tap)
-        self.sign(charge)
-
-    def case(self):
-        return next(cases_of(self.replica().source, self.old.card))
-
-    def balances(self):
-        return [*(self.replica().account(band).balance_minor for band in (self.old, self.new, self.other))]
-
-    def offer(self, band=None):
-        payable = self.payable(band or self.new)
-        return payable.amount_minor, payable.held_back_minor
-
-    def needs_decision(self):
-        return assess_replaced(self.replica().views.cards, self.old.card).needs_decision
+from tests.support.histories.replacement import ReplacementScene as Scene
 
 
 def test_only_purchases_from_before_the_replacement_are_held_back_and_charged():
@@ -117,8 +71,8 @@ def test_a_late_purchase_reopens_the_case_for_its_own_amount():
     assert (scene.offer(), scene.case().resolution) == ((14300, 700), None)
 
 
-def test_voided_and_untrusted_purchases_go_back_to_the_guest():
-    scene = Scene()
+def test_under_rules_5_a_charge_returns_voided_and_untrusted_purchases():
+    scene = Scene(rules=RULES_ADJUSTMENTS)
     scene.charge()
     scene.old.void(scene.bar_a, scene.sales[0])
     assert scene.balances() == [4500, 1500, 0] and scene.needs_decision()
@@ -132,7 +86,7 @@ def test_voided_and_untrusted_purchases_go_back_to_the_guest():
 
 @pytest.mark.parametrize("found_minor", [0, 4500, 6000])
 def test_a_finders_purchase_does_not_hide_a_void(found_minor):
-    scene = Scene()
+    scene = Scene() if found_minor else Scene(rules=RULES_ADJUSTMENTS)
     scene.charge()
     scene.old.void(scene.bar_a, scene.sales[0])
     scene.old.sell(scene.bar_b, found_minor)
@@ -153,7 +107,7 @@ def test_a_void_that_a_till_has_moved_to_the_guest_is_not_refunded_again():
 
 @pytest.mark.parametrize("moved_minor", [15000, 1500])
 def test_a_charge_follows_a_further_reissue(moved_minor):
-    scene = Scene()
+    scene = Scene(rules=RULES_ADJUSTMENTS)
     scene.other.reissue(scene.till, scene.new, moved_minor)
     assert scene.offer(scene.other) == (1500, moved_minor - 1500)
     scene.charge()

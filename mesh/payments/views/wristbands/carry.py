@@ -1,0 +1,103 @@
+"""Carry a replaced wristband's balance over to its replacement (accounting rules version 6, docs/spec/cases.md).
+
+A reissue moves the balance that its till knew of. Whatever the old account gains or loses later follows the guest:
+
+* A positive balance is carried over, unless the history has a gap, which may hide the purchases that spent it.
+* An overdraft is carried over as far as the office caused it. Purchases may be a finder's, so a manager decides about
+  those (:mod:`mesh.payments.views.wristbands.replacements`).
+
+Nothing is signed for this: like the rest of an account, it depends only on the set of entries.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import replace
+
+from mesh.core.kinds import Operation
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import decode_record, record_hash
+from mesh.payments.views.wristbands.account import CarryOver, WristbandAccount
+from mesh.payments.views.wristbands.adjustments import settled_records
+from mesh.payments.views.wristbands.payouts import in_doubt_minor
+from mesh.payments.views.wristbands.reissues import disposed_minor, outgoing_reissues, transferred_minor
+from mesh.payments.views.wristbands.replacements import rejected_reissues, replacements, with_predecessors
+from mesh.payments.views.wristbands.witnesses import Wristbands
+
+
+def has_reissue(transactions: Iterable[Transaction]) -> bool:
+    return any(txn.operation in {Operation.REISSUE, MOVED_AWAY} for txn in transactions)
+
+
+def carry_over(cards: Wristbands, card: bytes) -> WristbandAccount:
+    """Return a wristband's account with what its reissues carry in and out."""
+    account = cards.own_account(card)
+    if cards.rules() < RULES_GUEST_ACCOUNTS or not has_reissue(account.counted):
+        return account
+    accounts = {member: cards.own_account(member) for member in with_predecessors(cards, card)}
+    routes = {old: route for old, own in accounts.items() if (route := _find_route(cards, old, own))}
+    awaited = Counter(new for new, _ in routes.values())
+    ready = [old for old in routes if not awaited[old]]
+    for old in ready:  # Oldest first. Wristbands that replace each other in a circle never become ready.
+        new, reissue = routes[old]
+        amount_minor = _carried_minor(cards, old, accounts[old], new)
+        accounts[old] = _add(accounts[old], CarryOver(reissue, new, -amount_minor))
+        if new in accounts:
+            arrival = reissue._replace(operation=Operation.REISSUE)
+            accounts[new] = _add(accounts[new], CarryOver(arrival, old, amount_minor))
+        awaited[new] -= 1
+        if new in routes and not awaited[new]:
+            ready.append(new)
+    return accounts[card]
+
+
+def without_carry_over(account: WristbandAccount) -> WristbandAccount:
+    carried_minor = sum(one.amount_minor for one in account.carried)
+    return replace(account, balance_minor=account.balance_minor - carried_minor, carried=())
+
+
+def spent_from_invalid_reissues(cards: Wristbands, card: bytes, but_for: bytes = b"") -> int:
+    """Sum the overdrafts of the replacements whose reissue has become invalid, so that this account regained it."""
+    invalid = [txn for txn in cards.own_account(card).uncounted if txn.operation == MOVED_AWAY]
+    others = (new for new in replacements(cards, card, invalid) if new != but_for)
+    return sum(max(0, -cards.own_account(new).balance_minor) for new in others)
+
+
+def _add(account: WristbandAccount, carried: CarryOver) -> WristbandAccount:
+    if not carried.amount_minor:
+        return account
+    balance_minor = account.balance_minor + carried.amount_minor
+    return replace(account, balance_minor=balance_minor, carried=(*account.carried, carried))
+
+
+def _find_route(cards: Wristbands, card: bytes, account: WristbandAccount) -> tuple[bytes, Transaction] | None:
+    """Return the first replacement that no manager has rejected, and its reissue."""
+    reissues, rejected = outgoing_reissues(account), rejected_reissues(account)
+    virtual = set(map(cards.virtual_record, reissues))
+    for reissue in sorted(reissues, key=lambda txn: (txn.consumed in virtual, txn.entry_id)):
+        (new,) = replacements(cards, card, [reissue])
+        if reissue not in rejected and any(txn.entry_id == reissue.entry_id for txn in cards.own_account(new).counted):
+            return new, reissue
+    return None
+
+
+def _carried_minor(cards: Wristbands, card: bytes, account: WristbandAccount, new: bytes) -> int:
+    if account.balance_minor <= 0:
+        return -max(0, min(-account.balance_minor, disposed_minor(account) - transferred_minor(account)))
+    if _has_gap(cards, card, account):
+        return 0
+    withheld_minor = in_doubt_minor(account.payouts) + spent_from_invalid_reissues(cards, card, new)
+    return max(0, account.balance_minor - withheld_minor)
+
+
+def _has_gap(cards: Wristbands, card: bytes, account: WristbandAccount) -> bool:
+    """Return True if a valid tap consumed a record that no trusted tap, abort, adjustment or reissue explains."""
+    fills = [signed.body for signed in account.adjustments if signed.body.gap is not None]
+    known = {BLANK, *settled_records(account), *(fill.subject for fill in fills)}
+    known.update(record_hash(record)[:HASH_PREFIX_BYTES] for record in cards.trusted_records(card))
+    known.update(map(cards.virtual_record, outgoing_reissues(account)))
+    writes = ((txn, decode_record(written).seq) for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY)
+    known.update(txn.consumed for txn, seq in writes if any(fill.covers(txn.consumed, seq - 1) for fill in fills))
+    return any(txn.consumed not in known and not cards.given_up_by(txn.consumed) for txn in account.counted)
