@@ -187,7 +187,7 @@ components:
             charged.
         amount:
           type: integer
-          description: Negative for `void`, `refund`, `payout`, `bank_payout`, and `reissue` on the replaced wristband; 0 for an invalid tap.
+          description: Negative for `void`, `refund`, `payout`, `bank_payout`, and `reissue` on the replaced wristband; 0 for an invalid tap. A `reissue` is revised when more or less money follows the guest.
         bar: {type: string, description: "The name of the signing device; empty for a `loss`. For an `adjustment`, its bar, till or trader, if any."}
         time: {$ref: "#/components/schemas/Time"}
         wristband: {type: string, pattern: "^([0-9a-f]{16})?$", description: The wristband's id. A reissue gives the guest a new one. Only an `adjustment` can have none.}

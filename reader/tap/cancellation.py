@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from reader.orders.intent import Intent, next_basket
+from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import split
 from reader.payments.top_up_voids import as_paid_top_up
@@ -14,6 +14,7 @@ from reader.tap.events import Show, TapNotice
 from reader.tap.payment_flow import announce_aborted_order, await_rest, complete_sale
 from reader.tap.phases import Armed, Idle
 from reader.tap.state import TapContext, TapState, Transition, notify, order_notice
+from reader.wristbands.authorisation import PresentedWristband
 
 
 def can_cancel(order: CheckoutOrder | None, *, is_armed: bool) -> bool:
@@ -44,6 +45,17 @@ def cancel_partial_order(state: TapState, context: TapContext) -> Transition:
         return notify(replace(state, phase=Armed(basket, context.now_us)), TapNotice.VOID_ARMED, basket)
     state, torn_voids = _remove_torn_voids(replace(state, phase=Idle(), partial=None), taps)
     return state, (events.AbortOrder(order, torn_voids), *announce_aborted_order(order))
+
+
+def refund_to_replacement(
+    state: TapState, basket: Basket, presented: PresentedWristband, context: TapContext
+) -> Transition | None:
+    """Refund a whole payment in the ledger if this wristband has replaced the one that paid. Otherwise return None."""
+    order = basket.order
+    if order is None or not (order.refunds_due and order.refunds_due[0].written_hash):
+        return None
+    is_replacement = presented.settlement.inherits_from(order.refunds_due[0].card)
+    return _continue_refund_in_ledger(state, order, context) if is_replacement else None
 
 
 def _continue_refund_in_ledger(state: TapState, order: CheckoutOrder, context: TapContext) -> Transition:

@@ -21,7 +21,7 @@ from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.kinds import Kind, Lane, Operation
 from mesh.device.own_logs import EntryDraft
 from mesh.payments.entries.aborted_credit import encode_aborted_credit
 from mesh.payments.entries.card_refund import CardRefund, RefundState
@@ -299,10 +299,11 @@ class Checkout:
 
     def _log_sightings(self) -> None:
         read, self._last_read = self._last_read, None
-        if read is None or Role.TILL not in self._identity.roles or self._sightings_logged >= SIGHTINGS_LOGGED_MAX:
+        if read is None or self._sightings_logged >= SIGHTINGS_LOGGED_MAX:
             return
         terms, event = self._venue.terms(), record_of(read[1][0]).event
-        records = self._venue.unexplained_records(*read) if terms is not None and terms.event == event else ()
+        is_of_event = terms is not None and terms.event == event
+        records = self._venue.unexplained_records(*read, self._identity.roles) if is_of_event else ()
         if records and not self._storage_obstacle():
             self._sightings_logged += len(records)
             self.pending.append(events.LogSightings(tuple(records)))

@@ -20,7 +20,7 @@ A tap that is interrupted between INTENT and COMMIT is *torn*. The rules (see al
    exception to rule 2 (:mod:`reader.tap.torn_credits`).
 7. A decline moves no money, and no other wristband pays that order unless staff re-arm it. If only an online check
    is outstanding, the order stays armed.
-8. The last sale can be voided only on the wristband that paid it.
+8. The last sale can be voided only on the wristband that paid it. For its replacement, it is refunded in the ledger.
 9. One order is armed at a time. Another order, `void`, an invalid command or :data:`ORDER_TIMEOUT_S` ends it, with a
    notice that names it, so that no guest pays for another. Once a write has begun, only `cancel` or the wristband
    itself ends the order.
@@ -48,6 +48,7 @@ from reader.payments.handler import Pay
 from reader.payments.top_up_voids import card_refund_after, refund_order
 from reader.payments.top_ups import tap_supplement, with_charge_status
 from reader.tap import approvals, cash_payouts, events, payment_flow, phases, spent_vouchers, torn_credits
+from reader.tap.cancellation import refund_to_replacement
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished, Writing
 from reader.tap.staff_actions import handle_staff_event, remind_if_armed
@@ -269,7 +270,8 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
     if basket.refund_method is not None:
         return state, (Show(armed_notice(basket)),)
     if basket.card not in {b"", presented.card}:
-        return notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
+        refund = refund_to_replacement(state, basket, presented, context)
+        return refund or notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
     if basket.order is not None and (removal := spent_vouchers.remove_spent_vouchers(state, basket.order, context)):
         return removal
     owed_minor = cash_payouts.owed_minor(basket, presented, context)

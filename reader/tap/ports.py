@@ -111,8 +111,8 @@ class TapVenue(Protocol):
         """Return True if a trusted device has read this record, but no entry commits or aborts its tap."""
         ...
 
-    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes]) -> Sequence[bytes]:
-        """Return the records that a till should log, given the current one and any previous one, as read."""
+    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role]) -> Sequence[bytes]:
+        """Return the records that a device with these roles logs, given the current one and any previous one."""
         ...
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:

@@ -12,7 +12,7 @@ from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Role
 from mesh.messages import _, join_with_word
 from mesh.payments.entries.card_refund import CardRefund
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.wristband_record import (
     NO_PARENT,
     RECORD_VERSION,
@@ -34,6 +34,7 @@ from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.tickets.duplicates import held_duplicates, shares_credit
 from mesh.payments.views.wristbands.adjustments import credited_top_ups
 from mesh.payments.views.wristbands.caps import TillTotals
+from mesh.payments.views.wristbands.carry import inherits_from
 from mesh.payments.views.wristbands.replacements import held_back_minor
 from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, read_card
@@ -111,9 +112,9 @@ class VenueViews:
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         return is_unposted_write(self._views.cards, card, record_hash)
 
-    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes]) -> Sequence[bytes]:
+    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role]) -> Sequence[bytes]:
         cards = self._views.cards
-        return unexplained_records(cards, card, on_chip) if cards.rules() >= RULES_ADJUSTMENTS else ()
+        return unexplained_records(cards, card, on_chip) if logs_sightings(roles, cards.rules()) else ()
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._views.vouchers.uses(number)
@@ -145,6 +146,7 @@ class VenueViews:
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
             exact_minor=partial(exact_balance, cards, record),
             held_back_minor=partial(held_back_minor, cards, card),
+            inherits_from=partial(inherits_from, cards, card),
             deducted_minor=deducted_minor(cards, record),
             credited_top_ups=credited_top_ups(cards.account(card)),
             omits_sales=self._is_metered,

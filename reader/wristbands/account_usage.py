@@ -11,11 +11,12 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
+from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.replacements import with_predecessors
-from mesh.payments.views.wristbands.statement import direct_amounts
+from mesh.payments.views.wristbands.statement import off_chip_minor
 from mesh.payments.views.wristbands.view import WristbandsView
 from reader.wristbands.unlogged_records import exact_balance
 
@@ -62,13 +63,14 @@ def usable_after(cards: WristbandsView, read: WristbandRecord | None, written: W
 
 
 def _excess_minor(cards: WristbandsView, record: WristbandRecord) -> int:
-    """While taps are missing, credits do not offset the debits, because a till may have written them to the chip."""
+    """While taps are missing, the chip is believed about them, as in the office's statement."""
     account = cards.account(record.card)
     has_aborted_credit = cards.has_aborted_credit(record.card) and cards.rules() >= RULES_ADJUSTMENTS
-    if not (account.adjustments or account.carried or has_aborted_credit):
+    is_replacement = cards.rules() >= RULES_GUEST_ACCOUNTS and has_reissue(account.counted)
+    if not (account.adjustments or is_replacement or has_aborted_credit):
         return 0
     if (exact_minor := exact_balance(cards, record)) is None:
-        return -sum(min(0, amount_minor) for amount_minor in direct_amounts(account))
+        return max(0, -off_chip_minor(account))
     return max(0, record.balance - exact_minor)
 
 

@@ -281,14 +281,14 @@ def _check_duplicates(tap: TapRequest, presented: PresentedWristband, terms: Ven
     free_minor = max(0, presented.usable_minor - settlement.duplicate_minor)
     if is_cash and not tap.is_top_up_void:
         if settlement.shares_credit():
-            text = _("Do not pay out. Send the guest to the office: a ticket's credit was loaded twice.")
+            text = _("Do not pay out. Send the guest to the office: a ticket's credit was cancelled or loaded twice.")
             return TapRefusal(DeclineReason.DUPLICATE_CREDIT, text, _("Please ask at the office."), charge_status="")
         if settlement.may_have_duplicate(presented.usable_minor):
             text = _("Do not pay out yet. Try again once the tills have synced: this may be ticket credit.")
             attendee = _("Your wristband cannot be checked right now. Please come back later, or ask at the office.")
             return TapRefusal(DeclineReason.TICKET_UNCONFIRMED, text, attendee, charge_status="")
     elif settlement.duplicate_minor and tap.total_minor > free_minor:
-        text = _("Only {amount} is left: a ticket's credit was loaded twice.").format(
+        text = _("Only {amount} is left: a ticket's credit was cancelled or loaded twice.").format(
             amount=terms.currency.format(free_minor)
         )
         return TapRefusal(DeclineReason.DUPLICATE_CREDIT, text, sentences(text, _("Please ask at the office.")))

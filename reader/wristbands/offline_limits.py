@@ -83,6 +83,8 @@ class SettlementStatus:
     """The tap ids of the unfinished top-ups that a manager has credited."""
     held_back_minor: Callable[[], int] = field(default=lambda: 0, compare=False, repr=False)
     """Looks up what a payout must leave until a manager has decided about a previous wristband."""
+    inherits_from: Callable[[bytes], bool] = field(default=lambda old: False, compare=False, repr=False)
+    """Looks up whether it has replaced another wristband, so that a refund to that one reaches this account."""
     omits_sales: bool = False
     """True if this device is behind a metered uplink, so that `account_minor` lacks other sites' sales."""
     may_be_forged: bool = False

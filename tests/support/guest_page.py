@@ -12,6 +12,7 @@ from gateway.guest_page.server import GuestServer, open_site
 from gateway.guest_page.settings import Organiser, make_settings
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.chain import KnownHead, encode_batch
+from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.office.payouts.guest_page import claim_key
 from mesh.office.state import load_office
@@ -27,9 +28,10 @@ from mesh.payments.entries.bank_payout import (
 from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.payments.entries.night import CloseBody
 from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, derive_tap_id
 from mesh.payments.formats.access_code import access_code
-from mesh.payments.views.config.automerge_document import ConfigFields
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
@@ -80,8 +82,15 @@ class GuestEvent(ExitStack):
         with closing(BatchStore(self.office / MANAGER_DIRECTORY / OWN_FILE, Durability.PROCESS, read_only=True)) as own:
             runs = [(log.log_id, entries) for log in own.logs() for entries in own.runs(log.log_id)]
         self.ledger.accept([OfferedBatch(log_id, len(entries), encode_batch(entries)) for log_id, entries in runs])
+        stored = (decode_entry(data) for _, entries in runs for data in entries)
+        self._changes = [entry.body for entry in stored if entry.kind == Kind.VENUE_CHANGE]
         self.site = None
         self.upload()
+
+    def use_rules(self, rules):
+        if rules != RULES_LATEST:
+            change = make_change(self._changes, self.manager.log_id, ConfigEdit(rules=rules))
+            self.manager.append(Kind.VENUE_CHANGE, change)
 
     def open_page(self):
         """Open the page in this process, with a clock that stands still between the night and the payouts."""

@@ -123,5 +123,5 @@ def export(file: Path, venue: Path, *, cancelled: bool, decimal_comma: bool) -> 
 )
 @signing_options
 def charge(keep: str, **options: Any) -> None:
-    """Deduct the credit that was loaded twice. What was already spent is the venue's loss."""
+    """Deduct the credit that was loaded twice or cancelled. What was already spent is the venue's loss."""
     sign_plan(partial(plan_charges, keep=keep), **options)

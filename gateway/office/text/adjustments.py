@@ -33,6 +33,7 @@ _DOUBTS: Final = {
     Doubt.UNKNOWN_WRITER: "Another device could have made them",
     Doubt.UNKNOWN_AMOUNT: "The amount is an estimate",
     Doubt.UNKNOWN_OPERATION: "They could be sales or cash",
+    Doubt.UNKNOWN_CREDIT: "It could be cash, ticket credit or a replacement",
     Doubt.UNKNOWN_NIGHT: "The night, and so the trader, is unknown",
     Doubt.UNFINISHED: "Interrupted top-up: accept if it was paid",
 }
@@ -93,6 +94,11 @@ def plan_notes(plan: AdjustmentPlan) -> Iterator[str]:
         cause = "A bar changed hands, and the table shows only the earliest possible night. To say which it was, "
         yield advise(cause, SettleMissingTaps(), choice, ".")
         yield advise("If one guest paid both traders, choose either night, and then ", CorrectAmount(), ".")
+    if Doubt.UNKNOWN_CREDIT in doubts:
+        ticket = option("add --count-as ticket", "count it as ticket credit")
+        cause = "Check that till's drawer and ask its staff. Accept a top-up that was paid. For a ticket, "
+        yield advise(cause, ticket, ", but reject it if that ticket was loaded again.")
+        yield advise("Accept a replacement, and move the old wristband's balance to that till: ", CorrectAmount(), ".")
     if doubts - {Doubt.IN_SERVICE, Doubt.UNKNOWN_NIGHT, Doubt.UNKNOWN_OPERATION}:
         choices = option(" with --decide accept, sales-only or reject", " with a decision")
         yield advise("For the taps in doubt, ", SettleMissingTaps(), choices, ".")

@@ -93,7 +93,7 @@ def books_tables(books: TicketBooks) -> Iterator[Table]:
             "  Held back, not charged yet": books.open_minor,
             "+ Deducted": books.duplicate_minor - books.open_minor - books.lost_minor,
             "+ Lost": books.lost_minor,
-            "= Loaded twice": books.duplicate_minor,
+            "= Loaded twice or cancelled": books.duplicate_minor,
         }
         yield Table("Duplicates", 1, [("", "Amount"), *_rows(amounts, books)])
     loads = [
@@ -105,7 +105,7 @@ def books_tables(books: TicketBooks) -> Iterator[Table]:
         )
         for one in books.double_loads
         for till, load in one.loads
-        if one.duplicate.amount_minor
+        if one.duplicate.amount_minor > one.duplicate.cancelled_minor
     ]
     yield from _table("Loaded twice", 6, ("Ticket", "Till", "Time", "Wristband", "Log and entry", "", "Amount"), loads)
     cancelled = sorted(
@@ -147,7 +147,7 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
             "Up to that much is wrongly listed as never loaded, or was loaded twice unnoticed."
         )
     if any(one.duplicate.open_minor for one in books.double_loads):
-        yield advise("To settle the duplicates, ", ChargeDuplicates(), ".")
+        yield advise("To settle the duplicate and cancelled credit, ", ChargeDuplicates(), ".")
 
 
 def books_document(books: TicketBooks) -> dict[str, Any]:

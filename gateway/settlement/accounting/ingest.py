@@ -44,7 +44,8 @@ from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX, BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_MAX
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
 from mesh.payments.entries.fields import TIME_MS
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS
+from mesh.payments.entries.rules import RULES_BANK_PAYOUTS
+from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.tap_body import AbortBody, decode_abort
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.payments.views.quota_text import quota_problem
@@ -110,14 +111,10 @@ class LedgerIngest:
 
     @property
     def sightings(self) -> SightingsView:
-        """The records that tills have logged. They post nothing, so they are loaded only when first needed."""
+        """The records that readers have logged. They post nothing, so they are loaded only when first needed."""
         if self._sightings is None:
             logs = self._logs
-            view = SightingsView(
-                Tables(),
-                lambda entry: not logs.contexts[entry.log].is_contested(entry.seq, entry.entry_id),
-                lambda: logs.rules_version() >= RULES_ADJUSTMENTS,
-            )
+            view = SightingsView(Tables(), self._counts_sighting)
             for log, entry in logs.sighting_entries():
                 for seen in classify_entries(
                     log, [(entry.seq, entry.id, entry.kind, entry.body)], self._root
@@ -125,6 +122,11 @@ class LedgerIngest:
                     view.add(*seen)
             self._sightings = view
         return self._sightings
+
+    def _counts_sighting(self, entry: EntryPosition) -> bool:
+        log = self._logs.contexts[entry.log]
+        is_recognised = logs_sightings(log.author.selling_roles, self._logs.rules_version())
+        return is_recognised and not log.is_contested(entry.seq, entry.entry_id)
 
     def _load_decisions(self) -> None:
         """Read the managers' decisions and payouts, and have the next upload recompute the decided wristbands.

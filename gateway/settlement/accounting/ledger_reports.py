@@ -40,6 +40,7 @@ from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.scope import WHOLE_EVENT, Scope
 from mesh.payments.views.night.shifts import RegisterShift
 from mesh.payments.views.register.sales import product_names
+from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.caps import CapViolation
 from mesh.payments.views.wristbands.cases import assess_cases, read_tap, status_of
@@ -268,6 +269,13 @@ class LedgerReports:
     def holdings(self, tables: Tables | None = None) -> LedgerHoldings:
         """Return the logs as the input of the night report. `tables` may come from a checkpoint."""
         return LedgerHoldings(self._rows, self._logs, self._ingest.usage.quotas, tables)
+
+    def tickets(self) -> TicketsView:
+        """Return the ticket credit. If any was imported, this folds every entry."""
+        holdings = self.holdings()
+        if any(self._logs.manager_entries({Kind.TICKET_LIST})):
+            holdings.fold_all()
+        return holdings.views.tickets
 
     def cases(self) -> LedgerCases:
         """Return the ledger as a source of double-spend cases."""

@@ -16,7 +16,7 @@ from gateway.settlement.accounting.rows import ForkedRow, HeadRow, LedgerDamaged
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import NO_PREV, Entry, Position, decode_entry
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
@@ -147,7 +147,7 @@ class LedgerLogs:
         return self._entries(logs, kinds)
 
     def sighting_entries(self) -> Iterator[tuple[LedgerLog, Entry]]:
-        logs = (log for log in self.by_id.values() if log.lane is Lane.CONTROL and Role.TILL in log.certificate.roles)
+        logs = (log for log in self.by_id.values() if log.lane is Lane.CONTROL and log.certificate.roles & SELLING)
         return self._entries([log for log in logs if not is_acknowledgement_log(log.genesis)], {Kind.SIGHTING})
 
     def _entries(self, logs: Collection[LedgerLog], kinds: Collection[int]) -> Iterator[tuple[LedgerLog, Entry]]:

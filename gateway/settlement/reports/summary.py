@@ -23,6 +23,8 @@ from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.night.wristbands import TapReader, WristbandFindings
 from mesh.payments.views.sales.takings import sum_takings
+from mesh.payments.views.tickets.duplicates import all_duplicates
+from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.losses import LossAccount
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
@@ -39,6 +41,10 @@ class ClosingSummary:
     """The loads of credit that was bought with tickets, including duplicates."""
     duplicate_credit_minor: int = 0
     """The duplicates among them that a manager has settled. Nobody paid for those."""
+    uncharged_credit_minor: int = 0
+    """The duplicate or cancelled credit that still counts as paid in, because no manager has charged it."""
+    unloaded_credit_minor: int = 0
+    """Credit that was paid in the ticket shop and never loaded. The shop refunds it, so it is in no total."""
     adjusted_top_ups_minor: int
     """The top-ups of managers' adjustments, which state no payment method."""
     credited_top_ups_minor: int
@@ -122,6 +128,7 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     return ClosingSummary(
         **_common_fields(config, reports.takings(), ledger.payouts.all()),
         **_unattributed_fields(reports.missing_taps(), [*in_suspense, accounts[Account.MOVED], untrusted_minor]),
+        **_ticket_fields(reports.tickets()),
         credited_top_ups_minor=reports.credited_top_ups(),
         untrusted_top_ups_minor=untrusted_minor,
         sold_minor=-accounts[Account.VENUE_SALES],
@@ -156,6 +163,7 @@ def replica_summary(
     return ClosingSummary(
         **_common_fields(config, takings, holdings.views.cards.payouts.all()),
         **_unattributed_fields(missing, [*in_suspense, untrusted_minor, missing_sales_minor]),
+        **_ticket_fields(holdings.views.tickets),
         credited_top_ups_minor=totals.credited_top_ups_minor,
         untrusted_top_ups_minor=untrusted_minor,
         sold_minor=taken.sold_minor - taken.refunded_minor,
@@ -196,6 +204,13 @@ def _common_fields(config: VenueConfig, takings: TakingsReport, payouts: Iterabl
         "pending_minor": by_state[PayoutState.PENDING],
         "returned_minor": by_state[PayoutState.RETURNED],
         "in_doubt_minor": by_state[PayoutState.IN_DOUBT],
+    }
+
+
+def _ticket_fields(tickets: TicketsView) -> dict[str, Any]:
+    return {
+        "uncharged_credit_minor": sum(max(0, one.open_minor) for one in all_duplicates(tickets)),
+        "unloaded_credit_minor": sum(one.unloaded_minor for one in tickets.all()),
     }
 
 

@@ -9,7 +9,7 @@ from gateway.settlement.reports.summary import ClosingSummary
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.night.remedies import at_office
 from mesh.payments.views.register.sales import format_plain_amount
-from mesh.remedies import SettleMissingTaps, advise
+from mesh.remedies import ChargeDuplicates, SettleMissingTaps, advise
 
 
 def paid_in_rows(summary: ClosingSummary) -> dict[str, int]:
@@ -19,7 +19,7 @@ def paid_in_rows(summary: ClosingSummary) -> dict[str, int]:
         "  Top-ups in cash": summary.cash_top_ups_minor,
         "+ Top-ups by card": summary.card_top_ups_minor,
         **_term("Ticket credit loaded", summary.ticket_top_ups_minor),
-        **_term("Ticket credit loaded twice", -summary.duplicate_credit_minor),
+        **_term("Ticket credit loaded twice or cancelled", -summary.duplicate_credit_minor),
         **_term("Missing top-ups and corrections", summary.adjusted_top_ups_minor),
         **_term("Top-ups after a revoked till's cutoff", -summary.untrusted_top_ups_minor),
         **_term(f"Top-ups {action} by a manager", summary.credited_top_ups_minor),
@@ -53,6 +53,8 @@ def information_rows(summary: ClosingSummary) -> dict[str, int]:
         "Transfers returned by the bank": summary.returned_minor,
         "Payouts in doubt, counted as owed": summary.in_doubt_minor,
         "Reissued after a payout, counted as owed and lost": summary.paid_before_reissue_minor,
+        "Ticket credit never loaded, to refund in the shop": summary.unloaded_credit_minor,
+        "Ticket credit loaded twice or cancelled, not charged yet": summary.uncharged_credit_minor,
         "At risk in open cases": summary.at_risk_minor,
         "Debits not synced, still counted as owed": summary.unsynced_debits_minor - deducted_minor,
         "Credits not synced, not counted as owed": summary.unsynced_credits_minor - added_minor,
@@ -67,6 +69,8 @@ def verdict(summary: ClosingSummary) -> str:
     if summary.has_unattributed:
         advice = "Some money is not attributed: taps are missing or in suspense. If no device can still sync them, "
         return advise(advice, at_office(SettleMissingTaps()))
+    if summary.uncharged_credit_minor:
+        return advise("Nobody has paid for some of the ticket credit. To settle it, ", at_office(ChargeDuplicates()))
     return "The totals agree so far." if summary.finality.is_provisional else "The totals agree."
 
 

@@ -8,7 +8,6 @@ from enum import StrEnum
 from pathlib import Path
 from typing import NamedTuple
 
-from mesh.core.kinds import Role
 from mesh.office.manager import manager_holdings
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.orders import ShopOrders, load_orders
@@ -16,11 +15,10 @@ from mesh.office.tickets.shop_list import Place
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.provisional import find_finality
-from mesh.payments.views.ticket_tills import loading_tills, tills_in_service
+from mesh.payments.views.ticket_tills import loading_tills, lost_tills, tills_in_service
 from mesh.payments.views.tickets.credit import SignedLoad, TicketCredit
-from mesh.payments.views.tickets.duplicates import Duplicate, all_duplicates
+from mesh.payments.views.tickets.duplicates import Duplicate, all_duplicates, find_duplicates
 from mesh.payments.views.wristbands.losses import LossReason, explain_losses
 from mesh.payments.views.wristbands.number import wristband_number
 
@@ -134,17 +132,13 @@ class _RefundSafety:
         self.acks = [(till.name, views.tickets.acknowledged(till.serial)) for till in tills_in_service(views)]
         self._has_ended = views.closes.last_night() is not None
         self._is_final = self._has_ended and not find_finality(holdings).is_provisional
-        parts = (part for night in find_nights(views) for part in night.devices)
-        gone = {*views.trust.revocations.serials(), *(part.device.serial for part in parts if part.write_off)}
-        self.gone = [
-            (one.name, views.tickets.acknowledged(one.serial))
-            for one in views.devices.all()
-            if one.serial in gone and Role.TILL in one.roles  # The choice of tills may have changed since.
-        ]
+        self.gone = [(till.name, views.tickets.acknowledged(till.serial)) for till in lost_tills(views)]
+        self._tickets = views.tickets
 
     def obstacle(self, credit: TicketCredit, fate: Fate) -> str:
         if fate is Fate.CANCELLED:
-            return f"it was loaded onto {', '.join(wristband_number(load.body.card) for load in credit.loads)}"
+            numbers = ", ".join(wristband_number(load.body.card) for load in credit.loads)
+            return "" if self._is_final and self._is_deducted(credit) else f"it was loaded onto {numbers}"
         if credit.interrupted:
             return "an interrupted tap may have loaded it"
         if fate is Fate.NEVER_LOADED and not self._is_final:
@@ -161,6 +155,14 @@ class _RefundSafety:
         if not self._is_final and (names := unconfirmed(self.acks)):
             return f"not confirmed by {names}"
         return (names := unconfirmed(self.gone)) and f"a lost or revoked till may have loaded it: {names}"
+
+    def _is_deducted(self, credit: TicketCredit) -> bool:
+        """Return True if charges have taken all of the cancelled credit back, and overdrawn no wristband."""
+        found = find_duplicates(self._tickets, credit.ticket)
+        charges = [charge for one in found for charge in one.charges]
+        is_covered = all(self._tickets.cards.account(charge.card).balance_minor >= 0 for charge in charges)
+        due_minor = credit.cancelled_minor + credit.duplicate_minor
+        return is_covered and -sum(charge.wristband_minor for charge in charges) >= due_minor
 
 
 def _shop_items(credit: TicketCredit, orders: ShopOrders, safety: _RefundSafety) -> Iterator[ShopItem]:

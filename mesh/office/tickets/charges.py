@@ -22,8 +22,8 @@ def plan_charges(holdings: Holdings, keep: str = "") -> AdjustmentPlan:
     views, kept = holdings.views, b""
     if keep:
         kept = find_wristband(keep, views.cards.known_cards())
-        if not any(map(views.tickets.repeated_tickets_of, with_predecessors(views.cards, kept))):
-            raise CannotAdjust(f"wristband {wristband_number(kept)} has no credit that was loaded twice")
+        if not any(map(views.tickets.doubtful_tickets_of, with_predecessors(views.cards, kept))):
+            raise CannotAdjust(f"wristband {wristband_number(kept)} has no credit that was loaded twice or cancelled")
     drafts, notes, charged = list[ManagerAdjustment](), list[str](), Counter[bytes]()
     for duplicate in (one for one in all_duplicates(views.tickets, kept) if one.open_minor):
         charge = _draft(holdings, duplicate, charged)

@@ -9,7 +9,7 @@ from mesh.core.text import format_count
 from mesh.office.manager import manager_holdings
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.ticket_tills import loading_tills
+from mesh.payments.views.ticket_tills import loading_tills, lost_tills
 from mesh.remedies import advise, option
 
 
@@ -36,18 +36,21 @@ class TicketExposure(NamedTuple):
             return []
         if self.tills < 2:
             tills = format_count(self.tills, "till")
-            return [f"Ticket credit: {tills} may load it. Once every till knows that, none can be loaded twice."]
+            risk = "a ticket can be loaded twice only if that till is lost before it has synced its load"
+            return [f"Ticket credit: {tills} may load it. Once every till knows that, {risk}."]
         text = (
-            f"Ticket credit: {self.tills} tills may load it. While they are disconnected, one ticket can cost "
-            f"({self.tills} - 1) x {currency.format(self.largest_minor)} = {currency.format(self.per_ticket_minor)}, "
-            f"and all tickets {currency.format(self.total_minor)}. To lower that, allow fewer tills"
+            f"Ticket credit: {self.tills} tills may load it, counting lost ones. While they are disconnected, one "
+            f"ticket can cost ({self.tills} - 1) x {currency.format(self.largest_minor)} = "
+            f"{currency.format(self.per_ticket_minor)}, and all tickets {currency.format(self.total_minor)}. "
+            "To lower that, allow fewer tills"
         )
         return [advise(text, option(" with 'tapmesh venue edit --ticket-tills'", " to load it"), ".")]
 
 
 def ticket_exposure(views: DeviceViews) -> TicketExposure:
     amounts = [credit.imported_minor for credit in views.tickets.imported()]
-    return TicketExposure(len(loading_tills(views)), max(amounts, default=0), sum(amounts))
+    tills = {till.log_key for till in (*loading_tills(views), *lost_tills(views))}
+    return TicketExposure(len(tills), max(amounts, default=0), sum(amounts))
 
 
 def read_ticket_exposure(venue: Path) -> TicketExposure:

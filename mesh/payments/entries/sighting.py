@@ -1,4 +1,4 @@
-"""SIGHTING: a record that a till read from a wristband, and that none of its stored entries explains.
+"""SIGHTING: a record that a reader or till read from a wristband, and that none of its stored entries explains.
 
 The body is ``[record]``, with the record's signature or MAC. The entry moves no money. It shows a missing tap although
 no later tap reads the record, as after a cash payout at a till that was then destroyed.
@@ -6,20 +6,28 @@ no later tap reads the record, as after a cash payout at a till that was then de
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 from mesh.core.codec import decode_array, encode
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.payments.entries.definition import TILLS, EntryDefinition
+from mesh.payments.entries.definition import EntryDefinition
 from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.tap import show_record
 from mesh.payments.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, decode_record
 
 
 class BadSighting(PeerError):
     """Malformed SIGHTING entry body."""
+
+
+def logs_sightings(roles: Collection[Role], rules: int) -> bool:
+    """Return True if the sightings of a device with these roles count under this version of the accounting rules."""
+    is_reader = Role.READER in roles and rules >= RULES_GUEST_ACCOUNTS
+    return is_reader or (Role.TILL in roles and rules >= RULES_ADJUSTMENTS)
 
 
 def encode_sighting(sealed: bytes) -> bytes:
@@ -37,4 +45,4 @@ def decode_sighting(body: bytes) -> bytes:
             raise BadSighting("a SIGHTING body must be [record], with its signature or MAC")
 
 
-SIGHTING: Final = EntryDefinition(Kind.SIGHTING, Lane.CONTROL, decode_sighting, show_record, TILLS)
+SIGHTING: Final = EntryDefinition(Kind.SIGHTING, Lane.CONTROL, decode_sighting, show_record, SELLING)

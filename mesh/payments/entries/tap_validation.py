@@ -72,6 +72,10 @@ class LogAuthor:
     log_key: bytes
     """The author's public key. Compare this for identity, because a 4-byte key id can be brute-forced."""
 
+    @property
+    def selling_roles(self) -> set[Role]:
+        return {REQUIRED_ROLE[operation] for operation in self.operations}
+
 
 def author_of(certificate: DeviceCertificate) -> LogAuthor:
     return LogAuthor(key_id(certificate.log_key), allowed_operations(certificate.roles), certificate.log_key)

@@ -120,7 +120,7 @@ def _emit_double_spend(notice: notices.DoubleSpendDetected, device: Device, outp
 def _emit_duplicate_credit(ticket: bytes, device: Device, output: Output) -> None:
     with device.views.changing:
         loads, duplicates = device.views.tickets.credit(ticket).loads, find_duplicates(device.views.tickets, ticket)
-    if not (open_minor := sum(max(0, duplicate.open_minor) for duplicate in duplicates)):
+    if not (open_minor := sum(max(0, one.open_minor - one.cancelled_minor) for one in duplicates)):
         return
     fields: list[dict[str, Json]] = [load.fields(author_name(device, load.log_id)) for load in loads]
     places = " and ".join(

@@ -14,6 +14,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation, Role
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.device_views import DeviceViews
@@ -21,7 +22,8 @@ from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.scope import NightIndex
-from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, unfinished_top_ups
+from mesh.payments.views.night.sign_off import lost_serials
+from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, listed_top_ups, unfinished_top_ups
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import superseding
 from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
@@ -39,6 +41,8 @@ class Doubt(StrEnum):
     UNKNOWN_WRITER = "unknown_writer"
     UNKNOWN_AMOUNT = "unknown_amount"
     UNKNOWN_OPERATION = "unknown_operation"
+    UNKNOWN_CREDIT = "unknown_credit"
+    """A till's credit may be a ticket's or a replacement, for which it took no money."""
     UNKNOWN_NIGHT = "unknown_night"
     """The bar changed hands in the nights in question. This needs a night, not a verdict."""
     UNFINISHED = "unfinished"
@@ -113,8 +117,9 @@ class TapSearch:
         self._devices = {device.serial: device for device in views.devices.all()}
         sign_offs = [one.body for one in views.closes.sign_offs() if one.body.type is not SignOffType.CLOSED]
         revoked = views.trust.revocations.serials()
+        self._with_unfinished = {one.tap.card for one in listed_top_ups(views).values()}
         self._named = {device.serial for device in given_up}
-        gone = {*self._named, *revoked, *(one.serial for one in sign_offs if one.type is not SignOffType.WRITTEN_OFF)}
+        gone = self._named | lost_serials(views, self._nights)
         self._given_up = gone | {one.serial for one in sign_offs}
         self._lost_keys = {one.log_key for one in self._devices.values() if one.serial in gone and one.roles & SELLING}
         unclosed = {part.device.serial for night in self._nights for part in night.devices if not part.close}
@@ -165,10 +170,24 @@ class TapSearch:
         if doubt is not None and self._bar is not None and not self._extra_roles(gap):
             device = self._bar
         split = self._split(gap, device, credit_minor)
-        for found in self._drafts(gap, device, doubt, split):
+        may_be_cashless = split.top_ups_minor > max(0, credit_minor) and self._may_be_cashless(gap)
+        is_unknown = may_be_cashless and self._count_as not in {CountAs.CASH, CountAs.TICKET}
+        # An adjustment without a till would not replace that till's unfinished top-up.
+        is_ticket = may_be_cashless and self._count_as is CountAs.TICKET and gap.card not in self._with_unfinished
+        doubt, is_estimate = doubt or (Doubt.UNKNOWN_CREDIT if is_unknown else None), is_unknown or _is_estimate(gap)
+        for found in self._drafts(gap, device, doubt, split, is_ticket=is_ticket):
             yield replace(
-                found, last_night=self._last_night(gap), is_estimate=_is_estimate(gap), is_split_guessed=split.is_guess
+                found,
+                draft=replace(found.draft, serial=None) if is_ticket and found.draft.top_ups_minor else found.draft,
+                last_night=self._last_night(gap),
+                is_estimate=is_estimate,
+                is_split_guessed=split.is_guess,
             )
+
+    def _may_be_cashless(self, gap: HistoryGap) -> bool:
+        """Return True if a credit in this gap may be a replacement or a ticket's. Records do not tell."""
+        is_possible = gap.extent.first_seq == 1 or self._views.tickets.is_used
+        return is_possible and self._views.money_rules() >= RULES_GUEST_ACCOUNTS
 
     def _split(self, gap: HistoryGap, device: DeviceCertificate | None, credit_minor: int) -> GapSplit:
         sales = (txn for txn in self._views.cards.account(gap.card).counted if txn.operation == Operation.SALE)
@@ -179,11 +198,17 @@ class TapSearch:
             self._other_roles(gap),
             voidable_minor={txn.amount_minor for txn in own},
             credited_minor=credit_minor,
-            count_as=self._count_as,
+            count_as=None if self._count_as is CountAs.TICKET else self._count_as,
         )
 
     def _drafts(
-        self, gap: HistoryGap, device: DeviceCertificate | None, doubt: Doubt | None, split: GapSplit
+        self,
+        gap: HistoryGap,
+        device: DeviceCertificate | None,
+        doubt: Doubt | None,
+        split: GapSplit,
+        *,
+        is_ticket: bool,
     ) -> Iterator[UnpostedTaps]:
         roles, aborting = SELLING if device is None else device.roles, self._views.cards.aborting_keys(gap.record.hash)
         sales_minor, top_ups_minor, is_guess = split
@@ -197,10 +222,13 @@ class TapSearch:
                 yield UnpostedTaps(draft, device, doubt or Doubt.UNKNOWN_WRITER, -draft.sales_minor)
         else:
             doubt = doubt or (Doubt.UNKNOWN_OPERATION if is_guess else None)
-            draft = self._draft(gap, device, sales_minor, top_ups_minor)
-            yield UnpostedTaps(draft, device, doubt, min(0, max(gap.change_minor, -sales_minor)))
-            if any(one.body.subject == _second_subject(gap) for one in self._views.cards.account(gap.card).adjustments):
-                yield UnpostedTaps(replace(draft.cancelled(), subject=_second_subject(gap)), device, doubt, 0)
+            apart_minor = top_ups_minor if is_ticket and sales_minor else 0  # The bar keeps only its sales.
+            draft = self._draft(gap, device, sales_minor, top_ups_minor - apart_minor)
+            yield UnpostedTaps(draft, device, doubt, min(0, max(gap.change_minor - apart_minor, -sales_minor)))
+            second = replace(self._draft(gap, device, 0, apart_minor), subject=_second_subject(gap))
+            adjustments = self._views.cards.account(gap.card).adjustments
+            if apart_minor or any(one.body.subject == second.subject for one in adjustments):
+                yield UnpostedTaps(second, device, doubt, 0)
 
     def _draft(
         self, gap: HistoryGap, device: DeviceCertificate | None, sales_minor: int, top_ups_minor: int

@@ -44,7 +44,7 @@ HOLD_TEXTS: Final = {
     Hold.DOUBLE_REISSUE: "the balance comes from a wristband that was replaced twice",
     Hold.MISSING_TAPS: "some of the wristband's taps have not arrived",
     Hold.RESERVED: "money is reserved for an unfinished order, such as a cash payout",
-    Hold.DUPLICATE_CREDIT: "the balance includes a ticket's credit that was loaded twice",
+    Hold.DUPLICATE_CREDIT: "the balance includes a ticket's credit that was loaded twice or cancelled",
     Hold.RIVAL_PAYOUT: "another run pays the same balance",
     Hold.PAYOUT_IN_DOUBT: "a payout signed by a revoked or untrusted manager may already have paid the balance",
     Hold.OVERDRAWN: "the balance has fallen since the payout was signed",

@@ -9,6 +9,7 @@ from mesh.core.device_name import folded_name
 from mesh.core.kinds import Role
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.night.sign_off import lost_serials
 from mesh.payments.views.night.undelivered import is_in_service
 from mesh.payments.views.tickets.credit import SignedLoad
 from mesh.payments.views.wristbands.replacements import with_predecessors
@@ -32,6 +33,12 @@ def may_load(views: DeviceViews, device: DeviceCertificate) -> bool:
 
 def loading_tills(views: DeviceViews) -> list[DeviceCertificate]:
     return [till for till in tills_in_service(views) if may_load(views, till)]
+
+
+def lost_tills(views: DeviceViews) -> list[DeviceCertificate]:
+    """Return the tills that may have made loads which never sync. The choice of tills may have changed since."""
+    lost = lost_serials(views, find_nights(views))
+    return [one for one in views.devices.all() if one.serial in lost and Role.TILL in one.roles]
 
 
 def may_have_unseen_duplicate(views: DeviceViews, card: bytes, balance_minor: int) -> bool:

@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.core.entry import Position, decode_entry, entry_id
-from mesh.core.kinds import Kind, Operation
+from mesh.core.kinds import Kind, Operation, Role
 from mesh.payments.entries.card_refund import CardRefund
 from mesh.payments.entries.tap_body import TapBody, decode_abort, decode_tap
 from mesh.payments.entries.transaction import CREDITS, HASH_PREFIX_BYTES
@@ -196,8 +196,8 @@ class MonitoredVenue:
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         return self._inner.is_unposted_write(card, record_hash)
 
-    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes]) -> Sequence[bytes]:
-        return self._inner.unexplained_records(card, on_chip)
+    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role]) -> Sequence[bytes]:
+        return self._inner.unexplained_records(card, on_chip, roles)
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._inner.voucher_uses(number)

@@ -101,8 +101,8 @@ class Site:
         for reader in self.readers:
             reader.view.revoke(parse_revocation(body, self.root))
 
-    def reader(self, name):
-        self.readers.append(Reader(self, name))
+    def reader(self, name, *roles):
+        self.readers.append(Reader(self, name, *roles))
         return self.readers[-1]
 
     def restart_ledger(self, *, is_lost=False):
@@ -133,12 +133,12 @@ class Site:
 
 
 class Reader(Counter):
-    """A reader that is also a till."""
+    """A reader that is also a till, unless it is given its roles."""
 
     is_metered = False
 
-    def __init__(self, site, name):
-        device = site.world.device(name, Role.READER, Role.TILL)
+    def __init__(self, site, name, *roles):
+        device = site.world.device(name, *(roles or (Role.READER, Role.TILL)))
         log, self.control = LogWriter(device), LogWriter(device, Lane.CONTROL)
         self.site, self.gateway, self.is_online = site, site.gateway, True
         self.replica = Replica(site, [log, self.control])

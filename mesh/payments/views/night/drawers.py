@@ -8,6 +8,8 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Lane
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.views.night.adjustments import NightAdjustment
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
@@ -59,14 +61,23 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
 
 
 def adjust_drawers(
-    shifts: Sequence[DrawerShift], adjustments: Iterable[NightAdjustment], nights: Sequence[Night]
+    shifts: Sequence[DrawerShift], adjustments: Iterable[NightAdjustment], nights: Sequence[Night], rules: int
 ) -> list[DrawerShift]:
-    """Add adjusted top-ups to the open shifts, as cash. A register that closed the night itself keeps its counts."""
+    """Add adjusted top-ups to the open shifts, as cash. A register that closed the night itself has none.
+
+    A correction goes to the counted shift whose difference it explains best, if there is one or no shift is open.
+    """
     adjusted = list(shifts)
     open_at = {one.drawer.serial: at for at, one in enumerate(shifts) if one.drawer.z is None}
     for night, *_, body in adjustments:
         part = nights[night - 1].part_of(body.serial) if body.serial and body.top_ups_minor else None
-        if part is None or (part.close is not None and not part.close.by_manager):
+        is_closed = part is None or (part.close is not None and not part.close.by_manager)
+        if body.reason is Reason.CORRECTION and body.top_ups_minor and rules >= RULES_GUEST_ACCOUNTS:
+            growth_minor, age, corrected = min(_correct_counts(adjusted, body, night), default=(0, 0, None))
+            if corrected is not None and (growth_minor < 0 or is_closed):
+                adjusted[-age] = corrected
+                continue
+        if part is None or is_closed:
             continue
         if (at := open_at.setdefault(serial := str(body.serial), len(adjusted))) == len(adjusted):
             counts = [one.drawer.counted_minor or 0 for one in shifts if one.drawer.serial == serial]
@@ -75,6 +86,18 @@ def adjust_drawers(
         expected_minor = drawer.expected_minor + body.top_ups_minor
         adjusted[at] = DrawerShift(replace(drawer, expected_minor=expected_minor), used_in | {night})
     return adjusted
+
+
+def _correct_counts(
+    shifts: Sequence[DrawerShift], correction: ManagerAdjustment, night: int
+) -> Iterator[tuple[int, int, DrawerShift]]:
+    """Yield each of the till's counted shifts so far, corrected, after the growth of its difference and its age."""
+    for age, (drawer, used_in) in enumerate(reversed(shifts), 1):
+        if drawer.serial == str(correction.serial) and drawer.difference_minor is not None and min(used_in) <= night:
+            expected_minor = drawer.expected_minor + correction.top_ups_minor
+            difference_minor = drawer.difference_minor - correction.top_ups_minor
+            corrected = replace(drawer, expected_minor=expected_minor, difference_minor=difference_minor)
+            yield abs(difference_minor) - abs(drawer.difference_minor), age, DrawerShift(corrected, used_in)
 
 
 def _has_earlier_logs(holdings: Holdings, log: MoneyLog) -> bool:

@@ -96,7 +96,7 @@ class EventMoney:
         stored += adjusted_takings(holdings, self._adjustments)
         self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
         shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
-        self._shifts = adjust_drawers(shifts, self._adjustments, nights)
+        self._shifts = adjust_drawers(shifts, self._adjustments, nights, holdings.views.money_rules())
         self._losses = list_losses(holdings, self.wristbands.losses)
         self._other_unposted_minor = self._untrusted_top_ups_minor = 0
         if holdings.views.money_rules() >= RULES_ADJUSTMENTS:

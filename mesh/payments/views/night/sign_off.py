@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import islice
 
 from mesh.core.certificate import DeviceCertificate
@@ -10,6 +11,7 @@ from mesh.limits import KNOWN_HEADS_MAX
 from mesh.payments.entries.night import EVERY_NIGHT, WriteOffBody
 from mesh.payments.entries.night_mark import SignOff, SignOffType
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.record import DeviceRecord, merge_heads
 
@@ -35,6 +37,20 @@ def draft_sign_off(
     if sign_off_type is SignOffType.LOST:
         heads |= record.control_heads()
     return SignOff(sign_off_type, device.serial, night, dict(islice(heads.items(), KNOWN_HEADS_MAX)), reason)
+
+
+def lost_serials(views: DeviceViews, nights: Sequence[Night]) -> set[int]:
+    """Return the devices that may have entries which never sync. One that only rested for a night is not among them."""
+    sign_offs = [entry.body for entry in views.closes.sign_offs()]
+    newest = {part.device.serial: part for night in nights for part in night.devices}
+    closed = {serial for serial, part in newest.items() if part.close is not None and not part.close.by_manager}
+    written_off = ((part, part.write_off) for night in nights for part in night.devices if part.write_off)
+    return {
+        *views.trust.revocations.serials(),
+        *(one.serial for one in sign_offs if one.type is SignOffType.LOST),
+        *(one.serial for one in sign_offs if one.type is SignOffType.RETIRED and one.serial not in closed),
+        *(part.device.serial for part, how in written_off if how.is_for_good or (part.has_opened and not part.close)),
+    }
 
 
 def sign_off_entries(sign_off: SignOff) -> list[tuple[Kind, bytes]]:

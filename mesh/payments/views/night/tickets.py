@@ -1,4 +1,4 @@
-"""The night report's problems about credit that was loaded twice."""
+"""The night report's problems about credit that was loaded twice, or cancelled after loading."""
 
 from __future__ import annotations
 
@@ -19,14 +19,16 @@ def ticket_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
     for duplicate in (one for one in all_duplicates(tickets) if one.open_minor):
         body, amount = duplicate.load.body, wording.money(abs(duplicate.open_minor))
         number, ticket = wristband_number(body.card), ticket_number(body.ticket)
-        if duplicate.open_minor > 0:
+        if duplicate.open_minor > 0 and duplicate.cancelled_minor:
+            text = f"Ticket {ticket} was cancelled after it was loaded. {amount} on wristband {number} is held back."
+        elif duplicate.open_minor > 0:
             places = " and ".join(
                 f"{holdings.geneses[load.log_id].certificate.name} ({wording.clock(load.time_ms)})"
                 for load in tickets.credit(body.ticket).loads
             )
             text = f"Ticket {ticket} was loaded at {places}. The duplicate {amount} on wristband {number} is held back."
         else:
-            text = f"Wristband {number} was charged {amount} for ticket {ticket}, which is no longer a duplicate."
+            text = f"Wristband {number} was charged {amount} for ticket {ticket}, whose credit is now valid."
         remedy = advise("To settle it, ", at_office(ChargeDuplicates()))
         occurrence = duplicate.load.entry_id.hex()
         yield Problem("duplicate_credit", Severity.WARNING, number, text, remedy, abs(duplicate.open_minor), occurrence)

@@ -2,6 +2,7 @@
 
 One load keeps each part of the credit: one that was already paid out in cash, or else the earliest. The others are held
 back until a manager charges them, and may choose differently. Clocks decide only that hold, and never change a balance.
+From rules version 6, credit that the shop cancelled after it was loaded counts as a duplicate of the last loads.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ class Duplicate(NamedTuple):
     amount_minor: int
     charges: tuple[ManagerAdjustment, ...]
     """The manager's adjustments for it, on its wristband or on a replacement."""
+    cancelled_minor: int = 0
+    """The part of the amount that repeats no load, but was cancelled."""
 
     @property
     def open_minor(self) -> int:
@@ -36,20 +39,25 @@ class Duplicate(NamedTuple):
 
 def find_duplicates(tickets: TicketsView, ticket: bytes, keep: bytes = b"") -> list[Duplicate]:
     """Return a ticket's duplicates. The loads of the wristband `keep`, or of those that it replaced, come first."""
-    cards, loads = tickets.cards, tickets.credit(ticket).loads
+    cards, credit = tickets.cards, tickets.credit(ticket)
     charges = {load: tuple(_charges(cards, load)) for load in tickets.signed_loads(ticket)}
 
     def precedence(load: SignedLoad) -> tuple[bool, bool, bool]:
         holders = holders_of(cards, load.body.card)
         return keep not in holders, bool(charges[load]), not _was_paid_in_cash(cards, holders)
 
-    amounts = split_duplicates(sorted(loads, key=precedence))
-    return [Duplicate(load, amounts.get(load, 0), made) for load, made in charges.items() if made or amounts.get(load)]
+    repeated, cancelled = split_duplicates(sorted(credit.loads, key=precedence)), dict[SignedLoad, int]()
+    for load in reversed(repeated) if tickets.holds_cancelled_credit else ():
+        cancelled[load] = min(load.body.amount_minor - repeated[load], credit.cancelled_minor - sum(cancelled.values()))
+    found = (
+        Duplicate(load, repeated.get(load, 0) + cancelled.get(load, 0), made, cancelled.get(load, 0))
+        for load, made in charges.items()
+    )
+    return [one for one in found if one.charges or one.amount_minor]
 
 
 def all_duplicates(tickets: TicketsView, keep: bytes = b"") -> Iterator[Duplicate]:
-    repeated = {ticket for card in tickets.repeated_wristbands() for ticket in tickets.tickets_of(card)}
-    for ticket in sorted(repeated):
+    for ticket in tickets.doubtful_tickets():
         yield from find_duplicates(tickets, ticket, keep)
 
 
@@ -58,7 +66,7 @@ def held_duplicates(tickets: TicketsView, card: bytes) -> list[Duplicate]:
     return [
         duplicate
         for member in with_predecessors(tickets.cards, card)
-        for ticket in tickets.repeated_tickets_of(member)
+        for ticket in tickets.doubtful_tickets_of(member)
         for duplicate in find_duplicates(tickets, ticket)
         if duplicate.load.body.card == member and duplicate.open_minor > 0
     ]
@@ -66,7 +74,7 @@ def held_duplicates(tickets: TicketsView, card: bytes) -> list[Duplicate]:
 
 def shares_credit(tickets: TicketsView, card: bytes) -> bool:
     """Return True if a ticket that was loaded onto this wristband has an uncharged duplicate, here or elsewhere."""
-    repeated = (one for member in with_predecessors(tickets.cards, card) for one in tickets.repeated_tickets_of(member))
+    repeated = (one for member in with_predecessors(tickets.cards, card) for one in tickets.doubtful_tickets_of(member))
     return any(duplicate.open_minor > 0 for ticket in repeated for duplicate in find_duplicates(tickets, ticket))
 
 

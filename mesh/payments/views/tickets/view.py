@@ -21,7 +21,7 @@ from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.fields import BODY, KIND
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
-from mesh.payments.entries.rules import RULES_TICKETS
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS, RULES_TICKETS
 from mesh.payments.entries.ticket import (
     LIST_ID_BYTES,
     TicketLoad,
@@ -114,6 +114,10 @@ class TicketsView:
         """True if this device knows of any import."""
         return bool(self._lists) and self.cards.rules() >= RULES_TICKETS
 
+    @property
+    def holds_cancelled_credit(self) -> bool:
+        return self.cards.rules() >= RULES_GUEST_ACCOUNTS
+
     def lists(self) -> dict[bytes, PublishedList]:
         """Return the lists that no revocation has cut off, by id."""
         return {list_id: one for list_id in self._lists if (one := self._trusted_list(list_id))}
@@ -165,6 +169,19 @@ class TicketsView:
     def repeated_tickets_of(self, card: bytes) -> list[bytes]:
         """Like :meth:`tickets_of`, but quickly empty unless the wristband may have a duplicate."""
         return self.tickets_of(card) if card in self._repeated else []
+
+    def doubtful_tickets_of(self, card: bytes) -> list[bytes]:
+        """Like :meth:`repeated_tickets_of`, but also those whose credit a withdrawal has lowered."""
+        if card in self._repeated or not (self._withdrawals and self.holds_cancelled_credit):
+            return self.repeated_tickets_of(card)
+        rows = (row for ticket in self.tickets_of(card) for row in self._amounts.find(ticket))
+        return sorted({ticket for ticket, list_id, _ in rows if list_id in self._withdrawals})
+
+    def doubtful_tickets(self) -> list[bytes]:
+        """Return :meth:`doubtful_tickets_of` all wristbands."""
+        withdrawn = (one for _, listed in self._withdrawals.items() for one in listed if self._loads.find(one))
+        repeated = (ticket for card in self._repeated for ticket in self.tickets_of(card))
+        return sorted({*repeated, *(withdrawn if self.holds_cancelled_credit else ())})
 
     def repeated_wristbands(self) -> list[bytes]:
         return sorted(self._repeated)

@@ -23,7 +23,12 @@ from mesh.payments.views.wristbands.account import CarryOver, WristbandAccount
 from mesh.payments.views.wristbands.adjustments import settled_records
 from mesh.payments.views.wristbands.payouts import in_doubt_minor
 from mesh.payments.views.wristbands.reissues import disposed_minor, outgoing_reissues, transferred_minor
-from mesh.payments.views.wristbands.replacements import rejected_reissues, replacements, with_predecessors
+from mesh.payments.views.wristbands.replacements import (
+    previous_wristbands,
+    rejected_reissues,
+    replacements,
+    with_predecessors,
+)
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
@@ -51,6 +56,11 @@ def carry_over(cards: Wristbands, card: bytes) -> WristbandAccount:
         if new in routes and not awaited[new]:
             ready.append(new)
     return accounts[card]
+
+
+def inherits_from(cards: Wristbands, card: bytes, old: bytes) -> bool:
+    """Return True if credits to the wristband `old` follow the guest to this one."""
+    return cards.rules() >= RULES_GUEST_ACCOUNTS and old in previous_wristbands(cards, card)
 
 
 def without_carry_over(account: WristbandAccount) -> WristbandAccount:

@@ -21,6 +21,8 @@ class CountAs(StrEnum):
     """Sales, voids and refunds."""
     CASH = "cash"
     """Top-ups and cash payouts."""
+    TICKET = "ticket"
+    """Ticket credit, for which the till took no money."""
 
 
 class GapSplit(NamedTuple):

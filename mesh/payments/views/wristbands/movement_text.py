@@ -25,7 +25,7 @@ _ACTIVITIES: Final = {
     Reason.EXPIRY: _("Unclaimed balance expired"),
     Reason.CORRECTION: _("Correction by the organiser"),
     Reason.OWN_PURCHASES: _("Spent or paid out with the replaced wristband"),
-    Reason.DUPLICATE_CREDIT: _("Ticket credit that was loaded twice"),
+    Reason.DUPLICATE_CREDIT: _("Ticket credit that was cancelled or loaded twice"),
 }
 _UNNAMED_ITEMS: Final = {
     LineKind.GOODS: _("Other item"),

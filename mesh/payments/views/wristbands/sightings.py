@@ -1,4 +1,4 @@
-"""The wristband records that tills have logged (:mod:`.entries.sighting`). Devices and the ledger share this."""
+"""The wristband records that readers have logged (:mod:`.entries.sighting`). Devices and the ledger share this."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from mesh.payments.views.wristbands.payouts import EntryPosition
 
 
 class SightingsView:
-    def __init__(
-        self, tables: Tables, is_trusted: Callable[[EntryPosition], bool], is_enabled: Callable[[], bool]
-    ) -> None:
-        self._is_trusted, self._is_enabled = is_trusted, is_enabled
+    """`counts` tells whether an entry is trusted, and by a device whose sightings the event's rules recognise."""
+
+    def __init__(self, tables: Tables, counts: Callable[[EntryPosition], bool]) -> None:
+        self._counts = counts
         self._by_card: Table[dict[EntryPosition, bytes]] = tables.open(
             "sightings",
             decode=lambda rows: {EntryPosition(*position): sealed for *position, sealed in rows},
@@ -28,6 +28,5 @@ class SightingsView:
 
     def records(self, card: bytes) -> list[bytes]:
         """Return the records in trusted entries, with their signatures or MACs. Their taps may have arrived since."""
-        if not (seen := self._by_card.get(card)) or not self._is_enabled():
-            return []
-        return sorted({sealed for position, sealed in seen.items() if self._is_trusted(position)})
+        seen = self._by_card.get(card) or {}
+        return sorted({sealed for position, sealed in seen.items() if self._counts(position)})

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 
 from mesh.core.entry import decode_entry
 from mesh.payments.entries.tap_body import decode_tap
-from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
+from mesh.payments.entries.transaction import BLANK, CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -174,6 +174,13 @@ def direct_amounts(account: WristbandAccount) -> list[int]:
     """Return the adjusted and carried amounts that stand for no tap, so that the chip's balance lacks them."""
     adjusted = (one.body.wristband_minor for one in account.adjustments if not one.body.posts_taps)
     return [*adjusted, *(one.amount_minor for one in account.carried)]
+
+
+def off_chip_minor(account: WristbandAccount) -> int:
+    """Return the net amount of :func:`direct_amounts` that no balance sync has written to the chip."""
+    amounts = direct_amounts(account)
+    synced_minor = sum(txn.amount_minor for txn in account.counted if txn.operation == CORRECTED)
+    return sum(amounts) - min(synced_minor, sum(max(0, amount_minor) for amount_minor in amounts))
 
 
 def _is_lone_abort(gap: HistoryGap) -> bool:

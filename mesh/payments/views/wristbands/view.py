@@ -17,12 +17,12 @@ from functools import partial
 from typing import Final
 
 from mesh.core.chain import EntryBatch, Genesis
-from mesh.core.kinds import Kind, Operation, Role
+from mesh.core.kinds import SELLING, Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.errors import PeerError
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS, RULES_CORROBORATION, RULES_INITIAL
-from mesh.payments.entries.sighting import decode_sighting
+from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_CORROBORATION, RULES_INITIAL
+from mesh.payments.entries.sighting import decode_sighting, logs_sightings
 from mesh.payments.entries.tap_validation import TapRejection
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, record_hash
@@ -99,9 +99,7 @@ class WristbandsView:
         self.payouts = PayoutsView(
             tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules() >= RULES_BANK_PAYOUTS
         )
-        self.sightings = SightingsView(
-            tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules() >= RULES_ADJUSTMENTS
-        )
+        self.sightings = SightingsView(tables, self._counts_sighting)
         self._pool = sharing
         self._account_cache: dict[bytes, tuple[tuple[bytes, int, int, int], WristbandAccount]] = {}
         """The last computed accounts with their inputs. A tap queries the same wristbands several times."""
@@ -157,11 +155,15 @@ class WristbandsView:
             self._state.adjustments += 1
 
     def fold_sighting(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
-        """Add a SIGHTING of an opened control log. Ignore it if malformed or not a till's."""
-        if Role.TILL in roles:
+        """Add a SIGHTING of an opened control log. Ignore it if malformed or not a reader's or till's."""
+        if not SELLING.isdisjoint(roles):
             position = EntryPosition(self._logs.numbers[log_id], seq, entry_id[:HASH_PREFIX_BYTES])
             with suppress(PeerError):
                 self.sightings.add(decode_sighting(body), position)
+
+    def _counts_sighting(self, entry: EntryPosition) -> bool:
+        roles = self._logs.by_number[entry.log].author.selling_roles
+        return logs_sightings(roles, self.rules()) and not self._logs.is_untrusted(entry)
 
     def _newly_conflicted(self, cards: Iterable[bytes]) -> list[bytes]:
         return [card for card in dict.fromkeys(cards) if self._note_new_conflicts(card)]
@@ -208,7 +210,7 @@ class WristbandsView:
         return KeysView(self._state.packed)
 
     def known_cards(self) -> set[bytes]:
-        """Like :meth:`cards`, but include the wristbands whose taps are all lost, if a till has read them."""
+        """Like :meth:`cards`, but include the wristbands whose taps are all lost, if a reader has seen them."""
         return {*self._state.packed, *self.sightings.cards()}
 
     def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
@@ -229,13 +231,13 @@ class WristbandsView:
         return {written for txn, written in taps if txn.operation != MOVED_AWAY and not self._logs.is_untrusted(txn)}
 
     def seen_records(self, card: bytes) -> list[bytes]:
-        """Return the records that tills have logged, with their signatures or MACs, if no trusted entry wrote them."""
+        """Return the sighted records, with their signatures or MACs, if no trusted entry wrote them."""
         seen = self.sightings.records(card)
         written = self.trusted_records(card) if seen else ()
         return [sealed for sealed in seen if sealed[:RECORD_BYTES] not in written]
 
     def was_read(self, card: bytes, digest: bytes) -> bool:
-        """Return True if a valid tap or a till has read the record with this hash, or one that directly follows it."""
+        """Return True if a valid tap or a sighting has the record with this hash, or one that directly follows it."""
         stored, counted = self._state.packed.get(card) or b"", self.account(card).counted
         read = [(txn.consumed, _read_records(stored, txn).parent) for txn in counted]
         read += [(record_hash(one), decode_record(one[:RECORD_BYTES]).parent) for one in self.sightings.records(card)]

@@ -10,6 +10,7 @@ from gateway.office.text.cases_json import history_document
 from gateway.settlement.postgres.connection import VenueDatabase
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from tests.support.factory import Wristband, seal
 from tests.support.guest_page import BEER, Guest, GuestEvent
@@ -120,6 +121,7 @@ def test_empty_wristband_offers_no_claim(event, guest):
 
 
 def test_replaced_wristband_cannot_claim_even_a_late_credit(event, guest):
+    event.use_rules(RULES_ADJUSTMENTS)
     new = Wristband(event.venue, 2)
     new.reissue(event.till, event.band, 3700)
     event.band.top_up(event.open(event.venue.device("Far till", Role.TILL)), 500)
@@ -128,13 +130,22 @@ def test_replaced_wristband_cannot_claim_even_a_late_credit(event, guest):
     assert "Moved from your previous wristband" in guest.sign_in(new).text and "claim" in guest.page.forms
 
 
-def test_replacement_does_not_offer_a_balance_that_was_already_paid_out(event, guest):
+@pytest.mark.parametrize(
+    ("rules", "row"),
+    [
+        (RULES_ADJUSTMENTS, "Already paid out for your previous wristband −37.00"),
+        (RULES_GUEST_ACCOUNTS, "Spent or paid out with the replaced wristband 28 May, 22:26 −37.00"),
+    ],
+    ids=["rules 5", "rules 6"],
+)
+def test_replacement_does_not_offer_a_balance_that_was_already_paid_out(event, guest, rules, row):
+    event.use_rules(rules)
     guest.claim()
     event.release(event.pay(*event.claims(), 3700))
     (new := Wristband(event.venue, 2)).reissue(event.till, event.band, 3700)
     new.top_up(event.till, 500)
     event.upload()
-    assert "Already paid out for your previous wristband −37.00" in guest.sign_in(new).text
+    assert row in guest.sign_in(new).text
     assert " 5.00 EUR" in guest.page.text
 
 

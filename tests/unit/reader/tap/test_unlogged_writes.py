@@ -210,7 +210,7 @@ def test_till_logs_only_unexplained_records_up_to_a_limit(site, chip, monkeypatc
         assert logged(till) == expected
 
 
-def test_sighting_must_be_well_formed_and_a_tills(site, chip):
+def test_sighting_must_be_well_formed_and_under_rules_5_a_tills(site, chip):
     till, bar = site.readers
     bar.is_online = False
     assert bar.pay(chip, 100)

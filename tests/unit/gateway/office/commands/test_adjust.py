@@ -7,7 +7,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.end import EndBody, UnfinishedTap
-from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_LATEST
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE
@@ -296,7 +296,9 @@ def test_mistyped_top_up_is_taken_from_the_money_paid_in(event):
     assert (summary["paid_in_minor"], summary["lost_minor"]) == (20_00, 0)
 
 
-def test_money_left_on_a_replaced_wristband_is_reported_and_moved(event):
+def test_under_rules_5_money_left_on_a_replaced_wristband_is_reported_and_moved(tmp_path):
+    event = Mishap(tmp_path, RULES_ADJUSTMENTS)
+
     def report():
         return unwrap(tapmesh("night", event.home / "manager", code=6))
 

@@ -18,6 +18,7 @@ from mesh.office.payouts.directory import DirectoryOffice
 from mesh.office.registry_recovery import confirm_moved
 from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.payments.entries.night_mark import SignOff, SignOffType
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night.assemble import night_report
 from tests.support.devices.replicas import store_logs
@@ -129,6 +130,7 @@ def test_a_run_leaves_out_what_was_spent_before_a_replacement(desk):
 
 
 def test_a_run_and_the_night_report_name_a_charge_for_a_voided_purchase(desk):
+    desk.event.use_rules(RULES_ADJUSTMENTS)
     event, old, between = desk.event, desk.event.issue(2, 20_00), Wristband(desk.event.venue, 3)
     event.till.time_ms = event.bar.time_ms + 60_000
     between.reissue(event.till, old, 20_00)
@@ -150,7 +152,7 @@ def test_a_run_and_the_night_report_name_a_charge_for_a_voided_purchase(desk):
 
 
 def test_money_left_on_a_replaced_wristband_is_paid_only_to_a_chosen_claim(desk):
-    event = desk.event
+    (event := desk.event).use_rules(RULES_ADJUSTMENTS)
     Wristband(event.venue, 2).reissue(event.till, event.band, 32_00)
     desk.receive_logs()
     desk.import_rows(f"A Finder,{IBAN}")

@@ -1,6 +1,13 @@
+from contextlib import closing
+
 import pytest
 
-from mesh.core.kinds import Kind, Lane, Operation
+from gateway.settlement.reports.summary import closing_summary
+from gateway.settlement.reports.summary_text import verdict
+from gateway.settlement.sqlite_store import SqliteLedger
+from mesh.core.chain import KnownHead
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.payouts.planning import entry_reader
 from mesh.office.tickets.books import read_books
 from mesh.office.tickets.charges import plan_charges
@@ -10,24 +17,30 @@ from mesh.office.traders.figures import compute_figures
 from mesh.payments.entries.definition import InvalidEntry
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, GapExtent, ManagerAdjustment, Reason
+from mesh.payments.entries.night import CloseBody
+from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.entries.supplement import SUPPLEMENT, TICKET_SUPPLEMENT, Supplement
 from mesh.payments.entries.ticket import CreditPart, TicketList, TicketLoad
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
+from mesh.payments.views.adjusting import Doubt, Verdict
 from mesh.payments.views.monitoring.urgent_updates import UpdateType
+from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from mesh.payments.views.payable import Hold, assess_payable
-from mesh.payments.views.ticket_tills import may_have_unseen_duplicate
+from mesh.payments.views.ticket_tills import lost_tills, may_have_unseen_duplicate
 from mesh.payments.views.tickets.duplicates import held_duplicates
+from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.factory import LogWriter
+from tests.support.histories.clone_case import uploads
 from tests.support.histories.tickets import FIRST, SECOND, VENUE, TicketScene
 from tests.support.night.logs import acknowledgements
 
 
 class Gates(TicketScene):
-    def __init__(self):
-        super().__init__()
+    def __init__(self, **options):
+        super().__init__(**options)
         self.publish({FIRST: 5000, SECOND: 2000})
 
     def load_twice(self):
@@ -208,3 +221,84 @@ def test_lost_till_makes_refunds_unsafe_even_after_another_was_chosen_to_load(sc
     scene.acknowledge(scene.gates[1])
     books = read_books(scene.holdings(revocations=[VENUE.revocation(scene.gates[0].device)]), ShopOrders())
     assert {item.obstacle for item in books.items} == {"a lost or revoked till may have loaded it: Gate A"}
+
+
+def test_credit_that_was_cancelled_after_loading_is_held_and_charged_like_a_duplicate(scene):
+    band = scene.load(FIRST, scene.gates[0]).band
+    scene.publish({FIRST: 2000}, is_withdrawal=True)
+    assert (scene.held(band), scene.payable(band)) == (3000, (5000, (Hold.DUPLICATE_CREDIT,)))
+    scene.charge()
+    assert scene.payable(band) == (2000, ()) and not scene.losses()
+    scene.publish({FIRST: 5000})  # The order is paid again.
+    scene.charge()
+    assert scene.payable(band) == (5000, ())
+
+
+def test_cancelled_credit_that_was_also_loaded_twice_is_held_once_on_each_wristband(scene):
+    first, second = scene.load_twice()
+    scene.publish({FIRST: 1000}, is_withdrawal=True)
+    assert (scene.held(first.band), scene.held(second.band)) == (4000, 5000)
+
+
+def test_rules_5_pay_cancelled_credit():
+    scene = Gates(rules=RULES_TICKETS)
+    band = scene.load(FIRST, scene.gates[0]).band
+    scene.publish({FIRST: 0}, is_withdrawal=True)
+    assert scene.payable(band) == (5000, ())
+
+
+def test_summary_names_the_credit_that_is_not_loaded_or_not_paid(scene, tmp_path):
+    scene.load(FIRST, scene.gates[0])
+    scene.publish({FIRST: 1000}, is_withdrawal=True)
+    with closing(SqliteLedger(tmp_path / "ledger", VENUE.root)) as ledger:
+        ledger.accept(uploads(scene.logs))
+        summary = closing_summary(ledger)
+    assert (summary.unloaded_credit_minor, summary.uncharged_credit_minor) == (2000, 4000)
+    assert "Nobody has paid" in verdict(summary)
+
+
+def lose_till(scene, *roles):
+    till = LogWriter(VENUE.device("Lost gate", Role.TILL, *roles))
+    scene.office.append(Kind.DEVICE, till.device.certificate.der)
+    scene.sign(sign_off_entries(draft_sign_off(scene.holdings().views, till.device.certificate, SignOffType.LOST)))
+    return till
+
+
+def test_exposure_counts_a_lost_till(scene):
+    scene.edit(ticket_tills="Gate A")
+    scene.sign(
+        sign_off_entries(draft_sign_off(scene.holdings().views, scene.gates[1].device.certificate, SignOffType.RETIRED))
+    )
+    assert ticket_exposure(scene.holdings().views).total_minor == 7000
+
+
+@pytest.mark.parametrize("sold_minor", [0, 700])
+def test_lost_tills_credit_is_nobodys_cash_until_a_manager_decides(scene, sold_minor):
+    def posted(**decision):
+        plan = plan_missing_taps(scene.holdings(), **decision)
+        return {(one.serial, one.sales_minor, one.top_ups_minor) for one in plan.adjustments}
+
+    till, band = lose_till(scene, Role.READER), scene.wristband()
+    band.top_up(till, 5000)
+    if sold_minor:
+        band.sell(till, sold_minor)
+    band.sell(scene.bar, 100)
+    (found,), serial = plan_missing_taps(scene.holdings()).undecided, till.device.certificate.serial
+    assert (found.doubt, found.is_estimate, posted()) == (Doubt.UNKNOWN_CREDIT, True, set())
+    assert posted(verdict=Verdict.ACCEPT) == {(serial, sold_minor, 5000)}
+    assert posted(count_as=CountAs.TICKET) == {(None, 0, 5000), *([(serial, 700, 0)] if sold_minor else [])}
+    scene.sign(plan_missing_taps(scene.holdings(), count_as=CountAs.TICKET).entries)
+    assert scene.payable(band) == (4900 - sold_minor, ())
+
+
+@pytest.mark.parametrize("has_closed", [False, True])
+def test_gate_that_is_written_off_for_a_night_is_lost_unless_it_had_closed(scene, has_closed):
+    gate = scene.gates[0]
+    scene.load(FIRST, gate).band.sell(second := LogWriter(scene.bar.device, number=1, night=2), 100)
+    scene.logs += [second, control := LogWriter(gate.device, Lane.CONTROL, number=2, known=[gate])]
+    if has_closed:
+        head = KnownHead(gate.log_id, gate.head_seq, gate.head_id)
+        control.append(Kind.CLOSE, CloseBody(True, (head,), was_selling=True, seen=b"").encode())
+    rest = draft_sign_off(scene.holdings().views, gate.device.certificate, SignOffType.WRITTEN_OFF, 2)
+    scene.sign(sign_off_entries(rest))
+    assert lost_tills(scene.holdings().views) == ([] if has_closed else [gate.device.certificate])

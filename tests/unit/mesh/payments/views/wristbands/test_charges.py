@@ -4,7 +4,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.resolution import CannotResolve
@@ -143,8 +143,9 @@ def test_purchases_at_a_dead_reader_can_be_charged():
     assert scene.balances() == [0, 1000, 0]
 
 
-def test_a_reissue_after_a_bank_payout_is_neither_owed_nor_lost():
-    scene = Scene(sales=0)
+@pytest.mark.parametrize("rules", [RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS])
+def test_a_reissue_after_a_bank_payout_is_neither_owed_nor_lost(rules):
+    scene = Scene(sales=0, rules=rules)
     scene.release(scene.pay(scene.new))
     scene.other.reissue(scene.till, scene.new, 15000)
     with pytest.raises(CannotResolve, match=r"at least EUR 150\.00"):
