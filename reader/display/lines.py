@@ -161,6 +161,8 @@ def _tap_notice_text(screen: Amber, currency: Currency, abilities: Abilities) ->
         basket = screen.basket
         if basket.corrects is not None:
             variant = join(": ", (order, correction_prompt(basket, currency)))
+        elif basket.operation is Operation.VOID and basket.order is None:
+            variant = sentences(with_full_stop(order), prompts.CANCELLATION)
         elif basket.info is BALANCE_SYNC:
             variant = _("Sync balance: tap the same wristband again, or cancel.")
         how = prompts.split_prompt(basket, currency, abilities) or prompts.top_up_method(basket, abilities)

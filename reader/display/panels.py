@@ -156,7 +156,9 @@ def _resting_phase(state: TapState) -> Phase:
     """Return the current phase or, while the green screen is being displayed, the phase that follows."""
     match state.phase:
         case Acknowledging(armed=None):
-            return Idle() if state.partial is None else Idle(next_basket(state.partial.order))
+            return (
+                Idle() if state.partial is None or state.partial.is_aborted else Idle(next_basket(state.partial.order))
+            )
         case Acknowledging(armed=Basket() as armed):
             return Armed(armed, since_us=0)
         case phase:
@@ -220,7 +222,7 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
     elif basket.info is BALANCE_SYNC:
         staff = _("Tap the same wristband again to update its balance.")
     elif basket.card and basket.operation is Operation.VOID:
-        staff = _("Tap the wristband that paid.")
+        staff = _("Tap the wristband that paid.") if basket.order else prompts.CANCELLATION
     elif basket.card:
         staff = _("Tap the same wristband as before.")
     elif method := prompts.top_up_method(basket, abilities):

@@ -26,6 +26,8 @@ OPEN_DRAWER: Final = with_console_text(
     _("The drawer is not open yet."), "Open the drawer first: enter the float, like 'float 100'."
 )
 NOT_ONTO_WRISTBAND: Final = _("Refund in cash: this bar cannot credit wristbands.")
+CANCELLATION: Final = _("Lift and tap the wristband that paid. If it is gone, cancel again.")
+"""A wristband that has just paid may still be on the reader, which ignores it until it has left."""
 _CASH: Final = HANDLERS[PaymentMethod.CASH].command
 
 

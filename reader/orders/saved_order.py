@@ -25,10 +25,13 @@ class SavedOrder:
     """True while a card payment for the rest has an unknown result."""
     is_aborted: bool = False
     """True if the order is cancelled, but staff have not yet seen what to hand back."""
+    is_cancelling: bool = False
+    """True if the order is cancelled, and waits for a wristband that paid."""
 
     def encode(self) -> bytes:
+        """Only a cancelled order has a third field, which is true once no wristband is left to refund."""
         fields: list[Value] = [self.at_terminal, self.order.as_value()]
-        return encode([*fields, True] if self.is_aborted else fields)
+        return encode([*fields, self.is_aborted] if self.is_aborted or self.is_cancelling else fields)
 
 
 def split_intent_rows(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[bytes], SavedOrder | None]:
@@ -42,8 +45,8 @@ def split_intent_rows(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[bytes],
 def _decode(data: bytes) -> SavedOrder:
     match decode_array(data, bytes_max=INTENT_BYTES_MAX):
         case [bool(at_terminal), value, *aborted] if (
-            aborted in ([], [True]) and (order := decode_checkout_order(value)) is not None
+            aborted in ([], [True], [False]) and (order := decode_checkout_order(value)) is not None
         ):
-            return SavedOrder(order, at_terminal, bool(aborted))
+            return SavedOrder(order, at_terminal, is_aborted=aborted == [True], is_cancelling=aborted == [False])
         case _:
             raise StorageError("a partially paid order in this device's store cannot be read: stop using this device")

@@ -20,7 +20,8 @@ def partial_after_commit(saved: SavedOrder | None, intent: Intent) -> SavedOrder
         if saved is None or not belongs_to(saved, intent):
             return saved
         order = saved.order.without_tap(intent.about)  # The tap voided one of the payments.
-        return SavedOrder(order) if order.payments else None
+        has_taps = bool(wristband_payments(order))
+        return SavedOrder(order, is_aborted=not has_taps, is_cancelling=has_taps) if order.payments else None
     if intent.is_partial_payment:
         return SavedOrder(intent.order.with_payment(intent.payment))
     return None if saved is not None and saved.order.nonce == intent.order.nonce else saved

@@ -7,11 +7,12 @@ from dataclasses import replace
 
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment
+from reader.orders.saved_order import SavedOrder
 from reader.payments import split
 from reader.payments.top_up_voids import as_paid_top_up
 from reader.tap import events
 from reader.tap.events import Show, TapNotice
-from reader.tap.payment_flow import announce_aborted_order, await_rest, complete_sale
+from reader.tap.payment_flow import announce_aborted_order, await_rest, complete_sale, restore_order
 from reader.tap.phases import Armed, Idle
 from reader.tap.state import TapContext, TapState, Transition, notify, order_notice
 from reader.wristbands.authorisation import PresentedWristband
@@ -41,8 +42,8 @@ def cancel_partial_order(state: TapState, context: TapContext) -> Transition:
         return _continue_refund_in_ledger(state, order, context)
     taps = split.wristband_payments(order)
     if taps and not state.is_cancelling:
-        basket = split.void_basket(order)
-        return notify(replace(state, phase=Armed(basket, context.now_us)), TapNotice.VOID_ARMED, basket)
+        state, effects = restore_order(replace(state, partial=SavedOrder(order, is_cancelling=True)), context)
+        return state, (events.SaveOrder(state.partial), *effects)
     state, torn_voids = _remove_torn_voids(replace(state, phase=Idle(), partial=None), taps)
     return state, (events.AbortOrder(order, torn_voids), *announce_aborted_order(order))
 

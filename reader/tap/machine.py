@@ -183,6 +183,9 @@ def _on_action_done(state: TapState, event: events.Event, context: TapContext) -
             return _on_committed(state, state.phase, context)
         case phases.Acknowledging(intent=intent, armed=armed), events.GreenShown():
             ended, dropped = close_intent(state, intent, armed, context)
+            if ended.partial is not None and ended.partial.is_aborted:  # The last wristband of a cancelled order.
+                ended, hand_back = payment_flow.restore_order(ended)
+                return ended, (*dropped, *hand_back)
             return ended, (*dropped, *remind_if_armed(ended))
         case Aborting(), events.AbortDurable():
             return _on_aborted(state, state.phase, context)

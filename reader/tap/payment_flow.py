@@ -4,8 +4,8 @@ The tap machine handles one tap at a time and calls this module when a tap affec
 
 1. Each partial payment is saved with its order, so a power cut loses neither. The SALE entry is written last.
 2. No other order starts meanwhile. Staff either collect the rest or cancel. Cancelling refunds each wristband by a
-   tap or, if it is absent, in the ledger only; a till corrects the wristband later. Only `wristband` or `part`
-   returns from a cancellation to the payment.
+   tap or, if it is absent, in the ledger only; a till corrects the wristband later. The other payments
+   are then handed back. A cancellation is saved too, and only `wristband` or `part` returns from it to the payment.
 3. A bank card request is never repeated. If the terminal does not report the result, staff read it off the terminal.
    If it reports a charge after staff denied one, staff are warned, however the order was paid since.
 4. A refund follows :mod:`reader.payments.refunds`. Once money has been returned it must be completed; an absent
@@ -149,6 +149,9 @@ def _await_wristband(state: TapState, basket: Basket, context: TapContext) -> Tr
         return notify(armed, TapNotice.ARMED, basket)
     if basket.amount_minor < order.remaining_minor and len(order.payments) + 1 >= SALE_TENDERS_MAX:
         return notify(state, TapNotice.TOO_MANY_PARTS, next_basket(order))
+    if state.is_cancelling:
+        resumed = SavedOrder(order)
+        return replace(armed, partial=resumed), (SaveOrder(resumed), Show(order_notice(TapNotice.STILL_TO_PAY, basket)))
     return notify(armed, TapNotice.TOP_UP_PAID if basket.is_paid_by_card else TapNotice.STILL_TO_PAY, basket)
 
 
@@ -216,8 +219,8 @@ def on_final_tap_committed(state: TapState, phase: Committing) -> tuple[TapState
         last_sale = _last_sale_after(last_sale, order.with_payment(intent.payment))
     elif intent.operation is Operation.VOID and saved == state.partial:
         last_sale = None
-    if saved != state.partial and saved is not None and any(payment.card for payment in saved.order.payments):
-        armed = split.void_basket(saved.order)  # A cancellation continues with the next wristband.
+    elif intent.operation is Operation.VOID:  # A cancellation continues with the next wristband, if there is one.
+        armed = split.void_basket(saved.order) if saved is not None and saved.is_cancelling else None
     return replace(state, last_sale=last_sale, partial=saved), armed
 
 
@@ -259,6 +262,9 @@ def restore_order(state: TapState, context: TapContext | None = None) -> Transit
         return remind_of_unseen_sale(state) or (state, ())
     if saved.is_aborted:
         return replace(state, partial=None), announce_aborted_order(saved.order)
+    if saved.is_cancelling:
+        phase = Armed(split.void_basket(saved.order), 0 if context is None else context.now_us)
+        return remind_of_partial_order(replace(state, phase=phase))
     basket = next_basket(saved.order)
     if saved.at_terminal or saved.order.is_card_refund:
         return notify(replace(state, phase=ConfirmingCharge(basket)), TapNotice.ASK_TERMINAL, basket)

@@ -165,7 +165,7 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
         Served: frozenset({Idle, Armed}),
         NotServed: frozenset({Idle, Armed}),
         InvalidCommand: frozenset({Idle, Armed}),
-        events.OrderTimedOut: frozenset({Idle}),
+        events.OrderTimedOut: frozenset({Idle, Armed}),
         Pay: frozenset({Idle, Armed, AwaitingTerminal}),
         WristbandRead: frozenset({Idle, Armed, IntentPending, Committing, Acknowledging, Aborting, ConfirmingServed}),
         **_stays(Armed, *_CARD_RESULTS),
@@ -194,7 +194,7 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
     },
     Unfinished: {
         Arm: frozenset({Idle, Armed, Unfinished}),
-        Cancel: frozenset({Aborting, Committing, Idle}),
+        Cancel: frozenset({Aborting, Committing, Idle, Armed}),
         VoidLast: frozenset({Unfinished}),
         Served: frozenset({Unfinished}),
         NotServed: frozenset({Unfinished}),

@@ -16,6 +16,7 @@ from reader.orders.intent import Basket, Intent, OpenIntent, next_basket
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import PendingPayment
+from reader.payments.split import void_basket
 from reader.payments.table import HANDLERS
 from reader.payments.top_up_voids import CARD_REFUND_DUE
 from reader.tap import events
@@ -56,8 +57,7 @@ class TapState:
     @property
     def is_cancelling(self) -> bool:
         """True while the cancellation of a partially paid order waits for a wristband that paid."""
-        basket = self.phase.basket if isinstance(self.phase, Armed) else None
-        return basket is not None and basket.operation is Operation.VOID and basket.order is None
+        return self.partial is not None and self.partial.is_cancelling
 
     @property
     def torn_intents(self) -> list[Intent]:
@@ -117,10 +117,12 @@ def close_intent(state: TapState, intent: Intent, armed: Basket | None, context:
     return replace(state, phase=phase, open_intents=rest), (events.DropIntent(intent.tap_id),)
 
 
-def idle_phase(state: TapState, context: TapContext) -> Idle:
-    """Return the idle phase, with a partially paid order still payable."""
+def idle_phase(state: TapState, context: TapContext) -> Idle | Armed:
+    """Return the phase between taps. A partially paid order stays payable, and a cancelled one awaits its refund."""
     if state.partial is None or state.partial.is_aborted or state.partial.order.is_settled:
         return Idle()
+    if state.is_cancelling:
+        return Armed(void_basket(state.partial.order), context.now_us)
     return Idle(next_basket(state.partial.order), context.now_us)
 
 
@@ -171,6 +173,8 @@ def notify(state: TapState, notice: AnyNotice, tap: Basket | Intent, note: str =
 def remind_of_partial_order(state: TapState, notice: TapNotice = TapNotice.STILL_TO_PAY) -> Transition:
     """Show how to continue the saved order. A top-up has its own notices, because nothing is left to pay."""
     assert state.partial is not None
+    if state.is_cancelling:
+        return notify(state, TapNotice.VOID_ARMED, void_basket(state.partial.order))
     basket = next_basket(state.partial.order)
     if state.partial.order.is_card_refund:
         return notify(state, CARD_REFUND_DUE, basket)

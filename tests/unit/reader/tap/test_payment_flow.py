@@ -138,12 +138,65 @@ def test_cancelled_order_refunds_each_wristband(world, bar):
     bar.restart()
     assert notices(bar.cancel()) == [TapNotice.VOID_ARMED]
     assert notices(bar.hold(first)) == [TapNotice.NOT_THE_ONE_THAT_PAID]
-    assert greens(bar.hold(second)) and greens(bar.hold(first))
-    assert (balance(bar, first), balance(bar, second)) == (2000, 2000)
-    assert isinstance(bar.machine.phase, Idle) and bar.half is not None
-    [screen] = bar.cancel()
-    assert "Refund EUR 1.00 in cash" in format_line(screen, EUR)
+    assert greens(bar.hold(second))
+    assert notices(bar.restart()) == [TapNotice.VOID_ARMED]
+    green, screen = bar.hold(first)
+    assert greens([green]) and (balance(bar, first), balance(bar, second)) == (2000, 2000)
+    assert "Refund EUR 1.00 in cash" in format_line(screen, EUR) and bar.machine.phase == Idle()
     assert not bar.sales and bar.half is None and bar.machine.last_sale is None
+
+
+def cancel_split_order(bar, chip):
+    order(bar, 1000)
+    bar.happens(Pay(CASH, 100))
+    bar.happens(Pay(WRISTBAND, 300))
+    bar.hold(chip)
+    return bar.cancel()
+
+
+@scenario
+def test_cancellation_waits_for_its_wristband_whatever_intervenes(world, bar):
+    chip = world.chip(2000)
+    [prompt] = cancel_split_order(bar, chip)
+    assert "Lift and tap the wristband that paid. If it is gone, cancel again." in format_line(prompt, EUR)
+    for screens in (bar.restart(), bar.happens(Pay(CASH)), bar.happens(events.Arm(bar.basket(650, 99)))):
+        assert notices(screens) == [TapNotice.VOID_ARMED]
+    bar.hold(chip, torn_after=50)
+    bar.cancel()
+    bar.now_us += (ORDER_TIMEOUT_S + 1) * 1_000_000
+    bar.happens(events.OrderTimedOut())
+    assert "Refund EUR 1.00 in cash" in format_line(bar.hold(chip)[-1], EUR)
+    assert balance(bar, chip) == 2000 and bar.half is None and not bar.sales
+
+
+@scenario
+def test_cash_of_a_cancelled_order_is_asked_for_after_a_power_cut_at_the_last_refund(world, bar):
+    chip = world.chip(2000)
+    cancel_split_order(bar, chip)
+    bar.hold(chip, killed_before=events.Show)
+    assert "Refund EUR 1.00 in cash" in format_line(bar.restart()[-1], EUR)
+    assert balance(bar, chip) == 2000 and bar.half is None
+
+
+@scenario
+def test_absent_wristband_is_still_refunded_in_the_ledger_after_a_restart(world, bar):
+    chip = world.chip(2000)
+    order(bar, 1000)
+    bar.happens(Pay(WRISTBAND, 300))
+    bar.hold(chip)
+    bar.happens(Pay(CASH, 100))
+    bar.cancel()
+    bar.restart()
+    [screen] = bar.cancel()
+    assert notices([screen]) == [TapNotice.PART_CREDITED] and "Refund EUR 1.00 in cash" in format_line(screen, EUR)
+    assert balance(bar, chip) == 2000 and bar.half is None
+
+
+@scenario
+def test_resumed_order_is_no_longer_cancelled_after_a_restart(world, bar):
+    cancel_split_order(bar, world.chip(2000))
+    bar.happens(Pay(WRISTBAND))
+    assert notices(bar.restart()) == [TapNotice.STILL_TO_PAY] and settled(bar.happens(Pay(CASH)))
 
 
 @scenario

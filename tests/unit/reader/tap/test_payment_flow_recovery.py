@@ -138,7 +138,6 @@ def test_aborted_tap_id_is_not_reused(world, bar):
     bar.cancel()
     bar.hold(second, torn_after=10)
     bar.cancel()
-    bar.cancel()
     assert greens(bar.hold(second)) and greens(bar.hold(first))
     assert not set(bar.taps) & set(bar.aborts)
     assert (balance(bar, first), balance(bar, second)) == (2000, 2000)
