@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
-BANK_PAYOUT, RELEASE, REVERSAL = 46, 47, 48
+BANK_PAYOUT, RELEASE, REVERSAL, CORRECTION = 46, 47, 48, 70
 DONATION = 1
 CANCELLED, RETURNED, WITHDRAWN = range(3)
 BODIES = {
     BANK_PAYOUT: (16, 16, 8, range(1, 2**31), range(3), 32, [16]),
     RELEASE: (16, range(2**53 + 1), slice(0, 2048), 32, range(2**32), [(8, 16)]),
     REVERSAL: (8, 16, range(3)),
+    CORRECTION: (8, 16, range(1, 2**32), {type(None), range(RETURNED, WITHDRAWN + 1)}),
 }
 
 
@@ -37,7 +38,8 @@ class Payout(NamedTuple):
         return self.amount if self.state in ("pending", "released") else 0
 
 
-def find_payouts(entries: Iterable[Signed]) -> Iterator[Payout]:
+def find_payouts(entries: Iterable[Signed], rules: int) -> Iterator[Payout]:
+    corrections: dict[tuple[bytes, bytes], list[tuple[int, int]]] = {}
     payouts, listed, vouched, reversals = [], set[Any](), set[Any](), set[Any]()
     for entry in entries:
         if entry.kind == BANK_PAYOUT and len(entry.body[6]) <= 64:
@@ -47,6 +49,13 @@ def find_payouts(entries: Iterable[Signed]) -> Iterator[Payout]:
             vouched.update(map(tuple, entry.body[5] if entry.is_trusted else ()))
         elif entry.kind == REVERSAL and entry.is_trusted:
             reversals.add(tuple(entry.body))
+        elif entry.kind == CORRECTION and entry.is_trusted and rules >= 6:
+            wristband, payout, number, reason = entry.body
+            corrections.setdefault((wristband, payout), []).append((-number, reason or 0))
+    for name in corrections.keys() & listed:
+        reversals -= {(*name, reason) for reason in (CANCELLED, RETURNED, WITHDRAWN)}
+        if reason := min(corrections[name])[1]:
+            reversals.add((*name, reason))
     for entry in payouts:
         run, _, wristband, amount, method, *_ = entry.body
         name = wristband, entry.id[:16]

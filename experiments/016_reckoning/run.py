@@ -226,7 +226,7 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
         histories = build_histories(valid_taps, taps)
         apply_adjustments(ledger, histories, claims, aborts)
         apply_claims(ledger, histories, claims)
-        apply_payouts(ledger, logs, trusted)
+        apply_payouts(ledger, logs, trusted, rules)
     else:
         apply_reimbursements(ledger, claims)
     if rules >= 5:
@@ -347,11 +347,11 @@ def parse_payout_entry(entry: Entry, log: Log) -> Any:
     return parse(entry.body, payout_audit.BODIES[entry.kind])
 
 
-def apply_payouts(ledger: Ledger, logs: dict[bytes, Log], trusted: set[bytes]) -> None:
+def apply_payouts(ledger: Ledger, logs: dict[bytes, Log], trusted: set[bytes], rules: int) -> None:
     """Debit the bank payouts and donations (rules 4)."""
     parsed = parse_valid(parse_payout_entry, select_entries(logs, CONTROL, *payout_audit.BODIES))
     signed = (payout_audit.Signed(entry.kind, entry.id, body, entry.id in trusted) for (entry, _), body in parsed)
-    ledger.payouts = list(payout_audit.find_payouts(signed))
+    ledger.payouts = list(payout_audit.find_payouts(signed, rules))
     for payout in ledger.payouts:
         if payout.debit:
             ledger.balances[payout.wristband] -= payout.debit

@@ -132,6 +132,8 @@ class Kind(IntEnum):
     """A SUPPLEMENT whose top-up or void is paid by a ticket's credit; money lane."""
     TICKET_ACK = 69
     """A till's acknowledgement of TICKET_LIST entries; telemetry lane."""
+    PAYOUT_CORRECTION = 70
+    """A manager's statement of what became of a released payout, which supersedes earlier ones; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

@@ -429,6 +429,14 @@ PLAIN: Final = {
         (bank_payout.PayoutReversal(bytes(8), bytes(16), bank_payout.ReversalReason.RETURNED).encode(),),
         bytes_max=48,
     ),
+    "payout correction": Target(
+        lambda data: bank_payout.decode_payout_correction(data).encode(),
+        tuple(
+            bank_payout.PayoutCorrection(bytes(8), bytes(16), 1, reason).encode()
+            for reason in (None, bank_payout.ReversalReason.RETURNED)
+        ),
+        bytes_max=48,
+    ),
     "confirmation": Target(
         lambda data: encode_confirmation(decode_confirmation(data)),
         (encode_confirmation({b"barA": [1, 2**63], b"barB": [7]}),),

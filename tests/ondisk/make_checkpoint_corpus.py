@@ -211,6 +211,15 @@ def bank_payouts():
     return [as_history(clone_case.VENUE, scene.logs)]
 
 
+def payout_corrections():
+    """Return a transfer that was recorded as returned by mistake."""
+    scene = PayoutScene()
+    scene.release(payout := scene.pay(scene.guest))
+    scene.reverse(payout, ReversalReason.RETURNED)
+    scene.correct_payout(payout, 1)
+    return [as_history(clone_case.VENUE, scene.logs)]
+
+
 def sightings():
     scene = PayoutScene()
     control = LogWriter(scene.till.device, Lane.CONTROL)
@@ -284,6 +293,7 @@ SOURCES = (
     sightings,
     manager_adjustments,
     bank_payouts,
+    payout_corrections,
     traders,
     adjusted_statements,
     tickets,

@@ -44,7 +44,6 @@ from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX, BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_MAX
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
 from mesh.payments.entries.fields import TIME_MS
-from mesh.payments.entries.rules import RULES_BANK_PAYOUTS
 from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.tap_body import AbortBody, decode_abort
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
@@ -102,7 +101,7 @@ class LedgerIngest:
         self.payouts = PayoutsView(
             Tables(),
             lambda entry: not logs.contexts[entry.log].is_contested(entry.seq, entry.entry_id),
-            lambda: logs.rules_version() >= RULES_BANK_PAYOUTS,
+            logs.rules_version,
         )
         self._sightings: SightingsView | None = None
         self._load_decisions()

@@ -2,9 +2,10 @@
 
 ::
 
-    BANK_PAYOUT      body = [run(16), claim(16), card(8), amount_minor, method, payee(32), [payout id(16), ...]]
-    PAYOUT_RELEASE   body = [run(16), created_ms, terms, digest(32), count, [[card(8), payout id(16)], ...]]
-    PAYOUT_REVERSAL  body = [card(8), payout id(16), reason]
+    BANK_PAYOUT       body = [run(16), claim(16), card(8), amount_minor, method, payee(32), [payout id(16), ...]]
+    PAYOUT_RELEASE    body = [run(16), created_ms, terms, digest(32), count, [[card(8), payout id(16)], ...]]
+    PAYOUT_REVERSAL   body = [card(8), payout id(16), reason]
+    PAYOUT_CORRECTION body = [card(8), payout id(16), number, reason or null]
 
 A payout's id is the first 16 bytes of its entry's id. Entries reach every device and cannot be erased, so they never
 contain a name or an account number. :mod:`mesh.payments.views.wristbands.payouts` defines their effect.
@@ -30,7 +31,7 @@ ID_BYTES: Final = 16
 EARLIER_PAYOUTS_MAX: Final = 64
 RELEASED_PER_ENTRY_MAX: Final = 1024
 TERMS_BYTES_MAX: Final = 2048
-PAYOUT_KINDS: Final = (Kind.BANK_PAYOUT, Kind.PAYOUT_RELEASE, Kind.PAYOUT_REVERSAL)
+PAYOUT_KINDS: Final = (Kind.BANK_PAYOUT, Kind.PAYOUT_RELEASE, Kind.PAYOUT_REVERSAL, Kind.PAYOUT_CORRECTION)
 
 
 class BadBankPayout(PeerError):
@@ -105,7 +106,20 @@ class PayoutReversal:
         return encode([self.card, self.payout, int(self.reason)])
 
 
-PayoutBody: TypeAlias = BankPayout | PayoutRelease | PayoutReversal
+@dataclass(frozen=True, slots=True)
+class PayoutCorrection:
+    card: bytes
+    payout: bytes
+    number: int
+    """One more than that of the correction which this one supersedes. Any correction supersedes the reversals."""
+    reason: ReversalReason | None
+    """None if the bank has paid. Never `CANCELLED`, because the payout was released."""
+
+    def encode(self) -> bytes:
+        return encode([self.card, self.payout, self.number, self.reason and int(self.reason)])
+
+
+PayoutBody: TypeAlias = BankPayout | PayoutRelease | PayoutReversal | PayoutCorrection
 
 
 def split_release(
@@ -172,10 +186,26 @@ def decode_payout_reversal(body: bytes) -> PayoutReversal:
             raise BadBankPayout("a PAYOUT_REVERSAL body must be [card, payout id, reason]")
 
 
+def decode_payout_correction(body: bytes) -> PayoutCorrection:
+    """Decode and validate a PAYOUT_CORRECTION body, or raise :class:`BadBankPayout` or another `PeerError`."""
+    match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
+        case [card, payout_id, number, reason] if (
+            is_bytes_of(card, WRISTBAND_ID_BYTES)
+            and is_bytes_of(payout_id, ID_BYTES)
+            and is_int_in(number, 1, UINT32_MAX)
+            and (reason is None or is_int_in(reason, ReversalReason.RETURNED, ReversalReason.WITHDRAWN))
+        ):
+            return PayoutCorrection(card, payout_id, number, None if reason is None else ReversalReason(reason))
+        case _:
+            raise BadBankPayout("a PAYOUT_CORRECTION body must be [card, payout id, number, reason]")
+
+
 def decode_payout_body(kind: int, body: bytes) -> PayoutBody:
     """Decode a body of one of :data:`PAYOUT_KINDS`, or raise `PeerError`."""
     if kind == Kind.BANK_PAYOUT:
         return decode_bank_payout(body)
+    if kind == Kind.PAYOUT_CORRECTION:
+        return decode_payout_correction(body)
     return decode_payout_release(body) if kind == Kind.PAYOUT_RELEASE else decode_payout_reversal(body)
 
 
@@ -192,8 +222,8 @@ def _show_release(release: PayoutRelease) -> dict[str, DisplayValue]:
     return show_fields(release, payouts=[{"card": ref.card.hex(), "payout": ref.id.hex()} for ref in release.payouts])
 
 
-def _show_reversal(reversal: PayoutReversal) -> dict[str, DisplayValue]:
-    return show_fields(reversal, reason=reversal.reason.name.lower())
+def _show_reversal(reversal: PayoutReversal | PayoutCorrection) -> dict[str, DisplayValue]:
+    return show_fields(reversal, reason="paid" if reversal.reason is None else reversal.reason.name.lower())
 
 
 BANK_PAYOUT: Final = EntryDefinition(Kind.BANK_PAYOUT, Lane.CONTROL, decode_bank_payout, _show_payout, MANAGERS)
@@ -202,4 +232,7 @@ PAYOUT_RELEASE: Final = EntryDefinition(
 )
 PAYOUT_REVERSAL: Final = EntryDefinition(
     Kind.PAYOUT_REVERSAL, Lane.CONTROL, decode_payout_reversal, _show_reversal, MANAGERS
+)
+PAYOUT_CORRECTION: Final = EntryDefinition(
+    Kind.PAYOUT_CORRECTION, Lane.CONTROL, decode_payout_correction, _show_reversal, MANAGERS
 )

@@ -34,6 +34,8 @@ RULES_TICKETS: Final = 5
 """Adds the rules of :mod:`mesh.payments.views.tickets`."""
 RULES_GUEST_ACCOUNTS: Final = 6
 """Keeps one account per guest: across replacements, and with the ticket credit that the shop has cancelled."""
+RULES_PAYOUT_CORRECTIONS: Final = 6
+"""Adds the corrections of :mod:`mesh.payments.views.wristbands.payouts`."""
 RULES_LATEST: Final = 6
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 

@@ -17,7 +17,7 @@ from mesh.errors import PeerError
 from mesh.payments.entries.aborted_credit import ABORTED_CREDIT
 from mesh.payments.entries.adjustment import ADJUSTMENT
 from mesh.payments.entries.approval_release import APPROVAL_RELEASE
-from mesh.payments.entries.bank_payout import BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL
+from mesh.payments.entries.bank_payout import BANK_PAYOUT, PAYOUT_CORRECTION, PAYOUT_RELEASE, PAYOUT_REVERSAL
 from mesh.payments.entries.card_refund import CARD_REFUND
 from mesh.payments.entries.case_decision import CASE_DECISION, CASE_RULING
 from mesh.payments.entries.catalogue import CATALOGUE
@@ -67,7 +67,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, REISSUE_OVERRIDE, PRINT),
-    *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL),
+    *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL, PAYOUT_CORRECTION),
     *(TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT, TICKET_ACK),
     *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),
 )

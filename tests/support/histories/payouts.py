@@ -1,7 +1,14 @@
 """Managers who pay out balances on what they know, as `tapmesh payouts` does."""
 
 from mesh.core.kinds import Kind, Operation
-from mesh.payments.entries.bank_payout import PayoutMethod, PayoutRef, PayoutReversal, ReversalReason, split_release
+from mesh.payments.entries.bank_payout import (
+    PayoutCorrection,
+    PayoutMethod,
+    PayoutRef,
+    PayoutReversal,
+    ReversalReason,
+    split_release,
+)
 from mesh.payments.views.payable import assess_payable, release_holds
 from tests.support.factory import Wristband
 from tests.support.histories.clone_case import VENUE, ClonedWristband
@@ -37,6 +44,9 @@ class PayingOffice:
 
     def reverse(self, ref, reason, *, by=None):
         (by or self.office).append(Kind.PAYOUT_REVERSAL, PayoutReversal(*ref, reason).encode())
+
+    def correct_payout(self, ref, number, reason=None, *, by=None):
+        (by or self.office).append(Kind.PAYOUT_CORRECTION, PayoutCorrection(*ref, number, reason).encode())
 
 
 class PayoutScene(PayingOffice, ClonedWristband):

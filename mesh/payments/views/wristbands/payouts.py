@@ -13,6 +13,9 @@ A payout debits the account, and consumes no wristband record. Its state depends
 
 A stolen key must not empty accounts after its revocation, but the bank may have paid an honest payout that the cutoff
 excludes. So the amount in doubt cannot be paid out or reissued until a trusted manager releases or reverses the payout.
+
+From rules version 6, a released payout's trusted correction with the highest number replaces all its reversals. In a
+tie, the one that says "paid" wins, so that two offices' disagreement pays nothing twice.
 """
 
 from __future__ import annotations
@@ -27,13 +30,16 @@ from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.bank_payout import (
     BankPayout,
+    PayoutCorrection,
     PayoutRelease,
     ReversalReason,
     decode_bank_payout,
     decode_payout_body,
+    decode_payout_correction,
     decode_payout_release,
     decode_payout_reversal,
 )
+from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_PAYOUT_CORRECTIONS
 
 
 class PayoutState(StrEnum):
@@ -64,6 +70,8 @@ class SignedPayout:
     """True if any release lists it, even an untrusted one."""
     changed_ms: int
     """The time of the latest trusted entry about it, or else `time_ms`."""
+    correction: int = 0
+    """The number of the correction in effect, or 0."""
 
     @property
     def debit_minor(self) -> int:
@@ -100,16 +108,14 @@ def _open_rows(tables: Tables, name: str) -> Table[list[_Row]]:
 class PayoutsView:
     """All managers' entries about payouts. They may be added in any order, and more than once.
 
-    `is_enabled` returns False while the event's rules version predates bank payouts. All queries are empty then.
+    `rules` returns the event's rules version. While that predates bank payouts, all queries are empty.
     """
 
-    def __init__(
-        self, tables: Tables, is_trusted: Callable[[EntryPosition], bool], is_enabled: Callable[[], bool]
-    ) -> None:
+    def __init__(self, tables: Tables, is_trusted: Callable[[EntryPosition], bool], rules: Callable[[], int]) -> None:
         self._by_wristband = _open_rows(tables, "bank payouts")
         self._releases = _open_rows(tables, "payout releases")
         """By run."""
-        self._is_trusted, self._is_enabled = is_trusted, is_enabled
+        self._is_trusted, self._rules = is_trusted, rules
 
     def add(self, kind: int, body: bytes, position: EntryPosition, time_ms: int) -> list[bytes]:
         """Add a manager's entry, unless it is malformed. Return the wristbands whose accounts it may change."""
@@ -156,7 +162,7 @@ class PayoutsView:
     def of(self, card: bytes) -> tuple[SignedPayout, ...]:
         """Return a wristband's payouts in all states, oldest first."""
         rows = self._by_wristband.get(card)
-        return self._evaluate(rows) if rows and self._is_enabled() else ()
+        return self._evaluate(rows) if rows and self._rules() >= RULES_BANK_PAYOUTS else ()
 
     def all(self) -> Iterator[SignedPayout]:
         """Yield the payouts of all wristbands and states, by wristband id."""
@@ -165,7 +171,7 @@ class PayoutsView:
 
     def releases(self, run: bytes) -> list[SignedRelease]:
         """Return a run's releases, trusted or not, oldest first."""
-        rows = self._releases.get(run) if self._is_enabled() else None
+        rows = self._releases.get(run) if self._rules() >= RULES_BANK_PAYOUTS else None
         return [
             SignedRelease(decode_payout_release(row.data), row.log, row.seq, self._trusts(row))
             for row in sorted(rows or (), key=_chronological)
@@ -188,6 +194,11 @@ class PayoutsView:
                 reversal = decode_payout_reversal(row.data)
                 reasons.setdefault(reversal.payout, set()).add(reversal.reason)
                 changed_ms[reversal.payout] = row.time_ms
+        numbers: dict[bytes, int] = {}
+        for correction, time_ms in self._corrections(rows):
+            if (payout := correction.payout) in released:
+                reasons[payout] = set() if correction.reason is None else {correction.reason}
+                numbers[payout], changed_ms[payout] = correction.number, time_ms
         return tuple(
             SignedPayout(
                 decode_bank_payout(row.data),
@@ -198,10 +209,17 @@ class PayoutsView:
                 _state(reasons.get(row.entry_id, set()), released.get(row.entry_id), is_trusted=self._trusts(row)),
                 row.entry_id in released,
                 changed_ms.get(row.entry_id, row.time_ms),
+                numbers.get(row.entry_id, 0),
             )
             for row in rows
             if row.kind == Kind.BANK_PAYOUT
         )
+
+    def _corrections(self, rows: Sequence[_Row]) -> list[tuple[PayoutCorrection, int]]:
+        """Return the corrections that count, with their times. Each supersedes those before it."""
+        rows = [row for row in rows if row.kind == Kind.PAYOUT_CORRECTION and self._rules() >= RULES_PAYOUT_CORRECTIONS]
+        corrections = [(decode_payout_correction(row.data), row.time_ms) for row in rows if self._trusts(row)]
+        return sorted(corrections, key=lambda one: (one[0].number, -(one[0].reason or 0)))
 
 
 def _insert(table: Table[list[_Row]], key: bytes, row: _Row) -> None:

@@ -21,7 +21,7 @@ from mesh.core.kinds import SELLING, Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.errors import PeerError
-from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_CORROBORATION, RULES_INITIAL
+from mesh.payments.entries.rules import RULES_CORROBORATION, RULES_INITIAL
 from mesh.payments.entries.sighting import decode_sighting, logs_sightings
 from mesh.payments.entries.tap_validation import TapRejection
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
@@ -96,9 +96,7 @@ class WristbandsView:
         self._state = WristbandState(tables)
         self._logs = OpenedLogs(self._state, self.trust, None if sharing is None else sharing.numbers)
         self._ingest = WristbandIngest(self._state, self._logs.by_number, None if sharing is None else sharing.one)
-        self.payouts = PayoutsView(
-            tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules() >= RULES_BANK_PAYOUTS
-        )
+        self.payouts = PayoutsView(tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules())  # noqa: PLW0108
         self.sightings = SightingsView(tables, self._counts_sighting)
         self._pool = sharing
         self._account_cache: dict[bytes, tuple[tuple[bytes, int, int, int], WristbandAccount]] = {}

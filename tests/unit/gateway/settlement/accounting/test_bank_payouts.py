@@ -48,6 +48,11 @@ def test_late_taps_are_posted_after_a_restart(tmp_path):
     assert post() == (300, 8000, [])
     scene.reverse(payout, ReversalReason.RETURNED)
     assert post() == (8300, 0, [])
+    scene.release(again := scene.pay(scene.guest))
+    scene.correct_payout(payout, 1)
+    assert post() == (-8000, 16300, [LossReason.PAID_OUT_TWICE])
+    scene.reverse(again, ReversalReason.WITHDRAWN)
+    assert post() == (300, 8000, [])
 
 
 @pytest.mark.parametrize(("rules", "expected"), [(RULES_ADJUSTMENTS, (7300, 8000)), (RULES_GUEST_ACCOUNTS, (0, 700))])

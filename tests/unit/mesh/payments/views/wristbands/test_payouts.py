@@ -14,7 +14,7 @@ from mesh.payments.entries.bank_payout import (
     split_release,
 )
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_DECISIONS
+from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_DECISIONS, RULES_PAYOUT_CORRECTIONS
 from mesh.payments.views.payable import Hold, released_rivals
 from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.payments.views.wristbands.statement import account_statement
@@ -217,3 +217,40 @@ def test_a_withdrawn_payout_is_cancelled_although_it_was_released(scene):
     scene.release(payout := scene.pay(scene.guest))
     scene.reverse(payout, ReversalReason.WITHDRAWN)
     assert (offer(scene), scene.states()) == ((8000,), {payout.id: PayoutState.CANCELLED})
+
+
+@pytest.mark.parametrize("reason", [RETURNED, ReversalReason.WITHDRAWN])
+def test_the_latest_correction_supersedes_all_reversals(scene, reason):
+    scene.release(payout := scene.pay(scene.guest))
+    scene.reverse(payout, reason)
+    scene.correct_payout(payout, 1)
+    scene.reverse(payout, reason, by=scene.deputy)
+    assert (scene.balance(), scene.states()) == (0, {payout.id: PayoutState.RELEASED})
+    scene.correct_payout(payout, 2, reason)
+    assert scene.balance() == 8000
+    scene.correct_payout(payout, 2, by=scene.deputy)
+    scene.correct_payout(payout, 2, reason)
+    assert scene.balance() == 0, "if offices disagree, nothing is paid twice"
+    scene.revoke_deputy(0)
+    assert scene.balance() == 8000
+
+
+def test_a_correction_needs_the_rules_version_and_a_release(scene):
+    scene.reverse(payout := scene.pay(scene.guest), CANCELLED)
+    scene.correct_payout(payout, 1)
+    assert scene.states() == {payout.id: PayoutState.CANCELLED}
+    older = PayoutScene(rules=RULES_PAYOUT_CORRECTIONS - 1)
+    older.release(payout := older.pay(older.guest))
+    older.reverse(payout, RETURNED)
+    older.correct_payout(payout, 1)
+    assert older.states() == {payout.id: PayoutState.RETURNED}
+
+
+def test_a_correction_stops_the_signed_payout_of_a_replacement(scene):
+    scene.release(payout := scene.pay(scene.guest))
+    scene.reverse(payout, RETURNED)
+    (replacement := Wristband(VENUE, 3)).reissue(scene.till, scene.guest, 8000)
+    again = scene.pay(replacement)
+    assert scene.holds(again) == ()
+    scene.correct_payout(payout, 1)
+    assert scene.holds(again) == (Hold.OVERDRAWN,)
