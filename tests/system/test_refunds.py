@@ -11,6 +11,7 @@ import pytest
 from mesh.shell.net.network import Endpoint
 from reader.chips.image import blank_image, save_image
 from reader.chips.timing import Chip
+from tests.support.bank_statements import single, statement
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.forms import Visitor
 from tests.support.office import running_office
@@ -137,7 +138,7 @@ class Organiser:
             line = self.pending.pop(0)
             assert line.startswith(f"tapmesh {beginning}"), line
             words = [self.values.get(word, word) for word in shlex.split(line, comments=True)[1:]]
-            if words[1] in {"run", "export", "cancel", "returned"}:
+            if words[1] in {"run", "export", "cancel", "returned", "paid"}:
                 words += (*self.festival.options(), self.festival.ledger_option)
             elif words[0] == "payouts":
                 words += ("--venue", self.festival.office)
@@ -155,7 +156,7 @@ def test_commands_of_the_manual_pay_every_guest(tmp_path, stack):
     listed = re.search(r"```\n(wristband,.*?)```", text, re.DOTALL)[1]
     (tmp_path / "claims.csv").write_text(re.sub(r"(?m)^\w{4}-\w{4}", lambda match: numbers[match[0]], listed), "utf-8")
     organiser = Organiser(festival)
-    organiser.values = {name: tmp_path / name for name in ("claims.csv", "contacts.csv", "returns.csv", "bank")}
+    organiser.values = {name: tmp_path / name for name in ("claims.csv", "contacts.csv", "statement.xml", "bank")}
     organiser.values |= {"./event": festival.office, "3f9a-77c2": numbers["3f9a-77c2"]}
 
     def claim(guest, account):
@@ -184,8 +185,9 @@ def test_commands_of_the_manual_pay_every_guest(tmp_path, stack):
     organiser.type("payouts cancel")
     ids = {cents: key for key, (_, cents) in execute(bank).items()}
     organiser.values["3d9c1b7e52a04f68b1c0aa41f2e97d05"] = ids[15_00]
-    (tmp_path / "returns.csv").write_text(ids[16_00], "ascii")
-    organiser.type("payouts returned", "payouts returned --from")
+    (tmp_path / "statement.xml").write_bytes(statement(single(ids[16_00], "16.00", "AC04")))
+    organiser.type("payouts returned", "payouts returned --from", "payouts paid")
+    run_ok(*PAYOUTS, "returned", ids[15_00], *festival.options())
     for guest in ("late", "later", "last"):
         PageVisitor(festival, numbers[guest]).sees("Get your balance back")
         claim(guest, GERMAN)

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
-from decimal import Decimal
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import click
 
@@ -30,19 +29,23 @@ from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
 from mesh.errors import LocalError
-from mesh.limits import CLAIM_LIST_BYTES_MAX
+from mesh.limits import STATEMENT_BYTES_MAX
 from mesh.office.payouts.claims import update_payer
 from mesh.office.payouts.directory import DirectoryOffice, prepare_directory
 from mesh.office.payouts.payer import PAYER_FIELDS, make_payer
 from mesh.office.payouts.planning import Plan, event_config
-from mesh.office.payouts.procedure import Reversal, cancel_run, confirm_run, record_returns
+from mesh.office.payouts.procedure import Correction, Reversal, cancel_run, confirm_run, record_paid, record_returns
 from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.return_list import read_returns
+from mesh.office.payouts.returns import Outcome, Return, Returns
 from mesh.office.payouts.run_limits import RunLimits
 from mesh.office.payouts.runs import FILE_METHODS, find_runs, select_run, short_id
+from mesh.payments.formatting.table import format_table
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+
+_BANK_FILE: Final = click.Choice(list(FILE_METHODS), case_sensitive=False)
 
 
 @click.group()
@@ -191,13 +194,14 @@ def export(  # noqa: PLR0913 - one parameter per option
     payers = [make_payer({"name": holder or "", "iban": iban or "", "bic": bic})] if holder or iban or bic else []
     today = datetime.now().astimezone().date()
     options = ExportOptions(today, payers, day.date() if day else None, decimal_comma, earlier_runs)
-    if warning := options.date_warning():
+    prepare_directory(out)
+    _fetch_entries(venue, network)
+    office = _connect(venue, **network)
+    for warning in office.export_warnings(options):
         click.echo(f"WARNING: {warning}", err=True)
         if is_declined("Export anyway?", use_stderr=True):
             raise LocalError("not confirmed, so nothing was released")
-    prepare_directory(out)
-    _fetch_entries(venue, network)
-    exported = _connect(venue, **network).export(None if all_runs else name, options, out, page, use_page=not no_page)
+    exported = office.export(None if all_runs else name, options, out, page, use_page=not no_page)
     if as_json:
         print_json(reports.export_document(exported, as_list=all_runs or len(name) > 1))
     else:
@@ -229,57 +233,82 @@ def list_command(name: str | None, venue: Path, *, as_json: bool) -> None:
 @payouts.command()
 @click.argument("payment_ids", metavar="[PAYMENT_ID]...", nargs=-1)
 @venue_option
-@click.option("--from", "file", type=FILE, help="A CSV file or workbook with a column 'payment id', or a list of ids.")
+@click.option("--from", "file", type=FILE, help="A camt statement, also zipped, or a list of payment ids.")
 @dry_run_option
 @network_options
 def returned(payment_ids: tuple[str, ...], venue: Path, file: Path | None, *, dry_run: bool, **network: Any) -> None:
     """Record transfers that the bank has returned.
 
-    Do this only once your bank statement shows the money. PAYMENT_ID is the transfer's end-to-end reference there. The
-    balance is restored, and the guest must make a new claim.
+    Import your bank statement as camt.052, camt.053 or camt.054. Or, once it shows the money, give the transfer's
+    end-to-end reference as PAYMENT_ID. The balance is restored, and the guest must make a new claim.
     """
 
-    def review(reversal: Reversal) -> bool:
-        if file or dry_run:
-            echo_lines(reports.return_lines(reversal))
-        if file and not dry_run and is_declined("Record these returns?"):
-            raise LocalError("not confirmed, so nothing was changed")
-        return not dry_run
+    def review(returns: Returns) -> bool:
+        return _review(reports.returns_preview(returns), dry_run=dry_run or not returns.payouts(Outcome.NEW))
 
     if bool(payment_ids) == bool(file):
         raise click.UsageError("give either payment ids or --from; nothing was changed")
-    dialogue, returns = ImportDialogue(dry_run), {one: list[Decimal]() for one in payment_ids}
+    reported: Sequence[str | Return] = payment_ids
     if file is not None:
-        data = read_list_file(file, csv_bytes_max=CLAIM_LIST_BYTES_MAX, meaning="the list of returns")
-        returns = read_returns(data, dialogue.note)
+        data = read_list_file(file, csv_bytes_max=STATEMENT_BYTES_MAX, meaning="the statement or list of returns")
+        reported = read_returns(data, ImportDialogue().note)
     is_reached = _fetch_entries(venue, network)
-    reversal = record_returns(_connect(venue, **network), returns, review)
-    if dry_run:
-        dialogue.end_dry_run()
-        return
-    for payout in reversal.payouts:
-        subject = f"Payment {payout.id.hex()} for wristband {wristband_number(payout.body.card)}"
-        outcome = "is recorded as returned. The guest can claim again"
-        echo(f"{subject} {'was already recorded as returned' if payout.is_reversed else outcome}.")
-    _publish(venue, network, is_reached=is_reached)
+    returns = record_returns(_connect(venue, **network), reported, review)
+    outcomes = {
+        Outcome.NEW: "is recorded as returned. The guest can claim again",
+        Outcome.KNOWN: "was already recorded as returned",
+    }
+    lines = (
+        f"Payment {payout.id.hex()} for wristband {wristband_number(payout.body.card)} {text}."
+        for outcome, text in outcomes.items()
+        for payout in returns.payouts(outcome)
+    )
+    _finish(venue, network, lines, dry_run=dry_run, is_reached=is_reached)
 
 
 @payouts.command()
 @click.argument("name", metavar="RUN")
 @venue_option
 @click.option("--not-submitted", is_flag=True, help="Also cancel exported payouts: the bank will never pay the files.")
-@click.option("--file", type=click.Choice(list(FILE_METHODS), case_sensitive=False), help="Cancel only this file.")
+@click.option("--file", type=_BANK_FILE, help="Cancel only this file.")
+@dry_run_option
 @network_options
-def cancel(name: str, venue: Path, file: str | None, *, not_submitted: bool, **network: Any) -> None:
+def cancel(name: str, venue: Path, file: str | None, *, not_submitted: bool, dry_run: bool, **network: Any) -> None:
     """Cancel a run, so that a later run can pay its claims.
 
     Use --not-submitted only if the bank has rejected the run's files or never received them, and you have destroyed
     every copy. Otherwise guests are paid twice. If it has paid one of two files, name the other with --file.
     """
+
+    def review(reversal: Reversal) -> bool:
+        return _review(reports.cancel_preview(reversal, name, file), dry_run=dry_run)
+
     is_reached = _fetch_entries(venue, network)
-    cancelled = cancel_run(_connect(venue, **network), name, not_submitted=not_submitted, file=file)
-    echo(f"Cancelled {format_count(len(cancelled.payouts), 'payout')}. The next run includes their claims.")
-    _publish(venue, network, is_reached=is_reached)
+    cancelled = cancel_run(_connect(venue, **network), name, review, not_submitted=not_submitted, file=file)
+    line = f"Cancelled {format_count(len(cancelled.payouts), 'payout')}. The next run includes their claims."
+    _finish(venue, network, [line], dry_run=dry_run, is_reached=is_reached)
+
+
+@payouts.command()
+@click.argument("names", metavar="PAYMENT_ID|RUN...", nargs=-1, required=True)
+@venue_option
+@click.option("--file", type=_BANK_FILE, help="Of a run, correct only this file.")
+@dry_run_option
+@network_options
+def paid(names: tuple[str, ...], venue: Path, file: str | None, *, dry_run: bool, **network: Any) -> None:
+    """Correct a wrong return or cancellation: the bank has paid.
+
+    Give the ids of the transfers that did not come back, or of a run whose exported files you cancelled by mistake.
+    The balances are debited again. A run's returned transfers stay returned.
+    """
+
+    def review(correction: Correction) -> bool:
+        return _review(reports.paid_preview(correction), dry_run=dry_run)
+
+    is_reached = _fetch_entries(venue, network)
+    corrected = record_paid(_connect(venue, **network), names, review, file)
+    line = f"Recorded {format_count(len(corrected.payouts), 'payout')} as paid."
+    _finish(venue, network, [line], dry_run=dry_run, is_reached=is_reached)
 
 
 @payouts.command()
@@ -292,6 +321,21 @@ def confirm(name: str, venue: Path, **network: Any) -> None:
     run = confirm_run(_connect(venue, **network), name)
     echo(f"Confirmed run {run.name}." if run.needs_confirmation else f"Run {run.name} needs no confirmation.")
     _publish(venue, network, is_reached=is_reached)
+
+
+def _review(preview: reports.Preview, *, dry_run: bool) -> bool:
+    echo_lines([*(format_table(preview.table) if preview.table else ()), *preview.lines])
+    if not dry_run and is_declined(preview.title):
+        raise LocalError("not confirmed, so nothing was changed")
+    return not dry_run
+
+
+def _finish(venue: Path, network: dict[str, Any], lines: Iterable[str], *, dry_run: bool, is_reached: bool) -> None:
+    if dry_run:
+        ImportDialogue().end_dry_run()
+    else:
+        echo_lines(lines)
+        _publish(venue, network, is_reached=is_reached)
 
 
 def _connect(venue: Path, ledger: str | None, **network: Any) -> DirectoryOffice:

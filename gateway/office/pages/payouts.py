@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import asdict
 from datetime import date, datetime
-from decimal import Decimal
 from typing import Any, Final
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
@@ -14,17 +14,18 @@ from gateway.office.payout_connections import connect_office
 from gateway.office.payout_steps import payout_steps
 from gateway.office.text import payouts as reports
 from mesh.errors import LocalError, StorageError
-from mesh.limits import CLAIM_LIST_BYTES_MAX
+from mesh.limits import STATEMENT_BYTES_MAX
 from mesh.messages import message_of
 from mesh.office.payouts.claims import open_claims, update_payer
 from mesh.office.payouts.directory import DirectoryOffice
 from mesh.office.payouts.payer import PAYER_FIELDS, Payer, make_payer
 from mesh.office.payouts.planning import Plan, run_obstacles
-from mesh.office.payouts.procedure import Reversal, cancel_run, record_returns
+from mesh.office.payouts.procedure import Correction, Reversal, cancel_run, record_paid, record_returns
 from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.return_list import read_returns
+from mesh.office.payouts.returns import Outcome, Return, Returns
 from mesh.office.payouts.run_limits import RunLimits
-from mesh.office.payouts.runs import FILE_METHODS, SHORT_ID_DIGITS, find_runs, total_minor
+from mesh.office.payouts.runs import FILE_METHODS, find_runs
 from mesh.payments.views.wristbands.payouts import PayoutState
 
 _BANK_FILES: Final = "bank"
@@ -73,6 +74,8 @@ def payouts(visit: Visit) -> Page:
         rejectable={
             name: name for name, (run, suffix) in names.items() if run.in_file(suffix) and name not in cancelled
         },
+        cancelled={name: name for name in names if name in cancelled},
+        has_returns=any(run.in_state(PayoutState.RETURNED) for run in runs),
         payer=asdict(payers[0]) if payers else {},
         payer_fields=PAYER_FIELDS,
         code_count=code_count,
@@ -113,8 +116,8 @@ def export(form: Submission) -> Done:
     payers = [make_payer(account)] if any(account.values()) else []
     today, day = datetime.now().astimezone().date(), parse_day(form.text("day"))
     options = ExportOptions(today, payers, day, form.flag("decimal_comma"), form.text("earlier_runs"))
-    if warning := options.date_warning():
-        form.confirm("text_preview.html", button="Export", title="Export with this date?", lines=[warning])
+    if warnings := _office(form).export_warnings(options):
+        _confirm(form, "Export", reports.Preview("Export anyway?", warnings))
     names = None if form.text("run") == _ALL_RUNS else [form.text("run")]
     directory = export_directory(form.venue, _BANK_FILES)
     exported = _office(form).export(names, options, directory, None, use_page=not form.flag("no_page"))
@@ -127,14 +130,8 @@ def export(form: Submission) -> Done:
 def cancel_file(form: Submission) -> Done:
     name, _, suffix = form.text("file").removeprefix("payouts-").partition(".")
 
-    def review(reversal: Reversal) -> None:
-        total = reversal.currency.format(total_minor(reversal.payouts))
-        warning = (
-            "Confirm only if your bank has rejected the whole file or never received it, and you have destroyed every "
-            "copy. If the bank still pays it, these guests are paid twice."
-        )
-        lines = [f"Transfers in this file: {len(reversal.payouts):,}, {total}.", warning]
-        form.confirm("text_preview.html", button="Cancel the file", title=f"Cancel {form.text('file')}?", lines=lines)
+    def review(reversal: Reversal) -> bool:
+        return _confirm(form, "Cancel the file", reports.cancel_preview(reversal, name, suffix))
 
     if suffix not in FILE_METHODS:
         raise LocalError("choose a bank file")
@@ -144,12 +141,8 @@ def cancel_file(form: Submission) -> Done:
 
 @routes.action("/payouts/cancel", "Cancelling the run")
 def cancel(form: Submission) -> Done:
-    def review(reversal: Reversal) -> None:
-        total, name = reversal.currency.format(total_minor(reversal.payouts)), form.text("run")[:SHORT_ID_DIGITS]
-        lines = [f"Payouts that are signed but not exported: {len(reversal.payouts):,}, {total}."]
-        if any(payout.state is PayoutState.IN_DOUBT for payout in reversal.payouts):
-            lines.append("This run is in doubt. Cancel it only if your bank has never received its files.")
-        form.confirm("text_preview.html", button="Cancel the run", title=f"Cancel run {name}?", lines=lines)
+    def review(reversal: Reversal) -> bool:
+        return _confirm(form, "Cancel the run", reports.cancel_preview(reversal, form.text("run"), None))
 
     cancelled = cancel_run(_office(form), form.text("run"), review)
     return Done(f"Payouts cancelled: {len(cancelled.payouts):,}. The next run includes their claims.")
@@ -157,16 +150,31 @@ def cancel(form: Submission) -> Done:
 
 @routes.action("/payouts/returned", "Recording the returned transfer")
 def returned(form: Submission) -> Done:
-    def review(reversal: Reversal) -> bool:
-        warning = (
-            "This restores the balances, and cannot be undone. Confirm only if your bank statement shows the money."
-        )
-        table = reports.payouts_table(reversal.payouts[:_ROWS_SHOWN_MAX], reversal.currency)
-        lines = [*reports.return_lines(reversal), warning, *notes]
-        form.confirm("text_preview.html", button="Record", title="Record as returned?", lines=lines, table=table)
-        return True
+    def review(returns: Returns) -> bool:
+        button = "Record" if returns.payouts(Outcome.NEW) else "Continue"
+        return bool(returns.matches) and _confirm(form, button, reports.returns_preview(returns), notes)
 
-    notes, returns = list[str](), {form.text("payment"): list[Decimal]()}
+    notes = list[str]()
+    reported: Sequence[str | Return] = [form.text("payment")]
     if not form.flag("payment"):
-        returns = read_returns(form.upload("list", csv_bytes_max=CLAIM_LIST_BYTES_MAX), notes.append)
-    return Done(*reports.return_lines(record_returns(_office(form), returns, review)), "These guests can claim again.")
+        reported = read_returns(form.upload("list", csv_bytes_max=STATEMENT_BYTES_MAX), notes.append)
+    returns = record_returns(_office(form), reported, review)
+    closing = ["The guests of returned transfers can claim again."] if returns.payouts(Outcome.NEW) else notes
+    return Done(*reports.return_lines(returns), *closing)
+
+
+@routes.action("/payouts/paid", "Correcting the payouts")
+def paid(form: Submission) -> Done:
+    def review(correction: Correction) -> bool:
+        return _confirm(form, "Record", reports.paid_preview(correction))
+
+    name, _, suffix = form.text("file").removeprefix("payouts-").partition(".")
+    names = [name] if suffix in FILE_METHODS else form.text("payments").replace(",", " ").split()
+    corrected = record_paid(_office(form), names, review, suffix if suffix in FILE_METHODS else None)
+    return Done(f"Payouts recorded as paid: {len(corrected.payouts):,}.")
+
+
+def _confirm(form: Submission, button: str, preview: reports.Preview, notes: Sequence[str] = ()) -> bool:
+    lines = [*preview.lines, *notes]
+    form.confirm("text_preview.html", button=button, title=preview.title, lines=lines, table=preview.table)
+    return True

@@ -7,16 +7,17 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from mesh.core.text import format_count
+from mesh.core.text import format_count, format_list
 from mesh.messages import capitalise
 from mesh.office.payouts.directory import Exported
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.payer import PAYER_FIELDS, Payer
 from mesh.office.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan, Reason
-from mesh.office.payouts.procedure import Export, Reversal
-from mesh.office.payouts.runs import Run, short_id, total_minor
+from mesh.office.payouts.procedure import Correction, Export, Reversal
+from mesh.office.payouts.returns import Outcome, Returns
+from mesh.office.payouts.runs import SHORT_ID_DIGITS, Run, short_id, total_minor
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.table import format_section, format_table, join_sections
@@ -87,6 +88,33 @@ _REMEDIES: Final[dict[Reason, str]] = {
     ClaimHold.WITHDRAWN: "The next run pays the guest's current claim, if there is one.",
 }
 _HELD_SHOWN_MAX: Final = 50
+_CANCEL_WARNING: Final = Caution(
+    "Confirm only if your bank has rejected the whole file or never received it, and you have destroyed every copy. If "
+    "the bank still pays it, these guests are paid twice."
+)
+_WHOLE_RUN_WARNING: Final = (
+    "WARNING: this is every transfer of run {}. If the bank rejected the file, cancel it instead, so that nobody has "
+    "to claim again. If the money has not come back, these guests can be paid twice."
+)
+_BY_ID: Final = "If the transfer did come back, record it by its payment id."
+_OUTCOMES: Final = {
+    Outcome.NEW: ("returned", "Returned transfers", ""),
+    Outcome.KNOWN: ("already recorded", "Already recorded", ""),
+    Outcome.OTHER_AMOUNT: ("amount credited: {}", "Not recorded, because of a fee or another amount", _BY_ID),
+    Outcome.CORRECTED: ("corrected to paid", "Not recorded, because you corrected them to paid", _BY_ID),
+    Outcome.CANCELLED: ("cancelled", "Already cancelled", "Check that the bank has paid no transfer of their file."),
+    Outcome.REVERSED: ("credit reversed", "Reversed by the bank", "If you recorded such a return, correct it to paid."),
+}
+"""The result in a row, the label of the count, and advice."""
+_NO_RETURNS: Final = "The statement has no returned transfers of this event."
+
+
+class Preview(NamedTuple):
+    """What a command and a page show before they record something about the bank."""
+
+    title: str
+    lines: Sequence[str]
+    table: Sequence[Sequence[str]] = ()
 
 
 def totals_lines(amounts: Iterable[tuple[PayoutMethod, int]], currency: Currency) -> list[str]:
@@ -206,17 +234,67 @@ def _run_export_lines(result: Export, paths: list[Path]) -> Iterator[str]:
     return join_sections(totals, held_lines("Left out and cancelled", result.left_out, result.currency), lines)
 
 
-def return_lines(reversal: Reversal) -> Iterator[str]:
-    """Describe the returns that are about to be recorded."""
-    new = [payout for payout in reversal.payouts if not payout.is_reversed]
-    yield f"Returned transfers: {len(new):,}, {reversal.currency.format(total_minor(new))}."
-    if known := len(reversal.payouts) - len(new):
-        yield f"Already recorded: {known:,}."
-    if names := ", ".join(map(short_id, reversal.whole_runs)):
-        yield Caution(
-            f"WARNING: this is every transfer of run {names}. If the bank rejected the file, cancel it instead, so "
-            "that nobody has to claim again. If the money has not come back, these guests can be paid twice."
+def cancel_preview(reversal: Reversal, name: str, file: str | None) -> Preview:
+    def count(label: str, *, was_released: bool) -> list[str]:
+        payouts = [payout for payout in reversal.payouts if payout.was_released == was_released]
+        return [_count_line(label, payouts, reversal.currency)] if payouts else []
+
+    lines = count("Payouts that are signed but not exported", was_released=False)
+    if exported := count("Transfers in this file" if file else "Exported payouts", was_released=True):
+        lines += [*exported, _CANCEL_WARNING]
+    if any(payout.state is PayoutState.IN_DOUBT for payout in reversal.payouts):
+        lines.append("This run is in doubt. Cancel it only if your bank has never received its files.")
+    name = name[:SHORT_ID_DIGITS]
+    return Preview(f"Cancel payouts-{name}.{file}?" if file else f"Cancel run {name}?", lines or ["Nothing is left."])
+
+
+def returns_preview(returns: Returns) -> Preview:
+    lines = return_lines(returns)
+    if returns.payouts(Outcome.NEW):
+        if names := ", ".join(map(short_id, returns.whole_runs)):
+            lines.append(Caution(_WHOLE_RUN_WARNING.format(names)))
+        lines.append("This restores the balances. Confirm only if your bank statement shows the money.")
+    rows = [
+        (
+            payout.id.hex(),
+            wristband_number(payout.body.card),
+            returns.currency.format(payout.body.amount_minor),
+            report.reason or "not stated",
+            _OUTCOMES[outcome][0].format(
+                f"{report.currency} {report.amounts[0]}".strip() if report.amounts else "none"
+            ),
         )
+        for payout, (outcome, report) in returns.matches.items()
+    ]
+    table = [("Payment id", "Wristband", "Amount", "Reason", "Result"), *rows] if rows else []
+    return Preview("Record as returned?", lines, table)
+
+
+def return_lines(returns: Returns) -> list[str]:
+    """Count the returns by outcome, and say what to do about those that are not recorded."""
+    groups = ((label, advice, returns.payouts(outcome)) for outcome, (_, label, advice) in _OUTCOMES.items())
+    counts = [(_count_line(label, payouts, returns.currency), advice) for label, advice, payouts in groups if payouts]
+    return [Caution(f"{count} {advice}") if advice else count for count, advice in counts] or [_NO_RETURNS]
+
+
+def paid_preview(correction: Correction) -> Preview:
+    payouts, currency = correction.payouts, correction.currency
+    lines = [_count_line("Payouts that count as paid again", payouts, currency)]
+    lines.append("This debits the balances. Confirm only if your bank has paid these transfers, or will pay them.")
+    if missing := correction.missing_minor:
+        numbers = format_list(sorted(map(wristband_number, missing)), _HELD_SHOWN_MAX)
+        lines.append(
+            Caution(
+                f"WARNING: {currency.format(sum(missing.values()))} has left these wristbands since: {numbers}. An "
+                "export leaves out later payouts that are only signed. Cancel a later file if your bank does not have "
+                "it yet. Whatever is paid twice is your loss."
+            )
+        )
+    return Preview("Record as paid?", lines, payouts_table(payouts, currency))
+
+
+def _count_line(label: str, payouts: Sequence[SignedPayout], currency: Currency) -> str:
+    return f"{label}: {len(payouts):,}, {currency.format(total_minor(payouts))}."
 
 
 def payer_lines(payer: Payer) -> list[str]:

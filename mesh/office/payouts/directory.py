@@ -16,10 +16,11 @@ from typing import NamedTuple
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
+from mesh.messages import with_full_stop
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.claim_store import ClaimStore
 from mesh.office.payouts.claims import Fetched, open_claims
-from mesh.office.payouts.earlier_runs import check_earlier_runs, recovery_logs
+from mesh.office.payouts.earlier_runs import ask_about_payments_by_hand, check_earlier_runs, recovery_logs
 from mesh.office.payouts.guest_page import page_errors
 from mesh.office.payouts.page_holds import encode_holds
 from mesh.office.payouts.payer import complete_payers
@@ -93,6 +94,14 @@ class DirectoryOffice:
         run_ids = sorted(secrets.token_bytes(ID_BYTES) for _ in plan.runs)  # Runs of the same time are listed by id.
         sign_runs(self, plan, claims.commitments, run_ids)
         return plan, run_ids
+
+    def export_warnings(self, options: ExportOptions) -> list[str]:
+        """Return what the organiser should confirm before an export."""
+        warnings = [options.date_warning()]
+        if options.earlier_runs:
+            with self.holdings() as holdings:
+                warnings.append(with_full_stop(ask_about_payments_by_hand(holdings.views)))
+        return list(filter(None, warnings))
 
     def export(
         self, names: Sequence[str] | None, options: ExportOptions, directory: Path, page: str | None, *, use_page: bool

@@ -1,4 +1,4 @@
-"""The check against paying a run again after a restore (docs/spec/payout-runs.md). No I/O.
+"""The check against paying guests again after a restore (docs/spec/payout-runs.md). No I/O.
 
 An office and a ledger that were lost together come back with the same gap, so neither can vouch for the other. Only the
 organiser's bank records can.
@@ -8,12 +8,15 @@ from __future__ import annotations
 
 from typing import Final
 
+from mesh.core.text import format_count
+from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id
 from mesh.payments.entries.bank_payout import PayoutMethod
+from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.payouts import PayoutState
-from mesh.remedies import option
+from mesh.remedies import CancelRun, ListAdjustments, advise, option
 
 NO_RUNS: Final = "none"
 _LOAD_ADVICE: Final = (
@@ -42,6 +45,8 @@ def check_earlier_runs(views: DeviceViews, run: Run, stated: str | None) -> None
             option(
                 f"with --earlier-runs RUN,RUN or --earlier-runs {NO_RUNS}", f"under Earlier runs, or enter {NO_RUNS}"
             ),
+            ". ",
+            ask_about_payments_by_hand(views),
         )
     exported = {one.id: one for one in find_runs(views) if _is_exported(one)}
     listed = {select_by_id(exported, name, "exported run", _LOAD_ADVICE).id for name in names if name != NO_RUNS}
@@ -50,6 +55,17 @@ def check_earlier_runs(views: DeviceViews, run: Run, stated: str | None) -> None
             f"your list of earlier runs lacks {', '.join(omitted)}, so it may lack others too. No file was written. "
             "Check it against your bank's records, and include runs that were exported but not submitted yet"
         )
+
+
+def ask_about_payments_by_hand(views: DeviceViews) -> str:
+    """Those that were recorded after the backup are lost too, and a run would pay the same money."""
+    paid = [-one.body.wristband_minor for one in views.cards.adjustments() if one.body.reason is Reason.PAID_BY_HAND]
+    known = f"{format_count(sum(map(bool, paid)), 'payment')} by hand, {event_config(views).currency.format(sum(paid))}"
+    return advise(
+        f"This office knows of {known}. If your records show others, do not export, or those guests are paid twice: ",
+        CancelRun().offer("cancel the run, "),
+        ListAdjustments().offer("record them as paid by hand, and sign a new run"),
+    )
 
 
 def _is_exported(run: Run) -> bool:

@@ -198,13 +198,12 @@ def _read_entry(holdings: Holdings, log_id: bytes, seq: int) -> list[bytes]:
     return [entry for batch in batches for entry in batch.entries]
 
 
-def signing_obstacle(holdings: Holdings) -> str | None:
+def signing_obstacle(holdings: Holdings, rules: int = RULES_BANK_PAYOUTS, subject: str = "bank payouts") -> str | None:
     """Return the reason why this manager's entries about payouts would have no effect."""
     if holdings.certificate.serial in holdings.views.trust.revocations:
         return f"this office's manager, {holdings.certificate.name}, is revoked. Use another manager"
-    if holdings.views.money_rules() < RULES_BANK_PAYOUTS:
-        cause = f"bank payouts need accounting rules version {RULES_BANK_PAYOUTS}"
-        return advise(cause, ". Upgrade all devices, then ", UseNewestRules())
+    if holdings.views.money_rules() < rules:
+        return advise(f"{subject} need accounting rules version {rules}. Upgrade all devices, then ", UseNewestRules())
     return None
 
 

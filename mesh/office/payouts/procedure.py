@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
-from decimal import Decimal
 from typing import Final, Protocol, TypeAlias
 
 from mesh.core.entry import Position, decode_entry
@@ -20,8 +19,10 @@ from mesh.messages import join
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.planning import HeldBack, Plan, entry_reader, event_config, signing_obstacle
 from mesh.office.payouts.release import BankFiles, Exporter
+from mesh.office.payouts.returns import Outcome, Return, Returns, match_returns
 from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id, select_run
-from mesh.payments.entries.bank_payout import PayoutMethod, PayoutRelease, PayoutReversal, ReversalReason
+from mesh.payments.entries.bank_payout import PayoutCorrection, PayoutRelease, PayoutReversal, ReversalReason
+from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_PAYOUT_CORRECTIONS
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
@@ -32,10 +33,9 @@ Heads: TypeAlias = Mapping[bytes, Sequence[Position]]
 """By log id. Only a forked log has several."""
 Entries: TypeAlias = Sequence[tuple[Kind, bytes]]
 _Select: TypeAlias = Callable[[DeviceViews], Sequence[Run]]
-_Review: TypeAlias = Callable[["Reversal"], None]
+_Review: TypeAlias = Callable[["Reversal"], bool]
 
 _STALLED_SYNCS_MAX: Final = 4
-_DONATION: Final = PayoutMethod.DONATION
 
 
 class Office(Protocol):
@@ -69,10 +69,17 @@ class Export:
 @dataclass(frozen=True, slots=True)
 class Reversal:
     payouts: Sequence[SignedPayout]
-    """As they were before they were cancelled or returned."""
+    """As they were before they were cancelled."""
     currency: Currency
-    whole_runs: Sequence[bytes] = ()
-    """The runs of which every transfer is said to have come back. That suggests the wrong list, or a rejected file."""
+
+
+@dataclass(frozen=True, slots=True)
+class Correction:
+    payouts: Sequence[SignedPayout]
+    """As they were before they counted as paid again."""
+    currency: Currency
+    missing_minor: Mapping[bytes, int]
+    """By wristband, what has left its account since, for example in a later run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,9 +161,9 @@ def _require_pending(run: Run) -> None:
 
 
 def cancel_run(
-    office: Office, name: str, review: _Review = lambda _: None, *, not_submitted: bool = False, file: str | None = None
+    office: Office, name: str, review: _Review = lambda _: True, *, not_submitted: bool = False, file: str | None = None
 ) -> Reversal:
-    """Cancel a run's unreleased payouts. The claims stay in force.
+    """Cancel a run's unreleased payouts, if `review` agrees. The claims stay in force.
 
     With `not_submitted`, the organiser states that the bank will never execute the run's files, so released payouts
     are cancelled too. `file` restricts this to one of the files, by its suffix.
@@ -183,8 +190,9 @@ def cancel_run(
             ". Otherwise record each unpaid transfer as returned. Nothing was changed",
         )
     withdrawn = released if not_submitted else []
-    review(reversal := Reversal(unreleased + withdrawn, currency))
-    office.append([*_reversals(unreleased, ReversalReason.CANCELLED), *_reversals(withdrawn, ReversalReason.WITHDRAWN)])
+    entries = [*_reversals(unreleased, ReversalReason.CANCELLED), *_reversals(withdrawn, ReversalReason.WITHDRAWN)]
+    if review(reversal := Reversal(unreleased + withdrawn, currency)):
+        office.append(entries)
     return reversal
 
 
@@ -205,35 +213,43 @@ def confirm_run(office: Office, name: str) -> Run:
 
 
 def record_returns(
-    office: Office, returns: Mapping[str, Sequence[Decimal]], review: Callable[[Reversal], bool] = lambda _: True
-) -> Reversal:
-    """Restore the balances of returned transfers, if all ids are valid and `review` agrees.
-
-    `returns` has the amounts that a statement shows, if any, by payment id.
-    """
+    office: Office, reported: Iterable[str | Return], review: Callable[[Returns], bool] = lambda _: True
+) -> Returns:
+    """Restore the balances of returned transfers, if `review` agrees. A string is an id that the organiser typed."""
     with office.holdings() as holdings:
         _require_signer(holdings)
-        known = {payout.id: payout for payout in holdings.views.cards.payouts.all()}
-        currency = event_config(holdings.views).currency
-    hint = "it is the end-to-end reference on your bank statement. Nothing was changed"
-    payouts = {select_by_id(known, text, "payment", hint): amounts for text, amounts in returns.items()}
-    for payout, amounts in payouts.items():
-        if amounts and payout.body.amount_minor not in {amount.scaleb(currency.exponent) for amount in amounts}:
-            raise PayoutRefused(
-                f"payment {payout.id.hex()} was {currency.format(payout.body.amount_minor)}, but the list shows "
-                f"{amounts[0]}. Nothing was changed. If the bank has kept a fee, record this one by its id"
-            )
-        if not payout.was_released or payout.state is PayoutState.CANCELLED:
-            raise PayoutRefused(
-                f"payment {payout.id.hex()} was cancelled or has not been exported, so the bank cannot have returned "
-                "it. Nothing was changed"
-            )
-    listed = Counter(payout.body.run for payout in payouts)
-    sizes = Counter(one.body.run for one in known.values() if one.was_released and one.body.method is not _DONATION)
-    whole_runs = [run_id for run_id, count in listed.items() if count == sizes[run_id] > 1]
-    if review(reversal := Reversal(list(payouts), currency, whole_runs)):
-        office.append(_reversals((payout for payout in payouts if not payout.is_reversed), ReversalReason.RETURNED))
-    return reversal
+        returns = match_returns(holdings.views, reported)
+    if review(returns):
+        office.append(_reversals(returns.payouts(Outcome.NEW), ReversalReason.RETURNED))
+    return returns
+
+
+def record_paid(
+    office: Office, names: Iterable[str], review: Callable[[Correction], bool] = lambda _: True, file: str | None = None
+) -> Correction:
+    """State that the bank has paid payouts which were recorded as returned or cancelled, if `review` agrees.
+
+    A name is the id of a payment or of a run. A run stands for its cancelled payouts, in `file` if that is given: its
+    returns may be genuine.
+    """
+    with office.holdings() as holdings:
+        _require_signer(holdings, RULES_PAYOUT_CORRECTIONS, "corrections of bank payouts")
+        views, named = holdings.views, dict[bytes, list[SignedPayout]]()
+        for run in find_runs(views):
+            named |= {payout.id: [payout] for payout in run.payouts}
+            in_files = run.payouts if file is None else run.in_file(file)
+            named[run.id] = [payout for payout in in_files if payout.state is PayoutState.CANCELLED]
+        chosen = (one for name in names for one in select_by_id(named, name, "payment or run", "nothing was changed"))
+        payouts = [payout for payout in dict.fromkeys(chosen) if payout.was_released and payout.is_reversed]
+        missing = Counter({one.body.card: -max(0, views.cards.account(one.body.card).balance_minor) for one in payouts})
+        for payout in payouts:
+            missing[payout.body.card] += payout.body.amount_minor
+        correction = Correction(payouts, event_config(views).currency, +missing)
+    if not payouts:
+        raise PayoutRefused("this is neither a returned transfer nor a cancelled bank file. Nothing was changed")
+    if review(correction):
+        office.append(_reversals(payouts, None))
+    return correction
 
 
 def _select(holdings: Holdings, name: str | None) -> Run:
@@ -241,8 +257,8 @@ def _select(holdings: Holdings, name: str | None) -> Run:
     return select_run(find_runs(holdings.views), name)
 
 
-def _require_signer(holdings: Holdings) -> None:
-    if obstacle := signing_obstacle(holdings):
+def _require_signer(holdings: Holdings, rules: int = RULES_BANK_PAYOUTS, subject: str = "bank payouts") -> None:
+    if obstacle := signing_obstacle(holdings, rules, subject):
         raise PayoutRefused(obstacle)
 
 
@@ -250,8 +266,14 @@ def _releases(releases: Iterable[PayoutRelease]) -> Entries:
     return [(Kind.PAYOUT_RELEASE, release.encode()) for release in releases]
 
 
-def _reversals(payouts: Iterable[SignedPayout], reason: ReversalReason) -> Entries:
-    return [(Kind.PAYOUT_REVERSAL, PayoutReversal(one.body.card, one.id, reason).encode()) for one in payouts]
+def _reversals(payouts: Iterable[SignedPayout], reason: ReversalReason | None) -> Entries:
+    """No reason means that the bank has paid. Only a correction can say that, or supersede another."""
+    return [
+        (Kind.PAYOUT_CORRECTION, PayoutCorrection(one.body.card, one.id, one.correction + 1, reason).encode())
+        if reason is None or one.correction
+        else (Kind.PAYOUT_REVERSAL, PayoutReversal(one.body.card, one.id, reason).encode())
+        for one in payouts
+    ]
 
 
 @contextmanager

@@ -300,10 +300,15 @@ def _released_payouts(run: Run) -> list[SignedPayout]:
 def _require_no_rivals(views: DeviceViews, run: Run, payouts: Sequence[SignedPayout]) -> None:
     for payout in payouts:
         for rival in released_rivals(views, payout):
+            advice = (
+                "Cancel a file only if your bank has never paid it"
+                if payout.correction or rival.correction
+                else "Keep the run whose files have been written, if any, and cancel the other, for example with "
+                f"'{withdrawal_command(run.id)}'"
+            )
             raise PayoutRefused(
                 f"runs {run.name} and {short_id(rival.body.run)} both pay wristband "
-                f"{wristband_number(payout.body.card)}. Keep the run whose files have been written, if any, and cancel "
-                f"the other, for example with '{withdrawal_command(run.id)}'. {_NO_FILE}"
+                f"{wristband_number(payout.body.card)}. {advice}. {_NO_FILE}"
             )
 
 

@@ -1,21 +1,25 @@
-"""A list of returned transfers, such as the matching rows of a bank statement.
+"""A file with returned transfers: a bank statement, or a list (docs/spec/payout-runs.md). No I/O.
 
-A statement also lists the outgoing transfer under its id, and recording that would pay the guest twice. So a row with
-an amount is accepted only under a heading that is known to suit incoming money, and without any sign of a debit.
+A bank also lists the outgoing transfer under its id, and recording that would pay the guest twice. So a list's row
+counts only if it shows a credit, or has nothing in it that could be a direction or a status.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable
 from decimal import Decimal
+from itertools import zip_longest
 from typing import Final
 
 from mesh.errors import LocalError
+from mesh.limits import CLAIM_LIST_BYTES_MAX
 from mesh.office.payouts.bank_files import CSV_COLUMNS
+from mesh.office.payouts.camt import DOWNLOAD_CAMT, RETURN_REASONS, find_documents, read_statements
+from mesh.office.payouts.returns import Return
 from mesh.office.spreadsheets.columns import words_of
 from mesh.office.spreadsheets.encoding import decode_list
-from mesh.office.spreadsheets.grid import BadSheet, Grid, Note, filled_rows, ignore_note
+from mesh.office.spreadsheets.grid import Grid, Note, filled_rows, ignore_note, quoted
 from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
 from mesh.office.spreadsheets.sheet import find_table, format_problems
 from mesh.office.spreadsheets.values import parse_number
@@ -25,30 +29,54 @@ _COLUMNS: Final = ("payment id",)
 _PAYMENT_ID: Final = re.compile(r"(?<![0-9a-f])[0-9a-f]{32}(?![0-9a-f])", re.IGNORECASE)
 _BARE_ID: Final = re.compile(r"[\"' ]*([0-9a-f]{8,32})[\"' ,;]*", re.IGNORECASE)
 _AMOUNT: Final = re.compile(r"(\D{0,6}?)([0-9](?:[0-9.,' \u00a0\u202f]{0,20}[0-9])?)(\D{0,10})")
-_CREDIT_AFFIXES: Final = re.compile(r"(?:[+\s€£$]|EUR|CHF|GBP|USD|[DNS][EKO]K|PLN|CZK|CR|C|H)*", re.IGNORECASE)
-_CREDIT_HEADING: Final = re.compile(
-    r"(?:transaction |returned |buchungs)?(?:amount|betrag|umsatz|montant(?: de l operation)?|bedrag|importe|importo|"
-    r"value|credits?(?: amount)?|haben(?:betrag|umsatz)?|eingang|gutschrift|(?:money |paid )?in|deposits?|bij)"
-    r"(?: (?:in |en )?(?:eur|euros?|chf|gbp))?"
+_CURRENCY: Final = "EUR|CHF|GBP|USD|[DNS][EKO]K|PLN|CZK|[€£$]"
+_SIGN: Final = re.compile(r"(\+|CR|C|H)?", re.IGNORECASE)
+_AMOUNT_HEADING: Final = re.compile(
+    r"(?:(?:transaction |buchungs)?(?:amount|betrag|umsatz|montant(?: de l operation)?|bedrag|importe|importo|value)|"
+    r"(?P<credit>returned amount|credits?(?: amount)?|haben(?:betrag|umsatz)?|eingang|gutschrift|(?:money |paid )?in|"
+    r"deposits?|bij))(?: (?:in |en )?(?:eur|euros?|chf|gbp))?"
 )
-_OUTGOING: Final = re.compile(
-    r"deb[ie]t|dbit|soll|ausgang|abbuch|belast|sorti|withdraw|\b(?:out|outgoing|outbound|sent|emis|af)\b|^(?:s|d|dr|db)$"
+_CREDIT_MARK: Final = re.compile(
+    r"crdt|credit|haben|eingang|gutschrift|bij|(?:sepa )?(?:return(?:ed)?|rejected|rejet|retour(?:e|en|boeking)?|"
+    r"rue?ck(?:gabe|buchung|ue?berweisung))(?: (?:sepa|transfer|payment|virement|ue?berweisung))*"
 )
-_DIRECTION_WORDS_MAX: Final = 3
-_WENT_OUT: Final = "this money seems to have left your account, so it is not a return"
-_BALANCE: Final = re.compile("balance|saldo|solde|kontostand")
+"""A whole cell, because "credit transfer" and "not returned" mean the opposite."""
+_DIRECTION_HEADING: Final = re.compile(
+    r"(?:\w+ )(?:haben|credit|bij|h|cr?)(?: \w+)?|(?:credit|cr?) d\w*(?: \w+)?|cdtdbtind"
+)
+"""Both directions, as in `Soll/Haben` or `Credit/Debit indicator`."""
+_NEUTRAL_HEADING: Final = re.compile(
+    r".*(?:balance|saldo|solde|kontostand).*|name|nom|payee|account holder|wristband|e ?mail|bic|"
+    r"(?P<reason>(?:return )?reason|(?:rue?ckgabe)?grund)"
+)
+_NEUTRAL_CELL: Final = re.compile(
+    rf"[0.,]*|{_CURRENCY}|[0-9]{{1,4}}([-./])[0-9]{{1,2}}\1[0-9]{{1,4}}[ T0-9:]*|[A-Z]{{2}}[0-9]{{2}}[A-Z0-9 ]{{11,38}}"
+)
+"""Zero, a currency, a date or an IBAN."""
+_ID_LABEL: Final = re.compile(rf"(?:\be?ref\W*)?{_PAYMENT_ID.pattern}", re.IGNORECASE)
+_MT940: Final = re.compile(rb"[\r\n@]:25:.{1,40}[\r\n@]+:28C?:")
 
 
-def read_returns(data: bytes, note: Note) -> dict[str, list[Decimal]]:
-    """Return the amounts that came in, if the list has any, by payment id. A plain list of ids needs no heading."""
+def read_returns(data: bytes, note: Note) -> list[Return]:
+    """Read camt statements, a table, or a plain list of ids, which needs no heading. Raises `LocalError`."""
     try:
-        sheet = find_table(_with_heading(data), _COLUMNS, _COLUMNS, note)
-        if CSV_COLUMNS[0] in sheet.names and 2 * len(set(CSV_COLUMNS) & set(sheet.names)) > len(CSV_COLUMNS):
-            raise BadSheet("this is a run's own file, with the transfers that went out: list only the returned ids")
-    except BadSheet as error:
+        if (documents := find_documents(data)) is not None:
+            return read_statements(documents, note)
+        if _MT940.search(data):
+            raise LocalError(f"this is an MT940 statement, which splits the payment ids: {DOWNLOAD_CAMT}")
+        if len(data) > CLAIM_LIST_BYTES_MAX and not is_workbook(data):
+            raise LocalError(f"the list is larger than {CLAIM_LIST_BYTES_MAX // 2**20} MiB")
+        return _read_list(data, note)
+    except LocalError as error:
         raise LocalError(f"{error}. Nothing was changed") from error
+
+
+def _read_list(data: bytes, note: Note) -> list[Return]:
+    sheet = find_table(_with_heading(data), _COLUMNS, _COLUMNS, note)
+    if CSV_COLUMNS[0] in sheet.names and 2 * len(set(CSV_COLUMNS) & set(sheet.names)) > len(CSV_COLUMNS):
+        raise LocalError("this is a run's own file, with the transfers that went out: list only the returned ids")
     headings, index = [words_of(name) for name in sheet.names], sheet.columns["payment id"]
-    skipped, returns, problems = SkippedRows(sheet), dict[str, list[Decimal]](), list[str]()
+    skipped, returns, problems = SkippedRows(sheet), list[Return](), list[str]()
     for line, cells in sheet.rows:
         reference = sheet.texts(cells)["payment id"]
         bare = _BARE_ID.fullmatch("".join(reference.split()))
@@ -56,16 +84,17 @@ def read_returns(data: bytes, note: Note) -> dict[str, list[Decimal]]:
         if not found and total_subject(next(filter(str.strip, cells))) is not None:
             skipped.add(AS_TOTAL, line)
             continue
+        rest = ["" if bare and place == index else _ID_LABEL.sub("", cell).strip() for place, cell in enumerate(cells)]
         try:
             if len(found) != 1:
                 raise LocalError("expected one payment id")
-            returns[found.pop()] = _credits(headings, [cell * (place != index) for place, cell in enumerate(cells)])
+            returns.append(_read_row(found.pop(), zip_longest(headings, rest, fillvalue="")))
         except LocalError as error:
             problems.append(f"{sheet.place(line)}: {error}")
     skipped.report(note)
     if problems or not returns:
         cause = format_problems(problems) or "the list has no payment ids"
-        raise LocalError(f"{cause}. Nothing was changed: list only the transfers that came back, or only their ids")
+        raise LocalError(f"{cause}. List only the ids of the transfers that came back, or {DOWNLOAD_CAMT}")
     return returns
 
 
@@ -76,21 +105,37 @@ def _with_heading(data: bytes) -> bytes | Grid:
     return Grid([(0, list(_COLUMNS)), *filled_rows((number, [line]) for number, line in enumerate(lines, 1))])
 
 
-def _credits(headings: Sequence[str], cells: Sequence[str]) -> list[Decimal]:
-    """Return a row's incoming amounts. Raises `LocalError` if it has an outgoing one, or only unexplained ones."""
-    amounts, has_unexplained = [], False
-    for heading, cell in zip(headings, map(str.strip, cells), strict=False):
-        match = None if _BALANCE.search(heading) else _AMOUNT.fullmatch(cell)
-        amount, words = match and parse_number(match[2]), words_of(cell)
-        is_direction = len(words.split()) <= _DIRECTION_WORDS_MAX and _OUTGOING.search(words)
-        if is_direction or (amount and _OUTGOING.search(heading)) or (cell == "-" and not _OUTGOING.search(heading)):
-            raise LocalError(_WENT_OUT)
-        if match and amount and _CREDIT_HEADING.fullmatch(heading):
-            if not _CREDIT_AFFIXES.fullmatch(match[1] + match[3]):
-                raise LocalError(_WENT_OUT)
-            amounts.append(amount)
-        elif amount and re.search(r"[.,][0-9]{1,2}\b|^-", cell):
-            has_unexplained = True
-    if has_unexplained and not amounts:
-        raise LocalError("the headings do not show whether this money came in")
-    return amounts
+def _read_row(payment: str, cells: Iterable[tuple[str, str]]) -> Return:
+    """Take each cell with its heading. Raises `LocalError` unless the row counts as a return."""
+    amounts, unread, reason, is_credit = list[Decimal](), list[str](), "", False
+    for heading, cell in cells:
+        words, column = words_of(cell), _AMOUNT_HEADING.fullmatch(heading)
+        if neutral := _NEUTRAL_HEADING.fullmatch(heading):
+            reason = " ".join(filter(str.isprintable, cell.split())) if neutral["reason"] else reason
+        elif column and cell:
+            amount, is_signed = _read_amount(cell)
+            amounts += [amount]
+            is_credit |= bool(amount and (is_signed or column["credit"]))
+        elif cell and _DIRECTION_HEADING.search(heading):
+            if not (_SIGN.fullmatch(cell) or _CREDIT_MARK.fullmatch(words)):
+                raise LocalError(f"{quoted(cell)} does not mark a credit")
+            is_credit = True
+        elif code := next((word for word in words.upper().split() if word in RETURN_REASONS), None):
+            is_credit, reason = True, reason or f"{code} {RETURN_REASONS[code]}"
+        elif _CREDIT_MARK.fullmatch(words):
+            is_credit = True
+        elif not _NEUTRAL_CELL.fullmatch(cell):
+            unread.append(cell)
+    # Without an amount that came in, any other number may be one that went out.
+    if doubts := [cell for cell in unread if not is_credit or (not amounts and _AMOUNT.fullmatch(cell))]:
+        raise LocalError(f"nothing shows that this money came in, and {quoted(doubts[0])} may mean that it did not")
+    return Return(payment, sorted(amounts, reverse=True), reason=reason)
+
+
+def _read_amount(cell: str) -> tuple[Decimal, bool]:
+    """Also return whether the amount has the sign of a credit."""
+    match = _AMOUNT.fullmatch(cell)
+    sign = match and _SIGN.fullmatch(re.sub(rf"(?i)\s|{_CURRENCY}", "", match[1] + match[3]))
+    if not (match and sign) or (amount := parse_number(match[2])) is None:
+        raise LocalError(f"{quoted(cell)} is not an amount that came in")
+    return amount, bool(sign[1])

@@ -18,6 +18,7 @@ from mesh.payments.entries.till import TillAction, TillBody
 from mesh.payments.service.night_archive import ARCHIVED_FILE
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE
+from tests.support.bank_statements import single, statement, zipped
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter
 from tests.support.guest_page import IBAN, OTHER_IBAN, GuestEvent, create_office
@@ -294,6 +295,28 @@ def test_run_of_a_revoked_manager_is_cancelled_from_the_page(desk):
         preview = browser.submit(page, "/payouts/cancel")
         assert "1, EUR 37.00. This run is in doubt" in preview.text
         assert "Cancelled 1 37.00" in browser.confirm(preview).text
+
+
+@pytest.mark.full
+def test_wrong_returns_and_cancellations_are_corrected_on_the_page(desk):
+    desk.receive_logs()
+    desk.import_rows(f"Ann,{IBAN}")
+    with running_office(desk.venue) as browser:
+        page = browser.confirm(browser.submit(browser.get("/payouts"), "/payouts/run"))
+        page = browser.submit(page, "/payouts/export", holder="Fest", iban=IBAN, earlier_runs="none")
+        assert "knows of 0 payments by hand" in page.text
+        page = browser.confirm(page)
+        payment, run = desk.claims()["3000"]["payment_ids"][0], desk.json("list")["runs"][0]["run"]
+        assert "no returned transfers" in browser.submit(page, "/payouts/returned", list=statement()).text
+        archive = zipped({"1.xml": statement(single(payment, "37.00", "AC04"))})
+        preview = browser.submit(page, "/payouts/returned", list=archive)
+        assert f"{desk.number} EUR 37.00 AC04 account closed" in preview.text
+        page = browser.confirm(browser.submit(browser.confirm(preview), "/payouts/paid", payments=payment))
+        assert "Owed to guests EUR 0.00" in page.text
+        page = browser.confirm(browser.submit(page, "/payouts/rejected", file=f"payouts-{run[:8]}.xml"))
+        assert "Owed to guests EUR 37.00" in page.text
+        page = browser.confirm(browser.submit(page, "/payouts/paid", file=f"payouts-{run[:8]}.xml"))
+        assert "Owed to guests EUR 0.00" in page.text
 
 
 @pytest.mark.full

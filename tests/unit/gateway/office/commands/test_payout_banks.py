@@ -8,11 +8,16 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.office.commands import payouts as cli
+from gateway.settlement.reports.summary import closing_summary
 from mesh.errors import StorageError
 from mesh.office.payouts import directory, release
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.payee import Payee
+from mesh.payments.service.night import open_holdings
+from tests.support.bank_statements import single, statement, zipped
 from tests.support.guest_page import IBAN, OTHER_IBAN
+from tests.support.night.closing import tapmesh
 from tests.support.processes.payouts import execute
 
 BRITISH, AMERICAN = "GB29NWBK60161331926819", "021000021/000123456789"
@@ -148,7 +153,7 @@ def test_returns_are_read_from_a_list_and_their_guests_are_to_be_contacted(desk,
     path.write_text(f"{ids[10_00]}\n{'0' * 32}", "ascii")
     assert "no payment has the id" in desk.run("returned", "--from", path, code=2)
     path.write_text(f"EREF;Betrag\n{ids[10_00]};3,00", "ascii")
-    assert "was EUR 10.00, but the list shows 3.00" in desk.run("returned", "--from", path, code=2)
+    assert "EUR 10.00 not stated amount credited: 3.00" in desk.run("returned", "--from", path)
     path.write_text(f"{ids[10_00]}\n{ids[20_00]}\n{ids[10_00]}", "ascii")
     assert "Returned transfers: 2, EUR 30.00" in desk.run("returned", "--from", path)
     assert "Wrote 3 claims" in desk.run("contacts", "--out", tmp_path / "contacts.csv")
@@ -182,3 +187,126 @@ def test_bic_that_is_added_later_changes_no_file_in_any_order_of_the_lists(desk,
     assert contents(desk, "again") == contents(desk, "bank") and b"NWBKGB2L" in b"".join(
         contents(desk, "bank").values()
     )
+
+
+@pytest.fixture
+def sent(desk, bands):
+    """The ids of three exported transfers, by their amounts in euros."""
+    claim(desk, bands, *[f"Ann;{IBAN}"] * 3)
+    desk.run("run", "--sign")
+    export(desk, out="first")
+    return {cents // 100: key for key, (_, cents) in execute(desk.venue.with_name("first")).items()}
+
+
+def states(desk, run=0):
+    payouts = desk.json("list", desk.json("list")["runs"][run]["run"])["payouts"]
+    return [one["state"] for one in sorted(payouts, key=lambda one: one["amount_minor"])]
+
+
+def import_again(desk, path):
+    """Import a file, which must sign nothing."""
+
+    def count_entries():
+        with open_holdings(desk.venue / "manager") as holdings:
+            return sum(map(holdings.held_seq, holdings.geneses))
+
+    before, output = count_entries(), desk.run("returned", "--from", path)
+    assert count_entries() == before
+    return output
+
+
+@pytest.mark.full
+def test_a_statement_records_its_returns_once(desk, bands, sent, tmp_path):
+    entries = single(sent[10], "10.00", "AC04"), single(sent[20], "17.00", "AC01"), single("ab" * 16, "30.00")
+    debit = single(sent[30], "30.00", direction="DBIT")
+    (path := tmp_path / "camt.zip").write_bytes(
+        zipped({"1.xml": statement(*entries, debit), "2.xml": statement(*entries)})
+    )
+    preview, number = desk.run("returned", "--from", path, "--dry-run"), f"{bands[0][:4]}-{bands[0][4:8]}"
+    assert f"{sent[10]} {number} EUR 10.00 AC04 account closed returned" in preview and states(desk) == ["released"] * 3
+    assert "EUR 20.00 AC01 wrong account number amount credited: EUR 17.00" in desk.run("returned", "--from", path)
+    assert states(desk) == ["returned", "released", "released"]
+    desk.run("returned", sent[20])
+    claim(desk, bands, f"Ann;{OTHER_IBAN}")
+    export(desk, desk.json("run", "--sign")["run"])
+    assert "Already recorded: 2, EUR 30.00" in import_again(desk, path)
+    desk.run("paid", sent[10])
+    assert "corrected them to paid: 1, EUR 10.00" in import_again(desk, path)
+    path.write_text(sent[10], "ascii")
+    assert "corrected them to paid" in import_again(desk, path)
+    assert "is recorded as returned" in desk.run("returned", sent[10]) and states(desk)[0] == "returned"
+
+
+def test_credits_that_are_no_returns_restore_nothing(desk, sent, tmp_path):
+    (path := tmp_path / "camt.xml").write_bytes(statement(single(sent[10][:8], "10.00")))
+    assert "no returned transfers" in import_again(desk, path)
+    undone = single(sent[30], "30.00"), single(sent[30], "30.00", direction="DBIT", is_reversal=True)
+    path.write_bytes(statement(single(sent[10], "0.01"), single(sent[20], "20.00", currency="CZK"), *undone))
+    output = import_again(desk, path)
+    assert "another amount: 2, EUR 30.00" in output and "Reversed by the bank: 1, EUR 30.00" in output
+
+
+@pytest.mark.full
+def test_a_wrong_cancellation_is_corrected_before_the_next_run_is_exported(desk, sent):
+    run = desk.json("list")["runs"][0]["run"]
+    assert "neither a returned transfer nor a cancelled" in desk.run("paid", run, code=2)
+    assert "Exported payouts: 3, EUR 60.00" in desk.run("cancel", run, "--not-submitted")
+    second = desk.json("run", "--sign")["run"]
+    assert "neither" in desk.run("paid", run, "--file=csv", code=2)
+    assert "EUR 60.00 has left these wristbands" in desk.run("paid", run)
+    assert "Left out and cancelled: 3 wristbands" in export(desk, second) and paid(desk) == []
+    assert states(desk) == ["released"] * 3 and "neither" in desk.run("paid", second, code=2)
+    desk.run("returned", sent[10])
+    assert "neither" in desk.run("paid", run, code=2), "a run's returns may be genuine"
+
+
+@pytest.mark.full
+def test_a_wrong_return_that_was_paid_again_becomes_a_loss_in_the_summary(desk, bands, sent):
+    desk.run("returned", sent[10])
+    claim(desk, bands, f"Ann;{OTHER_IBAN}")
+    export(desk, second := desk.json("run", "--sign")["run"])
+    assert "EUR 10.00 has left these wristbands" in desk.run("paid", sent[10])
+    refusal = export(desk, second, code=2)
+    assert "only if your bank has never paid it" in refusal and "--not-submitted" not in refusal
+    summary = closing_summary(desk.event.ledger)
+    assert (summary.bank_payouts_minor, summary.lost_minor, summary.difference_minor) == (70_00, 10_00, 0)
+    assert desk.json("run")["payments"] == desk.json("run")["held_back"] == []
+
+
+@pytest.mark.full
+def test_nothing_is_recorded_in_a_dry_run_or_if_declined(desk, sent, monkeypatch):
+    run = desk.json("list")["runs"][0]["run"]
+
+    def refuse(*words):
+        before = states(desk)
+        assert "EUR" in desk.run(*words, "--dry-run")
+        with monkeypatch.context() as terminal:
+            terminal.setattr(cli, "is_declined", lambda question: True)
+            assert "not confirmed" in desk.run(*words, code=2)
+        assert states(desk) == before
+
+    refuse("cancel", run, "--not-submitted")
+    refuse("returned", sent[10])
+    desk.run("returned", sent[10])
+    refuse("paid", sent[10])
+    monkeypatch.setattr("mesh.payments.views.device_views.DeviceViews.money_rules", lambda views: 5)
+    assert "need accounting rules version 6" in desk.run("paid", sent[10], code=2)
+
+
+@pytest.mark.full
+def test_a_restored_office_asks_about_payments_by_hand(desk, bands, monkeypatch):
+    def pay_by_hand(band, amount):
+        tapmesh("adjust", "paid", band, amount, "--no-mdns", "--venue", desk.venue)
+
+    pay_by_hand(bands[3], "15")
+    claim(desk, bands, f"Ann;{IBAN}", f"Bob;{IBAN}")
+    run = desk.json("run", "--sign")["run"]
+    monkeypatch.setattr(directory, "may_be_copy", lambda key_file: True)
+    with monkeypatch.context() as terminal:
+        terminal.setattr(cli, "is_declined", lambda question, use_stderr: True)
+        assert "knows of 1 payment by hand, EUR 15.00" in export(desk, "--earlier-runs=none", code=2)
+    assert "knows of 1 payment by hand, EUR 15.00" in export(desk, code=2)
+    desk.run("cancel", run)
+    pay_by_hand(bands[1], "20")
+    desk.run("run", "--sign")
+    assert "2 payments by hand, EUR 35.00" in export(desk, "--earlier-runs=none") and paid(desk) == [(IBAN, 10_00)]

@@ -1,15 +1,19 @@
+import random
+
 import pytest
 
 from mesh.errors import LocalError
 from mesh.office.payouts.bank_files import CSV_COLUMNS
 from mesh.office.payouts.return_list import read_returns
+from tests.support.guest_page import IBAN
 
 FIRST, SECOND = "3d9c1b7e52a04f68b1c0aa41f2e97d05", "ab" * 16
+NO_CREDIT = "(nothing shows that this money came in|.* is not an amount that came in|.* does not mark a credit)"
 STATEMENT = "Umsätze\nBuchungstag;Verwendungszweck;Kundenreferenz (End-to-End);Betrag"
 
 
 def read(text, encoding="utf-8"):
-    return [one.lower() for one in read_returns(text.encode(encoding), lambda sentence: None)]
+    return [one.payment.lower() for one in read_returns(text.encode(encoding), lambda sentence: None)]
 
 
 @pytest.mark.parametrize(
@@ -26,6 +30,10 @@ def read(text, encoding="utf-8"):
             "utf-8",
         ),
         (f"Libellé;Débit;Crédit\nRETOUR REF {FIRST} AC04;;20,00\nRETOUR EREF+{SECOND};0,00;1,00", "utf-8"),
+        (f"EREF;Text;Umsatz;Soll/Haben\n{FIRST};Fest;20,00;H\n{SECOND};Fest;1,00;Haben", "utf-8"),
+        (f"EREF;Text;Amount\n{FIRST};Fest;+20.00\n{SECOND};Fest;1.00 CR", "utf-8"),
+        (f"EREF;Buchungstext;Wer;Betrag\n{FIRST};RUECKUEBERWEISUNG;Sollberger;20\n{SECOND};Retoure;Deb;1", "utf-8"),
+        (f"Date,Reference,Name,IBAN,Amount,Currency\n1/8/31,{FIRST},Sollberger,{IBAN},20,EUR\n,{SECOND},,,,", "utf-8"),
     ],
 )
 def test_ordinary_lists(text, encoding):
@@ -35,24 +43,25 @@ def test_ordinary_lists(text, encoding):
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        (f"reference;amount\n{FIRST};-20.00", "line 2: .* left your account"),
-        (f"EREF;Umsatz;Soll/Haben\n{FIRST};20,00;S", "line 2: .* left your account"),
-        (f"Libellé;Débit\n{FIRST};20,00", "line 2: .* left your account"),
-        (f"Date,End to end id,Money out,Money in\n30/12/2031,{FIRST},24,", "left your account"),
-        (f"EREF;Ausgang;Eingang\n{FIRST};24,00;", "left your account"),
-        (f"EREF;Montant de l'opération\n{FIRST};-19,00", "left your account"),
-        (f"EREF;Type;Value\n{FIRST};Debit;19.00", "left your account"),
-        (f"EREF;CdtDbtInd\n{FIRST};DBIT", "left your account"),
-        *((f"EREF;Betrag\n{FIRST};{cell}", "left your") for cell in ("\u201312,00", "12,00- EUR", "12,00 EUR S")),
-        *((f"EREF;{heading};Haben\n{FIRST};12;", "left your") for heading in ("Sollbetrag", "Bedrag debet", "Sorties")),
-        *(
-            (f"EREF;Type;Amount\n{FIRST};{cell};12", "left your")
-            for cell in ("Virement émis", "Sent", "Abbuchung", "-")
-        ),
-        *((f"EREF;Amount\n{FIRST};{cell}", "left your") for cell in ("12.00 Dr", "12,00 Soll", "-000000000012.00")),
-        (f"EREF;Kwota\n{FIRST};-19", "do not show whether"),
-        (f"EREF;Betrag (S)\n{FIRST};12,00", "do not show whether"),
-        (f"EREF;Uscite;Entrate\n{FIRST};19,00;", "do not show whether"),
+        (f"reference;amount\n{FIRST};-20.00", f"line 2: {NO_CREDIT}"),
+        (f"EREF;Umsatz;Soll/Haben\n{FIRST};20,00;S", f"line 2: {NO_CREDIT}"),
+        (f"Libellé;Débit\n{FIRST};20,00", f"line 2: {NO_CREDIT}"),
+        (f"Date,End to end id,Money out,Money in\n30/12/2031,{FIRST},24,", NO_CREDIT),
+        (f"EREF;Ausgang;Eingang\n{FIRST};24,00;", NO_CREDIT),
+        (f"EREF;Montant de l'opération\n{FIRST};-19,00", NO_CREDIT),
+        (f"EREF;Type;Value\n{FIRST};Debit;19.00", NO_CREDIT),
+        (f"EREF;CdtDbtInd\n{FIRST};DBIT", NO_CREDIT),
+        *((f"EREF;Betrag\n{FIRST};{cell}", NO_CREDIT) for cell in ("\u201312,00", "12,00- EUR", "12,00 EUR S")),
+        *((f"EREF;{heading};Haben\n{FIRST};12;", NO_CREDIT) for heading in ("Sollbetrag", "Bedrag debet", "Sorties")),
+        *((f"EREF;Type;Amount\n{FIRST};{cell};12", NO_CREDIT) for cell in ("Virement émis", "Sent", "Abbuchung", "-")),
+        *((f"EREF;Amount\n{FIRST};{cell}", NO_CREDIT) for cell in ("12.00 Dr", "12,00 Soll", "-000000000012.00")),
+        (f"EREF;Amount;Status\n{FIRST};20.00;Returned\n{SECOND};20.00;Executed", f"^line 3: {NO_CREDIT}.*'Executed'"),
+        (f"EREF;Status\n{FIRST};Executed", NO_CREDIT),
+        (f"EREF;Text;Umsatz;Soll/Haben\n{FIRST};Retoure AC04;20,00;S", NO_CREDIT),
+        (f"Libellé;Débit;Crédit\nRETOUR {FIRST};20,00;", NO_CREDIT),
+        (f"EREF;Kwota\n{FIRST};-19", NO_CREDIT),
+        (f"EREF;Betrag (S)\n{FIRST};12,00", NO_CREDIT),
+        (f"EREF;Uscite;Entrate\n{FIRST};19,00;", NO_CREDIT),
         (f"{','.join(CSV_COLUMNS)},entered\n{FIRST},Deb,1,CHASUS33,US,Main St,21.00,EUR,Band", "run's own file"),
         (f"{FIRST}\nrent", "line 2: expected one payment id"),
         ("payment id", "no payment ids"),
@@ -62,3 +71,42 @@ def test_ordinary_lists(text, encoding):
 def test_what_is_not_a_return_stops_the_import(text, cause):
     with pytest.raises(LocalError, match=cause):
         read(text)
+
+
+def test_a_row_gives_its_amount_and_reason():
+    text = f"EREF;Amount;Reason;Text\n{FIRST};20,00;Account closed;\n{SECOND};1;;Retoure AC01"
+    rows = [(*one.amounts, one.reason) for one in read_returns(text.encode(), print)]
+    assert rows == [(20, "Account closed"), (1, "AC01 wrong account number")]
+
+
+NOT_CREDITS = (
+    *("Executed", "Ausgeführt", "S", "D", "DBIT", "Af", "-", "1", "No", "Completed", "Credit transfer", "Not returned"),
+    *("Return requested", "Überweisung", "Wykonany", "Credit Suisse", "Wristband 3f9a-77c2, Return of the Bass"),
+)
+HEADINGS = ("Status", "Type", "Soll/Haben", "Debit/Credit", "Returned", "Creditor", "Info", "Text", "Stan", "Sign")
+HARMLESS = {"Date": "2031-08-01", "Name": "Retour", "IBAN": IBAN, "Currency": "EUR", "Balance": "+900.00", "Fee": "0"}
+
+
+def outgoing_columns(rng):
+    """Return the cells, by heading, in which a bank shows a transfer that went out."""
+    word = "".join(rng.choices("abcdefghijklmnopqrstuvwxyzäł", k=9))
+    heading = rng.choice(["Amount", "Betrag", "Montant (EUR)", "Value"])
+    return rng.choice(
+        [
+            {heading: rng.choice(["-20.00", "20,00-", "\u221220,00", "(20.00)", "20.00 DR", "20,00 S", "EUR -20"])},
+            {rng.choice(["Debit", "Soll", "Paid out", "Obciążenia", word]): "20,00", "Credit": rng.choice(["", "0"])},
+            {heading: rng.choice(["20.00", "20", ""]), rng.choice([*HEADINGS, word]): rng.choice([*NOT_CREDITS, word])},
+        ]
+    )
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_no_row_without_evidence_of_a_credit_is_a_return(seed):
+    rng = random.Random(seed)
+    for _ in range(100):
+        others = {heading: rng.choice(NOT_CREDITS) for heading in rng.sample(HEADINGS, rng.choice([0, 0, 1, 3]))}
+        others |= dict(rng.sample(sorted(HARMLESS.items()), rng.randint(0, len(HARMLESS))))
+        columns = list((others | outgoing_columns(rng) | {"End-to-end ID": FIRST}).items())
+        rng.shuffle(columns)
+        with pytest.raises(LocalError, match=NO_CREDIT):
+            read("\n".join(";".join(row) for row in zip(*columns, strict=True)))
