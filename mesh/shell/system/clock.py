@@ -13,6 +13,8 @@ _TIMEX_BYTES_MAX: Final = 512
 
 def is_kernel_synchronised() -> bool:
     """Return True if any NTP client, such as chrony, controls the clock. `ProtectClock=yes` forbids this query."""
+    if sys.platform != "linux":
+        return False
     state: int = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(_TIMEX_BYTES_MAX))
     return 0 <= state < _TIME_ERROR
 
