@@ -15,6 +15,7 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.database import BUSY_MS, DATABASE_FILE
 from mesh.core.kinds import Role
 from mesh.errors import StorageError, TapmeshError
+from mesh.office.backup import make_portable
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.office.tickets.orders import TICKETS_DIRECTORY
 from mesh.office.voucher_batches import VOUCHERS_DIRECTORY
@@ -22,7 +23,6 @@ from mesh.remedies import Refusal, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import create_file, require_creatable
-from mesh.shell.system.process import user_id
 
 EXPORTS_DIRECTORY: Final = "exports"
 BACKUP_PREFIX: Final = "full-backup"
@@ -89,14 +89,8 @@ def _add_tree(archive: tarfile.TarFile, source: Path, name: str, snapshot: Path)
 
 
 def _add_member(archive: tarfile.TarFile, source: Path, name: str) -> None:
-    """Add a file or an empty directory, which will belong to whoever unpacks it."""
-
-    def without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
-        member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
-        member.mode &= 0o700 if user_id() is None else 0o7777  # Linux would refuse keys with the modes from Windows.
-        return member
-
-    archive.add(source, name, recursive=False, filter=without_owner)
+    """Add a file or an empty directory."""
+    archive.add(source, name, recursive=False, filter=make_portable)
 
 
 def _copy_database(source: Path, target: Path) -> None:

@@ -4,27 +4,37 @@ from __future__ import annotations
 
 import io
 import tarfile
+from functools import partial
 from pathlib import Path
 
 from mesh.office.tickets.orders import TICKETS_DIRECTORY
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY
 from mesh.shell.storage.store import OWN_FILE
 from mesh.shell.system.lock import lock_directory
+from mesh.shell.system.process import user_id
 
 
 def pack_backup(venue: Path) -> bytes:
     """Pack the authority, the manager and the tickets' orders, as `tar` would, while nothing writes to them."""
     buffer = io.BytesIO()
     with lock_directory(venue / MANAGER_DIRECTORY), tarfile.open(fileobj=buffer, mode="w:gz") as archive:
-        archive.add(venue, "event", recursive=False)
-        archive.add(venue / AUTHORITY_DIRECTORY, f"event/{AUTHORITY_DIRECTORY}")
-        archive.add(venue / MANAGER_DIRECTORY, f"event/{MANAGER_DIRECTORY}", recursive=False)
+        add = partial(archive.add, filter=make_portable)
+        add(venue, "event", recursive=False)
+        add(venue / AUTHORITY_DIRECTORY, f"event/{AUTHORITY_DIRECTORY}")
+        add(venue / MANAGER_DIRECTORY, f"event/{MANAGER_DIRECTORY}", recursive=False)
         for path in sorted((venue / MANAGER_DIRECTORY).iterdir()):
             if path.is_file() and _is_backed_up(path.name):
-                archive.add(path, f"event/{MANAGER_DIRECTORY}/{path.name}")
+                add(path, f"event/{MANAGER_DIRECTORY}/{path.name}")
         if (venue / TICKETS_DIRECTORY).exists():
-            archive.add(venue / TICKETS_DIRECTORY, f"event/{TICKETS_DIRECTORY}")
+            add(venue / TICKETS_DIRECTORY, f"event/{TICKETS_DIRECTORY}")
     return buffer.getvalue()
+
+
+def make_portable(member: tarfile.TarInfo) -> tarfile.TarInfo:
+    """A `tarfile` filter. The file will belong to whoever unpacks it, on any system."""
+    member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+    member.mode &= 0o700 if user_id() is None else 0o7777  # Linux would refuse keys with the modes from Windows.
+    return member
 
 
 def _is_backed_up(name: str) -> bool:

@@ -1,10 +1,12 @@
 """Windows' CPython under Wine. Only `make test-wine` runs this file, because it needs idle cores."""
 
 import json
+import re
 import shlex
 import signal
 import subprocess
-from contextlib import contextmanager, suppress
+import sys
+from contextlib import closing, contextmanager, suppress
 
 import httpx2
 import pytest
@@ -15,6 +17,7 @@ from mesh.node import Authority, open_node
 from tests.support.deadline import DEADLINE_S
 from tests.support.demo import check_case
 from tests.support.library import HOST
+from tests.support.office import OfficeBrowser
 from tests.support.paths import TREE
 from tests.support.processes.programs import eventually
 from tools.wine import PYTHON, windows_path, wine_environment
@@ -130,6 +133,26 @@ def test_playable_festival_sells_settles_serves_its_office_and_stops_on_ctrl_c(t
 
         demo.send_signal(signal.SIGINT)
         assert (demo.communicate()[1], demo.returncode) == ("", 0)
+
+
+def test_office_forms_set_up_an_event_whose_backup_restores_on_linux(tmp_path):
+    (site := tmp_path / "Fête d'été 100% #1").mkdir()
+    loopback = ("--interface=127.0.0.1", "--no-mdns", "--port=0", "--join-port=0")
+    with start_python("-m", "mesh", "office", "--venue=event", *loopback, cwd=site) as office:
+        address = (office.stdout.readline() or pytest.fail(office.stderr.read())).split()[-1]
+        with closing(OfficeBrowser(address)) as browser:
+            page = browser.submit(browser.get("/"), "/create", name="Żurek")
+            (tmp_path / "backup.tar.gz").write_bytes(browser.get("/backup/download").body)
+            page = browser.submit(page, "/backup/confirm", stored="on")
+            browser.confirm(browser.submit(page, "/lists/prices", list="product;price\r\nBière;4,50\r\n".encode()))
+            assert '"Bière","4.50"' in browser.get("/lists/prices.csv").body.decode()
+            slip = browser.submit(browser.get("/devices"), "/devices/add", name="Gate", role="gateway").text
+            port, code = re.search(r"ADDRESS:(\d+) .* board setup (\S+)", slip).groups()
+            assert "Joined: 'Gate'" in tapmesh("join", code, "--dir=gate", f"--at=127.0.0.1:{port}", cwd=site)
+
+    subprocess.run(["tar", "-xzf", "backup.tar.gz"], cwd=tmp_path, check=True)
+    for command in (["moved"], ["enrol", "Bar", "--role=reader", "--device=bar"]):
+        subprocess.run([sys.executable, "-m", "mesh", "venue", *command, "--venue=event"], cwd=tmp_path, check=True)
 
 
 def test_board_commands_say_that_they_need_linux():

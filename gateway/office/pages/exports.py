@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 from urllib.parse import urlencode
@@ -41,7 +42,8 @@ def back_up(form: Submission) -> Done:
     given = Path(form.text("ledger_dir")) if form.text("ledger_dir") else None
     ledger = None if form.flag("no_ledger") else find_ledger_directory(form.venue, given)
     for previous in list_exports(form.venue, BACKUP_PREFIX):  # It is large, and only waited to be downloaded.
-        previous.unlink()
+        with suppress(PermissionError):  # Windows cannot delete a file that is still being read.
+            previous.unlink()
     name = f"{BACKUP_PREFIX}-{datetime.now().astimezone():%Y-%m-%d-%H%M}.tar.gz"
     write_full_backup(form.venue, ledger, path := export_directory(form.venue, BACKUP_PREFIX) / name)
     return Done(*describe_backup(ledger), links={f"Download {name}": download_address(path)})

@@ -1,12 +1,17 @@
 """The full backup, taken while the ledger is open, and unpacked with tar."""
 
+import io
 import shutil
 import subprocess
+import tarfile
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
+from gateway.office.pages.exports import export_directory
 from gateway.settlement.sqlite_store import SqliteLedger
+from mesh.office import backup
 from tests.support.guest_page import IBAN, GuestEvent, create_office
 from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
@@ -62,3 +67,29 @@ def test_backup_restores_a_postgresql_ledger(tmp_path, database_address):
     tapmesh("settlement", "migrate", "--from", snapshot, "--replace", "--dir", new / "ledger")
     tapmesh("settlement", "verify", "--dir", new / "ledger")
     assert "37.00" in tapmesh("settlement", "summary", "--dir", new / "ledger")
+
+
+def test_first_backup_from_windows_has_modes_that_linux_accepts(tmp_path, monkeypatch):
+    create_office(venue := tmp_path / "event")
+    for key in venue.rglob("*.key"):
+        key.chmod(0o666)
+    monkeypatch.setattr(backup, "user_id", lambda: None)
+    with tarfile.open(fileobj=io.BytesIO(backup.pack_backup(venue))) as archive:
+        assert archive.getmember("event/authority/root.key").mode == 0o600
+        assert [member.name for member in archive if member.mode & 0o077] == []
+
+
+@pytest.mark.full
+def test_previous_backup_that_windows_cannot_delete_does_not_prevent_the_next(tmp_path, monkeypatch):
+    create_office(venue := tmp_path / "event")
+    (previous := export_directory(venue, "full-backup") / "full-backup-old.tar.gz").touch()
+    unlink = Path.unlink
+
+    def unlink_unless_open(path, **options):
+        if path == previous:
+            raise PermissionError
+        unlink(path, **options)
+
+    monkeypatch.setattr(Path, "unlink", unlink_unless_open)
+    with running_office(venue) as browser:
+        assert "Download full-backup-2" in browser.submit(browser.get("/backup"), "/backup/full", no_ledger="on").text
