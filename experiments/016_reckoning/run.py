@@ -234,6 +234,8 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
         accounts = ticket_audit.Accounts(group_taps(valid_taps), taps_of, ledger.adjustments, trusted, aborted)
         read_tickets(ledger, logs, revoked, accounts)
     if rules >= 6:
+        for ticket in ledger.tickets.values():
+            ticket.holds_cancelled = True
         stored = group_taps([tap for tap in taps if tap.entry.id in signed_in_trust])
         carry_audit.carry_over(ledger.balances, gather_wristbands(ledger, valid_taps, taps_of, stored, claims, aborts))
     ledger.double_spends = {record: spenders for record, spenders in ledger.double_spends.items() if len(spenders) > 1}

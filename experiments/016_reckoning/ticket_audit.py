@@ -39,17 +39,20 @@ class Ticket:
     """Without the voided ones."""
     interrupted: list[Load] = field(default_factory=list)
     charged: int = 0
+    holds_cancelled: bool = False
+    """True if credit that was cancelled after loading counts as duplicate (rules 6)."""
 
     def totals(self) -> dict[str, int]:
         _, amount = min(self.rows, key=lambda row: (-row[0], row[1]), default=(0, 0))
         imported, loaded = max((amount for _, amount in self.rows), default=0), union(self.posted)
+        cancelled = max(0, min(loaded, imported) - amount) if self.holds_cancelled else 0
         return {
             "imported": imported,
             "loaded": min(loaded, imported),
             "withdrawn": max(0, imported - max(amount, loaded)),
             "never_loaded": max(0, amount - loaded),
             "unlisted": max(0, loaded - imported),
-            "duplicates": sum(load.amount for load in self.posted) - loaded,
+            "duplicates": sum(load.amount for load in self.posted) - loaded + cancelled,
             "charged": self.charged,
             "interrupted": sum(load.amount for load in self.interrupted),
         }

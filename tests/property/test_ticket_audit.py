@@ -31,7 +31,7 @@ from tests.support.tiers import seed_sweep
 def audit_office(festival):
     office = festival.venue.office
     batches = [one for log_id in office.geneses for one in office.batches(log_id, 0, office.held_seq(log_id))]
-    books = audit(Deliveries(office.process.root, batches), random.Random(0), RULES_TICKETS)
+    books = audit(Deliveries(office.process.root, batches), random.Random(0), office.views.money_rules())
     assert_matches_ticket_books(books, festival.shop.books())
     return books
 

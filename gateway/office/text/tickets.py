@@ -89,11 +89,12 @@ def books_tables(books: TicketBooks) -> Iterator[Table]:
     }
     yield Table(f"Credit of {format_count(books.tickets, 'ticket')}", 1, [("", "Amount"), *_rows(amounts, books)])
     if books.duplicate_minor:
+        has_cancelled = any(one.duplicate.cancelled_minor for one in books.double_loads)
         amounts = {
             "  Held back, not charged yet": books.open_minor,
             "+ Deducted": books.duplicate_minor - books.open_minor - books.lost_minor,
             "+ Lost": books.lost_minor,
-            "= Loaded twice or cancelled": books.duplicate_minor,
+            f"= Loaded twice{' or cancelled' if has_cancelled else ''}": books.duplicate_minor,
         }
         yield Table("Duplicates", 1, [("", "Amount"), *_rows(amounts, books)])
     loads = [
@@ -147,7 +148,7 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
             "Up to that much is wrongly listed as never loaded, or was loaded twice unnoticed."
         )
     if any(one.duplicate.open_minor for one in books.double_loads):
-        yield advise("To settle the duplicate and cancelled credit, ", ChargeDuplicates(), ".")
+        yield advise("To settle the duplicates, ", ChargeDuplicates(), ".")
 
 
 def books_document(books: TicketBooks) -> dict[str, Any]:

@@ -303,6 +303,7 @@ class LedgerIngest:
         self._rows.add_taken(contents.stock_withdrawals)
         if self._logs.rules_version() != rules:
             self.dirty.update(self.claims, self.payouts.wristbands(), self._reissued_wristbands())
+            self._sightings = None
             for revoked in self._logs.revoked_logs():
                 self._invalidate_log(revoked, 0)
         if contents.revocations or contents.manager_entries:

@@ -31,7 +31,7 @@ from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.tables import Tables
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.payments.entries.catalogue import Catalogue
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.monitoring.open_bars import OpenBar
@@ -271,9 +271,9 @@ class LedgerReports:
         return LedgerHoldings(self._rows, self._logs, self._ingest.usage.quotas, tables)
 
     def tickets(self) -> TicketsView:
-        """Return the ticket credit. If any was imported, this folds every entry."""
+        """Return the ticket credit, from rules version 6. If any was imported, this folds every entry."""
         holdings = self.holdings()
-        if any(self._logs.manager_entries({Kind.TICKET_LIST})):
+        if self._logs.rules_version() >= RULES_GUEST_ACCOUNTS and any(self._logs.manager_entries({Kind.TICKET_LIST})):
             holdings.fold_all()
         return holdings.views.tickets
 

@@ -16,12 +16,13 @@ from gateway.settlement.accounting.rows import ForkedRow, HeadRow, LedgerDamaged
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import NO_PREV, Entry, Position, decode_entry
-from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
 from mesh.payments.entries.catalogue import decode_catalogue
 from mesh.payments.entries.rules import RULES_INITIAL
+from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.staff import decode_staff
 from mesh.payments.entries.tap_body import TapBody, decode_tap
 from mesh.payments.entries.tap_validation import author_of
@@ -147,7 +148,9 @@ class LedgerLogs:
         return self._entries(logs, kinds)
 
     def sighting_entries(self) -> Iterator[tuple[LedgerLog, Entry]]:
-        logs = (log for log in self.by_id.values() if log.lane is Lane.CONTROL and log.certificate.roles & SELLING)
+        """Yield the sightings that the event's current rules recognise."""
+        control, rules = (log for log in self.by_id.values() if log.lane is Lane.CONTROL), self.rules_version()
+        logs = (log for log in control if logs_sightings(log.certificate.roles, rules))
         return self._entries([log for log in logs if not is_acknowledgement_log(log.genesis)], {Kind.SIGHTING})
 
     def _entries(self, logs: Collection[LedgerLog], kinds: Collection[int]) -> Iterator[tuple[LedgerLog, Entry]]:

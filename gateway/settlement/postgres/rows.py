@@ -27,6 +27,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 from mesh.payments.views.lists.stock import StockMovement
 from mesh.payments.views.wristbands.account import ConflictBranches
+from mesh.payments.views.wristbands.carry import has_reissue
 
 _Key = TypeVar("_Key")
 
@@ -57,6 +58,7 @@ class PostgresRows:
         self._entries = RangeCache(partial(self._look_up, queries.ENTRIES))
         self._ids = RangeCache(partial(self._look_up, queries.IDS))
         self._taps: dict[bytes, list[Transaction]] = {}
+        self._reissues: set[tuple[int, bytes]] = set()
         self._unread_tap_entries: set[rows.EntryRange] = set()
         """The entries behind `_taps`. Few wristbands need theirs, so all are read when the first is asked for."""
         self._movements: dict[StockKey, list[StockMovement]] = {}
@@ -114,10 +116,15 @@ class PostgresRows:
 
     def prefetch_taps(self, cards: Iterable[bytes]) -> Iterator[bytes]:
         for page in _pages(cards):
-            self._taps = self._read_taps(page)
-            self._unread_tap_entries = {(tx.log, tx.seq, tx.seq) for taps in self._taps.values() for tx in taps}
+            self._taps, self._unread_tap_entries = {}, set()
+            self._cache_taps(page)
             yield from page
-        self._taps, self._unread_tap_entries = {}, set()
+        self._taps, self._unread_tap_entries, self._reissues = {}, set(), set()
+
+    def _cache_taps(self, cards: Sequence[bytes]) -> None:
+        self._taps |= (read := self._read_taps(cards))
+        self._unread_tap_entries |= {(tx.log, tx.seq, tx.seq) for taps in self._taps.values() for tx in taps}
+        self._reissues = {(tx.log, tx.tap_id) for taps in read.values() for tx in taps if has_reissue([tx])}
 
     def prefetch_taken(self, keys: Iterable[StockKey]) -> Iterator[StockKey]:
         for page in _pages(keys):
@@ -159,10 +166,12 @@ class PostgresRows:
         return [rows.QuarantineRow(log, seq, entry_id, reason.decode()) for seq, entry_id, reason in found]
 
     def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
-        self._taps = {}
+        self._taps, self._reissues = {}, set()
         self._buffer.write(tables.TAP, [(wristband, *tx[:8]) for wristband, tx in taps])
 
     def taps(self, card: bytes) -> list[Transaction]:
+        if card not in self._taps and self._reissues:  # A balance depends on the other ends of the page's reissues.
+            self._cache_taps(sorted(self.cards_of_taps(self._reissues) - self._taps.keys()))
         return list((self._taps if card in self._taps else self._read_taps([card]))[card])
 
     def _read_taps(self, wristbands: Sequence[bytes]) -> dict[bytes, list[Transaction]]:

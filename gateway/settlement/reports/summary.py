@@ -41,6 +41,8 @@ class ClosingSummary:
     """The loads of credit that was bought with tickets, including duplicates."""
     duplicate_credit_minor: int = 0
     """The duplicates among them that a manager has settled. Nobody paid for those."""
+    has_cancelled_credit: bool = False
+    """True if credit that the shop cancelled after it was loaded counts as duplicate."""
     uncharged_credit_minor: int = 0
     """The duplicate or cancelled credit that still counts as paid in, because no manager has charged it."""
     unloaded_credit_minor: int = 0
@@ -208,8 +210,12 @@ def _common_fields(config: VenueConfig, takings: TakingsReport, payouts: Iterabl
 
 
 def _ticket_fields(tickets: TicketsView) -> dict[str, Any]:
+    if not tickets.holds_cancelled_credit:  # The summaries of events on earlier rules stay as they were printed.
+        return {}
+    duplicates = list(all_duplicates(tickets))
     return {
-        "uncharged_credit_minor": sum(max(0, one.open_minor) for one in all_duplicates(tickets)),
+        "has_cancelled_credit": any(one.cancelled_minor for one in duplicates),
+        "uncharged_credit_minor": sum(max(0, one.open_minor) for one in duplicates),
         "unloaded_credit_minor": sum(one.unloaded_minor for one in tickets.all()),
     }
 

@@ -15,11 +15,12 @@ from mesh.remedies import ChargeDuplicates, SettleMissingTaps, advise
 def paid_in_rows(summary: ClosingSummary) -> dict[str, int]:
     """Return the amounts by label. A label's first character is its operator."""
     action = "credited" if summary.credited_top_ups_minor > 0 else "rejected"
+    unpaid = "twice or cancelled" if summary.has_cancelled_credit else "twice"
     return {
         "  Top-ups in cash": summary.cash_top_ups_minor,
         "+ Top-ups by card": summary.card_top_ups_minor,
         **_term("Ticket credit loaded", summary.ticket_top_ups_minor),
-        **_term("Ticket credit loaded twice or cancelled", -summary.duplicate_credit_minor),
+        **_term(f"Ticket credit loaded {unpaid}", -summary.duplicate_credit_minor),
         **_term("Missing top-ups and corrections", summary.adjusted_top_ups_minor),
         **_term("Top-ups after a revoked till's cutoff", -summary.untrusted_top_ups_minor),
         **_term(f"Top-ups {action} by a manager", summary.credited_top_ups_minor),

@@ -17,6 +17,7 @@ from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.rules import RULES_DECISIONS
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, key_id, record_hash
 from mesh.payments.formats.online_check import CheckVerdict
+from mesh.payments.views.wristbands.carry import without_carry_over
 from mesh.payments.views.wristbands.cases import NoProof, NoSuchCase, find_cases, prove_case
 from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
 from mesh.payments.views.wristbands.number import wristband_number
@@ -48,7 +49,8 @@ class Scene(ClonedWristband):
         draft = draft_decision(replica.source, chosen.case, action, chosen.kept, config, chosen.disputed)
         if draft.is_new:
             self.office.append(draft.decision.kind, draft.decision.encode())
-        assert self.balance() == draft.account.balance_minor
+        own = self.replica().views.cards.own_account(self.guest.card)
+        assert own.balance_minor == without_carry_over(draft.account).balance_minor
         return draft
 
     def credit_top_up(self, amount_minor, missing=1, by=None):
@@ -231,7 +233,7 @@ def test_credit_without_a_double_spend_is_capped():
 
 @pytest.mark.parametrize(("decider", "owed_minor"), [("manager", 5000), ("till", 5000), ("from", 4000)])
 def test_guests_top_up_is_not_set_off_against_a_finders_purchases(scene, decider, owed_minor):
-    Wristband(VENUE, 3).reissue(scene.till, scene.guest.clone(), 10000)
+    (new := Wristband(VENUE, 3)).reissue(scene.till, scene.guest.clone(), 10000)
     own = scene.guest.sell(scene.till_b, 1000)
     scene.guest.top_up(scene.till_b, 5000)
     found = scene.guest.sell(scene.till_b, 4500)
@@ -240,9 +242,10 @@ def test_guests_top_up_is_not_set_off_against_a_finders_purchases(scene, decider
         scene.reimburse(own, 5500)
     else:
         scene.resolve(**({"first": found} if decider == "from" else {"keep": "Till"}))
-    assert scene.balance() == owed_minor and all(case.resolution for case in scene.cases())
+    assert scene.replica().account(new).balance_minor == 10000 + owed_minor
+    assert scene.balance() == 0 and all(case.resolution for case in scene.cases())
     scene.revoke(scene.till_b)
-    assert scene.balance() == owed_minor
+    assert scene.replica().account(new).balance_minor == 10000 + owed_minor
 
 
 @pytest.mark.parametrize("copies", [2, 3])

@@ -195,9 +195,8 @@ def test_reissue_does_not_corroborate_a_false_sale() -> None:
     lie.sell(scenario.liar, 900)
     new.reissue(scenario.till, lie, 5000 - 650 - 900)
     view = scenario.view_after_revoking(LIAR)
-    assert (scenario.conflict_signers(view), scenario.balance(view)) == ([], 900), (
-        "the false sale's amount can be reissued too"
-    )
+    assert scenario.conflict_signers(view) == []
+    assert view.account(new.card).balance_minor == 5000 - 650, "the false sale's amount follows the guest"
 
 
 @CHIPS

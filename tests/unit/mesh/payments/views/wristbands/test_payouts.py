@@ -14,7 +14,7 @@ from mesh.payments.entries.bank_payout import (
     split_release,
 )
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_DECISIONS, RULES_PAYOUT_CORRECTIONS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS, RULES_DECISIONS, RULES_PAYOUT_CORRECTIONS
 from mesh.payments.views.payable import Hold, released_rivals
 from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.payments.views.wristbands.statement import account_statement
@@ -149,7 +149,8 @@ def test_a_replaced_wristband_is_paid_through_its_replacement(scene):
     assert offer(scene, new) == offer(scene, second) == (8000, Hold.DOUBLE_REISSUE)
 
 
-def test_money_that_an_offline_till_reissued_is_not_paid_out_again(scene):
+def test_money_that_an_offline_till_reissued_is_not_paid_out_again():
+    scene = PayoutScene(rules=RULES_ADJUSTMENTS)
     scene.release(scene.pay(scene.guest))
     new, newest = Wristband(VENUE, 3), Wristband(VENUE, 4)
     new.reissue(scene.till, scene.guest, 8000)
@@ -169,7 +170,8 @@ def test_a_replacement_is_accepted_again_once_the_earlier_transfer_is_returned(s
     assert not scene.replica().standing(new).is_paid_out
 
 
-def test_a_payout_in_doubt_follows_the_money_to_a_replacement(scene):
+def test_a_payout_in_doubt_follows_the_money_to_a_replacement():
+    scene = PayoutScene(rules=RULES_ADJUSTMENTS)
     scene.release(scene.pay(scene.guest, by=scene.deputy), by=scene.deputy)
     (new := Wristband(VENUE, 3)).reissue(scene.till, scene.guest, 8000)
     assert scene.replica().standing(new).is_predecessor_paid_out
