@@ -250,7 +250,7 @@ def test_commands_of_the_manual_run(tmp_path, stack):
     assert "Ticket credit loads only at: Gate A" in run_ok(TAPMESH, "venue", "show", "--venue", office)
     assert "PLAIN,1," in files["refunds.csv"].read_text("utf-8")
     exposure = run_ok(TAPMESH, "exposure", "--venue", office, "--zone", "north=2")
-    assert "none can be loaded twice" in " ".join(exposure.split())
+    assert "twice only if that till is lost" in " ".join(exposure.split())
 
 
 def test_office_page_imports_after_a_choice_of_products_and_a_preview(tmp_path, stack):
