@@ -101,6 +101,7 @@ class WristbandsView:
         self._pool = sharing
         self._account_cache: dict[bytes, tuple[tuple[bytes, int, int, int], WristbandAccount]] = {}
         """The last computed accounts with their inputs. A tap queries the same wristbands several times."""
+        self._carried_cache: dict[tuple[bytes, int, int, int], WristbandAccount] = {}  # Valid until the next tap.
         self._unpacked: tuple[bytes, list[Transaction]] = b"", []
         """The packed transactions that were last unpacked, and the result."""
         self._reported: dict[tuple[bytes, bytes], set[bytes]] = {}
@@ -119,7 +120,7 @@ class WristbandsView:
         number = self._logs.numbers[run.log_id]
         version = self.trust.version
         self.trust.fold(run)
-        to_check = self._ingest.fold(number, run, self.judged)
+        to_check, self._carried_cache = self._ingest.fold(number, run, self.judged), {}
         if self.trust.version != version:
             # A revoked device's log now connects to its cutoff, so entries folded earlier may have become valid.
             return self._newly_conflicted(to_check + sorted(self._state.candidates))
@@ -268,7 +269,11 @@ class WristbandsView:
 
     def account(self, card: bytes) -> WristbandAccount:
         """Compute a wristband's account from the entries folded so far. An unknown wristband has an empty account."""
-        return carry_over(self, card)
+        key = card, self.trust.version, self._state.adjustments, self.rules()
+        if (account := self._carried_cache.get(key)) is None:
+            kept = self._carried_cache if len(self._carried_cache) < _ACCOUNTS_CACHED_MAX else {}
+            self._carried_cache = kept | {key: (account := carry_over(self, card))}
+        return account
 
     def own_account(self, card: bytes) -> WristbandAccount:
         """Like :meth:`account`, but without what is carried over between a guest's wristbands."""
