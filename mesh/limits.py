@@ -140,7 +140,7 @@ OPEN_INTENTS_MAX: Final = 1024
 UNFINISHED_PER_END_MAX: Final = 512
 """Unresolved taps per END entry. A reader may write several entries at shutdown."""
 STATEMENT_BYTES_MAX: Final = 32 * 1024 * 1024
-STATEMENT_TAGS_MAX: Final = 1_500_000
+STATEMENT_TAGS_MAX: Final = 1_000_000
 STATEMENT_FILES_MAX: Final = 2048
 """A bank statement, or all those in a zip archive together, when unpacked."""
 CLAIM_LIST_BYTES_MAX: Final = 8 * 1024 * 1024

@@ -34,10 +34,10 @@ from mesh.office.payouts.claims import update_payer
 from mesh.office.payouts.directory import DirectoryOffice, prepare_directory
 from mesh.office.payouts.payer import PAYER_FIELDS, make_payer
 from mesh.office.payouts.planning import Plan, event_config
-from mesh.office.payouts.procedure import Correction, Reversal, cancel_run, confirm_run, record_paid, record_returns
+from mesh.office.payouts.procedure import Reversal, cancel_run, confirm_run, record_paid, record_returns
 from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.return_list import read_returns
-from mesh.office.payouts.returns import Outcome, Return, Returns
+from mesh.office.payouts.returns import Outcome, Return
 from mesh.office.payouts.run_limits import RunLimits
 from mesh.office.payouts.runs import FILE_METHODS, find_runs, select_run, short_id
 from mesh.payments.formatting.table import format_table
@@ -242,10 +242,6 @@ def returned(payment_ids: tuple[str, ...], venue: Path, file: Path | None, *, dr
     Import your bank statement as camt.052, camt.053 or camt.054. Or, once it shows the money, give the transfer's
     end-to-end reference as PAYMENT_ID. The balance is restored, and the guest must make a new claim.
     """
-
-    def review(returns: Returns) -> bool:
-        return _review(reports.returns_preview(returns), dry_run=dry_run or not returns.payouts(Outcome.NEW))
-
     if bool(payment_ids) == bool(file):
         raise click.UsageError("give either payment ids or --from; nothing was changed")
     reported: Sequence[str | Return] = payment_ids
@@ -253,7 +249,8 @@ def returned(payment_ids: tuple[str, ...], venue: Path, file: Path | None, *, dr
         data = read_list_file(file, csv_bytes_max=STATEMENT_BYTES_MAX, meaning="the statement or list of returns")
         reported = read_returns(data, ImportDialogue().note)
     is_reached = _fetch_entries(venue, network)
-    returns = record_returns(_connect(venue, **network), reported, review)
+    office = _connect(venue, **network)
+    returns = record_returns(office, reported, lambda one: _review(reports.returns_preview(one), dry_run))
     outcomes = {
         Outcome.NEW: "is recorded as returned. The guest can claim again",
         Outcome.KNOWN: "was already recorded as returned",
@@ -281,7 +278,7 @@ def cancel(name: str, venue: Path, file: str | None, *, not_submitted: bool, dry
     """
 
     def review(reversal: Reversal) -> bool:
-        return _review(reports.cancel_preview(reversal, name, file), dry_run=dry_run)
+        return _review(reports.cancel_preview(reversal, name, file), dry_run)
 
     is_reached = _fetch_entries(venue, network)
     cancelled = cancel_run(_connect(venue, **network), name, review, not_submitted=not_submitted, file=file)
@@ -301,12 +298,9 @@ def paid(names: tuple[str, ...], venue: Path, file: str | None, *, dry_run: bool
     Give the ids of the transfers that did not come back, or of a run whose exported files you cancelled by mistake.
     The balances are debited again. A run's returned transfers stay returned.
     """
-
-    def review(correction: Correction) -> bool:
-        return _review(reports.paid_preview(correction), dry_run=dry_run)
-
     is_reached = _fetch_entries(venue, network)
-    corrected = record_paid(_connect(venue, **network), names, review, file)
+    office = _connect(venue, **network)
+    corrected = record_paid(office, names, lambda one: _review(reports.paid_preview(one), dry_run), file)
     line = f"Recorded {format_count(len(corrected.payouts), 'payout')} as paid."
     _finish(venue, network, [line], dry_run=dry_run, is_reached=is_reached)
 
@@ -323,9 +317,9 @@ def confirm(name: str, venue: Path, **network: Any) -> None:
     _publish(venue, network, is_reached=is_reached)
 
 
-def _review(preview: reports.Preview, *, dry_run: bool) -> bool:
+def _review(preview: reports.Preview, dry_run: bool) -> bool:
     echo_lines([*(format_table(preview.table) if preview.table else ()), *preview.lines])
-    if not dry_run and is_declined(preview.title):
+    if preview.changes_anything and not dry_run and is_declined(preview.title):
         raise LocalError("not confirmed, so nothing was changed")
     return not dry_run
 

@@ -151,8 +151,8 @@ def cancel(form: Submission) -> Done:
 @routes.action("/payouts/returned", "Recording the returned transfer")
 def returned(form: Submission) -> Done:
     def review(returns: Returns) -> bool:
-        button = "Record" if returns.payouts(Outcome.NEW) else "Continue"
-        return bool(returns.matches) and _confirm(form, button, reports.returns_preview(returns), notes)
+        preview = reports.returns_preview(returns)
+        return bool(preview.table) and _confirm(form, "Record" if preview.changes_anything else "Close", preview, notes)
 
     notes = list[str]()
     reported: Sequence[str | Return] = [form.text("payment")]

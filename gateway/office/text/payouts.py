@@ -115,6 +115,7 @@ class Preview(NamedTuple):
     title: str
     lines: Sequence[str]
     table: Sequence[Sequence[str]] = ()
+    changes_anything: bool = True
 
 
 def totals_lines(amounts: Iterable[tuple[PayoutMethod, int]], currency: Currency) -> list[str]:
@@ -235,13 +236,11 @@ def _run_export_lines(result: Export, paths: list[Path]) -> Iterator[str]:
 
 
 def cancel_preview(reversal: Reversal, name: str, file: str | None) -> Preview:
-    def count(label: str, *, was_released: bool) -> list[str]:
-        payouts = [payout for payout in reversal.payouts if payout.was_released == was_released]
-        return [_count_line(label, payouts, reversal.currency)] if payouts else []
-
-    lines = count("Payouts that are signed but not exported", was_released=False)
-    if exported := count("Transfers in this file" if file else "Exported payouts", was_released=True):
-        lines += [*exported, _CANCEL_WARNING]
+    lines, label = list[str](), "Transfers in this file" if file else "Exported payouts"
+    if signed := [payout for payout in reversal.payouts if not payout.was_released]:
+        lines.append(_count_line("Payouts that are signed but not exported", signed, reversal.currency))
+    if exported := [payout for payout in reversal.payouts if payout.was_released]:
+        lines += [_count_line(label, exported, reversal.currency), _CANCEL_WARNING]
     if any(payout.state is PayoutState.IN_DOUBT for payout in reversal.payouts):
         lines.append("This run is in doubt. Cancel it only if your bank has never received its files.")
     name = name[:SHORT_ID_DIGITS]
@@ -250,9 +249,8 @@ def cancel_preview(reversal: Reversal, name: str, file: str | None) -> Preview:
 
 def returns_preview(returns: Returns) -> Preview:
     lines = return_lines(returns)
-    if returns.payouts(Outcome.NEW):
-        if names := ", ".join(map(short_id, returns.whole_runs)):
-            lines.append(Caution(_WHOLE_RUN_WARNING.format(names)))
+    if new := returns.payouts(Outcome.NEW):
+        lines += (Caution(_WHOLE_RUN_WARNING.format(short_id(run_id))) for run_id in returns.whole_runs)
         lines.append("This restores the balances. Confirm only if your bank statement shows the money.")
     rows = [
         (
@@ -267,7 +265,7 @@ def returns_preview(returns: Returns) -> Preview:
         for payout, (outcome, report) in returns.matches.items()
     ]
     table = [("Payment id", "Wristband", "Amount", "Reason", "Result"), *rows] if rows else []
-    return Preview("Record as returned?", lines, table)
+    return Preview("Record as returned?" if new else "Nothing to record", lines, table, bool(new))
 
 
 def return_lines(returns: Returns) -> list[str]:

@@ -81,7 +81,7 @@ def read_statements(documents: Sequence[bytes], note: Note) -> list[Return]:
 
 def _transactions(entry: Element, direction: str) -> Iterator[Return]:
     """An entry's own amount is what reached the account, after any fee. A batch has only its details' amounts."""
-    details = entry.findall(".//TxDtls")
+    details = entry.findall("NtryDtls/TxDtls") or entry.findall("TxDtls")  # The latter is version 1.
     is_batch = len(details) > 1 or _text(entry, "NtryDtls/Btch/NbOfTxs").lstrip("0") not in {"", "1"}
     for detail in details:
         if (payment := _text(detail, "Refs/EndToEndId")) and _text(detail, "CdtDbtInd") in {"", direction}:

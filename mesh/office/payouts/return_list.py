@@ -17,7 +17,7 @@ from mesh.limits import CLAIM_LIST_BYTES_MAX
 from mesh.office.payouts.bank_files import CSV_COLUMNS
 from mesh.office.payouts.camt import DOWNLOAD_CAMT, RETURN_REASONS, find_documents, read_statements
 from mesh.office.payouts.returns import Return
-from mesh.office.spreadsheets.columns import words_of
+from mesh.office.spreadsheets.columns import match_columns, words_of
 from mesh.office.spreadsheets.encoding import decode_list
 from mesh.office.spreadsheets.grid import Grid, Note, filled_rows, ignore_note, quoted
 from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
@@ -26,6 +26,7 @@ from mesh.office.spreadsheets.values import parse_number
 from mesh.office.spreadsheets.workbook import is_workbook
 
 _COLUMNS: Final = ("payment id",)
+_GUEST_COLUMNS: Final = ("wristband", "account holder", "iban", "bic", "email")
 _PAYMENT_ID: Final = re.compile(r"(?<![0-9a-f])[0-9a-f]{32}(?![0-9a-f])", re.IGNORECASE)
 _BARE_ID: Final = re.compile(r"[\"' ]*([0-9a-f]{8,32})[\"' ,;]*", re.IGNORECASE)
 _AMOUNT: Final = re.compile(r"(\D{0,6}?)([0-9](?:[0-9.,' \u00a0\u202f]{0,20}[0-9])?)(\D{0,10})")
@@ -36,21 +37,22 @@ _AMOUNT_HEADING: Final = re.compile(
     r"(?P<credit>returned amount|credits?(?: amount)?|haben(?:betrag|umsatz)?|eingang|gutschrift|(?:money |paid )?in|"
     r"deposits?|bij))(?: (?:in |en )?(?:eur|euros?|chf|gbp))?"
 )
-_CREDIT_MARK: Final = re.compile(
-    r"crdt|credit|haben|eingang|gutschrift|bij|(?:sepa )?(?:return(?:ed)?|rejected|rejet|retour(?:e|en|boeking)?|"
-    r"rue?ck(?:gabe|buchung|ue?berweisung))(?: (?:sepa|transfer|payment|virement|ue?berweisung))*"
+_RETURN: Final = re.compile(
+    r"(?:sepa )?(?:return(?:ed)?|rejected|rejet|retour(?:e|en|boeking)?|rue?ck(?:gabe|buchung|ue?berweisung)|"
+    r"gutschr(?:ift)?|received(?: money)? from)\b"
 )
-"""A whole cell, because "credit transfer" and "not returned" mean the opposite."""
+"""How a bank begins its description of a return. An outgoing transfer's begins with "Wristband"."""
+_CREDIT_MARK: Final = re.compile(rf"crdt|credit|haben|eingang|bij|{_RETURN.pattern}(?: transfer| payment)?")
+"""A whole cell, because "credit transfer" and "return requested" do not mean a credit."""
 _DIRECTION_HEADING: Final = re.compile(
     r"(?:\w+ )(?:haben|credit|bij|h|cr?)(?: \w+)?|(?:credit|cr?) d\w*(?: \w+)?|cdtdbtind"
 )
 """Both directions, as in `Soll/Haben` or `Credit/Debit indicator`."""
 _NEUTRAL_HEADING: Final = re.compile(
-    r".*(?:balance|saldo|solde|kontostand).*|name|nom|payee|account holder|wristband|e ?mail|bic|"
-    r"(?P<reason>(?:return )?reason|(?:rue?ckgabe)?grund)"
+    r".*(?:balance|saldo|solde|kontostand).*|date|datum|(?P<reason>(?:return )?reason|(?:rue?ckgabe)?grund)"
 )
 _NEUTRAL_CELL: Final = re.compile(
-    rf"[0.,]*|{_CURRENCY}|[0-9]{{1,4}}([-./])[0-9]{{1,2}}\1[0-9]{{1,4}}[ T0-9:]*|[A-Z]{{2}}[0-9]{{2}}[A-Z0-9 ]{{11,38}}"
+    rf"[0.,]+|{_CURRENCY}|[0-9]{{1,4}}([-./])[0-9]{{1,2}}\1[0-9]{{1,4}}[ T0-9:]*|[A-Z]{{2}}[0-9]{{2}}[A-Z0-9 ]{{11,38}}"
 )
 """Zero, a currency, a date or an IBAN."""
 _ID_LABEL: Final = re.compile(rf"(?:\be?ref\W*)?{_PAYMENT_ID.pattern}", re.IGNORECASE)
@@ -110,19 +112,23 @@ def _read_row(payment: str, cells: Iterable[tuple[str, str]]) -> Return:
     amounts, unread, reason, is_credit = list[Decimal](), list[str](), "", False
     for heading, cell in cells:
         words, column = words_of(cell), _AMOUNT_HEADING.fullmatch(heading)
+        if column and column["credit"] and not re.search("[1-9]", cell):
+            raise LocalError(f"nothing shows that this money came in: there is no amount under {quoted(heading)}")
+        if not cell or match_columns([heading], _GUEST_COLUMNS):
+            continue
         if neutral := _NEUTRAL_HEADING.fullmatch(heading):
             reason = " ".join(filter(str.isprintable, cell.split())) if neutral["reason"] else reason
-        elif column and cell:
+        elif column:
             amount, is_signed = _read_amount(cell)
             amounts += [amount]
-            is_credit |= bool(amount and (is_signed or column["credit"]))
-        elif cell and _DIRECTION_HEADING.search(heading):
+            is_credit |= is_signed or bool(column["credit"])
+        elif _DIRECTION_HEADING.fullmatch(heading):
             if not (_SIGN.fullmatch(cell) or _CREDIT_MARK.fullmatch(words)):
                 raise LocalError(f"{quoted(cell)} does not mark a credit")
             is_credit = True
         elif code := next((word for word in words.upper().split() if word in RETURN_REASONS), None):
             is_credit, reason = True, reason or f"{code} {RETURN_REASONS[code]}"
-        elif _CREDIT_MARK.fullmatch(words):
+        elif _CREDIT_MARK.fullmatch(words) or (_RETURN.match(words) and match_columns([heading], _COLUMNS)):
             is_credit = True
         elif not _NEUTRAL_CELL.fullmatch(cell):
             unread.append(cell)
@@ -136,6 +142,6 @@ def _read_amount(cell: str) -> tuple[Decimal, bool]:
     """Also return whether the amount has the sign of a credit."""
     match = _AMOUNT.fullmatch(cell)
     sign = match and _SIGN.fullmatch(re.sub(rf"(?i)\s|{_CURRENCY}", "", match[1] + match[3]))
-    if not (match and sign) or (amount := parse_number(match[2])) is None:
+    if not (match and sign) or (amount := parse_number(" ".join(match[2].split()))) is None:
         raise LocalError(f"{quoted(cell)} is not an amount that came in")
     return amount, bool(sign[1])

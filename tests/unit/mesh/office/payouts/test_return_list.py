@@ -6,6 +6,7 @@ from mesh.errors import LocalError
 from mesh.office.payouts.bank_files import CSV_COLUMNS
 from mesh.office.payouts.return_list import read_returns
 from tests.support.guest_page import IBAN
+from tests.support.workbooks import ods_with_rows, with_rows
 
 FIRST, SECOND = "3d9c1b7e52a04f68b1c0aa41f2e97d05", "ab" * 16
 NO_CREDIT = "(nothing shows that this money came in|.* is not an amount that came in|.* does not mark a credit)"
@@ -31,6 +32,9 @@ def read(text, encoding="utf-8"):
         ),
         (f"Libellé;Débit;Crédit\nRETOUR REF {FIRST} AC04;;20,00\nRETOUR EREF+{SECOND};0,00;1,00", "utf-8"),
         (f"EREF;Text;Umsatz;Soll/Haben\n{FIRST};Fest;20,00;H\n{SECOND};Fest;1,00;Haben", "utf-8"),
+        (f"Libellé;Montant\nREJET VIR COMPTE CLOS {FIRST};20,00\nRETOUR VIREMENT DE ANN REF {SECOND};1,00", "utf-8"),
+        (f"payment id;Guest;Date\n{FIRST};Erika;1 Aug 2031\n{SECOND};Ann;", "utf-8"),
+        (f"EREF;Bank Code;Money in\n{FIRST};COBADEFF;20\n{SECOND};COBADEFF;1", "utf-8"),
         (f"EREF;Text;Amount\n{FIRST};Fest;+20.00\n{SECOND};Fest;1.00 CR", "utf-8"),
         (f"EREF;Buchungstext;Wer;Betrag\n{FIRST};RUECKUEBERWEISUNG;Sollberger;20\n{SECOND};Retoure;Deb;1", "utf-8"),
         (f"Date,Reference,Name,IBAN,Amount,Currency\n1/8/31,{FIRST},Sollberger,{IBAN},20,EUR\n,{SECOND},,,,", "utf-8"),
@@ -56,6 +60,7 @@ def test_ordinary_lists(text, encoding):
         *((f"EREF;Type;Amount\n{FIRST};{cell};12", NO_CREDIT) for cell in ("Virement émis", "Sent", "Abbuchung", "-")),
         *((f"EREF;Amount\n{FIRST};{cell}", NO_CREDIT) for cell in ("12.00 Dr", "12,00 Soll", "-000000000012.00")),
         (f"EREF;Amount;Status\n{FIRST};20.00;Returned\n{SECOND};20.00;Executed", f"^line 3: {NO_CREDIT}.*'Executed'"),
+        (f"Date;EREF;Credit\n1.8.31;{FIRST};", NO_CREDIT),
         (f"EREF;Status\n{FIRST};Executed", NO_CREDIT),
         (f"EREF;Text;Umsatz;Soll/Haben\n{FIRST};Retoure AC04;20,00;S", NO_CREDIT),
         (f"Libellé;Débit;Crédit\nRETOUR {FIRST};20,00;", NO_CREDIT),
@@ -73,10 +78,16 @@ def test_what_is_not_a_return_stops_the_import(text, cause):
         read(text)
 
 
+@pytest.mark.parametrize("save", [with_rows, ods_with_rows])
+def test_a_workbook_is_not_taken_for_a_zipped_statement(save):
+    (found,) = read_returns(save(["End-to-end ID", "Credit"], [FIRST, "20.00"]), print)
+    assert (found.payment, found.amounts) == (FIRST, [20])
+
+
 def test_a_row_gives_its_amount_and_reason():
-    text = f"EREF;Amount;Reason;Text\n{FIRST};20,00;Account closed;\n{SECOND};1;;Retoure AC01"
+    text = f"EREF;Amount;Reason;Text\n{FIRST};1\u00a0020,00;Account closed;\n{SECOND};1;;Retoure AC01"
     rows = [(*one.amounts, one.reason) for one in read_returns(text.encode(), print)]
-    assert rows == [(20, "Account closed"), (1, "AC01 wrong account number")]
+    assert rows == [(1020, "Account closed"), (1, "AC01 wrong account number")]
 
 
 NOT_CREDITS = (
