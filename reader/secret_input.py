@@ -8,7 +8,7 @@ from typing import Final
 from mesh.messages import _
 
 MISPLACED_SECRET: Final = _("check what you entered: an access code or PIN does not belong there")
-_AFTER_KEYWORD: Final = re.compile(r"(?i)((?:\b(?:approve|code|override|sign ?in|ticket)\s)|#).+")
+_AFTER_KEYWORD: Final = re.compile(r"(?i)((?:\b(?:approve|code|override|scan|sign ?in|ticket)\s)|#).+")
 _ACCESS_CODE: Final = re.compile(
     r"""
     (.*\#)?[0-9a-f-]{8,}-[0-9a-tv-z]{10}    # the text of a QR code

@@ -1,40 +1,40 @@
 // Input from a keyboard or a barcode scanner. `app` is the App of page.js.
 import { Scan } from "./scanner.js";
 
-const VOUCHER_DIGITS = 20;
-const TICKET_CHARS_MIN = 8;
-const PAD_DIGITS_MAX = 8; // Of a PIN.
+// What a person may type on each keypad. The others take numbers.
+const TYPABLE = {
+  wristband: /^[0-9a-f-]{0,19}$/i,
+  code: /^[0-9a-z-]{0,11}$/i,
+  voucher: /^[0-9-]*$/,
+  date: /^[0-9./-]{0,10}$/,
+  time: /^[0-9.:]{0,5}$/,
+};
+const DIGITS_MAX = 9, PIN_DIGITS_MAX = 8, TICKET_CHARS_MIN = 8;
 
 // The kiosk starts with Num Lock off, so the numeric keypad is read by position.
 const keyOf = ({ code, key }) => (code === "NumpadDecimal" ? "." : (/^Numpad(\d)$/.exec(code)?.[1] ?? key));
 
 export function watchKeyboard(app) {
   const { desk } = app;
-  let scanned = "";
-
-  // Detect a barcode scanner: twenty digits and Enter, in any view, are a voucher.
-  function scans(key) {
-    const text = scanned;
-    scanned = /^[0-9-]$/.test(key) ? text + key : key === "Shift" ? text : "";
-    if (key !== "Enter" || text.replaceAll("-", "").length !== VOUCHER_DIGITS) return false;
-    if (desk.isOpen) desk.close();
-    else if (!app.hasPrices) desk.clear();
-    app.redeem(text);
-    return true;
-  }
-
-  // A ticket is any other long input, unless a wristband's number or code was asked for.
   const scan = new Scan();
   addEventListener("pointerdown", () => scan.clear(), { capture: true });
 
-  function scansTicket(event, key) {
-    const { text = "", keys } = scan.add(event, key) ?? {}, digits = text.replaceAll("-", "");
-    if (!app.about.scans_tickets || text.length < TICKET_CHARS_MIN || ["wristband", "code"].includes(desk.side?.is)) return false;
-    if (/^[0-9.,]+$/.test(text) && (desk.isOpen ? text.length <= PAD_DIGITS_MAX + /[.,]/.test(text) : /[.,]/.test(text))) return false;
-    if (/^\d+$/.test(digits) && digits.length === VOUCHER_DIGITS && app.state.cash_due !== null) return false;
-    if (desk.isOpen) desk.close();
-    else if (!app.hasPrices) desk.clear();
-    app.do(`ticket ${text} ${keys}`);
+  // Detect a barcode scanner: its keys follow without a pause, and are nothing that the keypad asks for.
+  function isScan(text) {
+    const digitsMax = !app.about.scans_tickets ? DIGITS_MAX : desk.isOpen ? PIN_DIGITS_MAX : TICKET_CHARS_MIN - 1;
+    return !(TYPABLE[desk.side?.is] ?? new RegExp(`^[0-9]{0,${digitsMax}}([.,][0-9.,]{0,5})?$`)).test(text);
+  }
+
+  // Return true if the key belongs to a scan. What the keypad took of it is deleted, and the reader gets all of it.
+  function takeScan(event, key) {
+    const finished = scan.add(event, key);
+    if (!isScan((finished ?? scan).text)) return false;
+    if (desk.typed && desk.isOpen) desk.showTop();
+    else if (desk.typed) desk.clear();
+    if (finished) {
+      desk.close();
+      app.scan(finished);
+    }
     return true;
   }
 
@@ -52,12 +52,8 @@ export function watchKeyboard(app) {
     const key = keyOf(event);
     if (event.repeat && key === "Enter") event.preventDefault(); // Holding it down presses a button once.
     if (event.ctrlKey || event.altKey || event.metaKey || event.repeat) return;
-    if (scansTicket(event, key)) {
-      scanned = "";
-      return event.preventDefault();
-    }
     if (key === "/" || key === "'") event.preventDefault(); // Firefox would open its search, and take the rest of a scan.
-    if (scans(key)) return event.preventDefault(); // Otherwise Enter would press the focused button.
+    if (takeScan(event, key)) return event.preventDefault(); // Otherwise Enter would press the focused button.
     const types = desk.side?.name === "pad" || (!desk.isOpen && !app.hasPrices);
     if (types && /^[0-9.,]$/.test(key)) type(key.replace(",", "."));
     else if (types && desk.side?.is === "wristband" && /^[a-f]$/i.test(key)) type(key.toLowerCase());

@@ -254,9 +254,17 @@ class App {
     this.submenu = "";
   }
 
-  // Pay with a voucher, unless this screen is serving another guest than the one who is paying.
+  // False if this screen is serving another guest than the one who is paying.
+  get mayRedeem() {
+    return this.isOwn || !this.isFree;
+  }
+
   redeem(voucher) {
-    if (this.isOwn || !this.isFree) this.do(`voucher ${voucher}`);
+    if (this.mayRedeem) this.do(`voucher ${voucher}`);
+  }
+
+  scan({ text, keys }) {
+    this.do(`${this.mayRedeem ? "scan" : "ticket"} ${text} ${keys}`);
   }
 
   pay() {

@@ -46,7 +46,7 @@ export class Scan {
     if (label && keys.length < CHARS_MAX) {
       this.text += /^[!-~]$/.test(character) ? character : "?";
       this.keys += /^[!-~]$/.test(label) ? label : "?";
-    } else if (!["Shift", "CapsLock", "AltGraph"].includes(key)) this.clear();
+    } else if (!["Shift", "CapsLock", "AltGraph", " "].includes(key)) this.clear();
     return key === "Enter" ? { text, keys } : null;
   }
 }

@@ -41,10 +41,11 @@ from reader.screen.night_commands import NightCommands
 from reader.screen.order_approval import authorise_order, may_give_away, unfinished_giveaways
 from reader.screen.origin import CONSOLE, TYPED, Origin, is_on_tablet
 from reader.screen.ticket_scans import COMMAND as TICKET
-from reader.screen.ticket_scans import find_ticket, scanned_words
+from reader.screen.ticket_scans import find_ticket, find_voucher, scanned_words
 from reader.secret_input import safe_error
 from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.events import Cancel, InvalidCommand
+from reader.tap.payment_flow import cash_due_minor
 from reader.tap.phases import Armed, Idle
 
 SAME_AGAIN: Final = "same"
@@ -74,10 +75,7 @@ class StaffInput:
 
     async def handle_line(self, line: str, origin: Origin = TYPED) -> None:
         """Execute one command. An invalid line or a refused order ends the armed one; a drawer command does not."""
-        ticket = None
-        with self._device.views.changing:
-            if (scan := scanned_words(self._device.views, line)) is not None:
-                line, ticket = TICKET, find_ticket(self._device.views, scan)  # No error can now repeat the code.
+        line, ticket = self._resolve_scan(line)
         try:
             command = await self._execute_or_parse(line, origin, ticket)
         except LocalError as error:
@@ -96,6 +94,16 @@ class StaffInput:
         await self._checkout.send(command)
         if origin.screen != CONSOLE:
             await self._until_processed()
+
+    def _resolve_scan(self, line: str) -> tuple[str, bytes | None]:
+        """Return the command that a line stands for, and a ticket's hash. No error can then repeat a ticket's code."""
+        views, is_paying = self._device.views, cash_due_minor(self._live.machine) is not None
+        with views.changing:
+            if (scan := scanned_words(views, line)) is None:
+                return line, None
+            ticket = find_ticket(views, scan)
+            voucher = None if ticket else find_voucher(views, line, is_paying=is_paying)
+        return f"voucher {voucher}" if voucher else TICKET, ticket
 
     async def _has_unpaid_order(self) -> bool:
         await self._until_processed()
@@ -229,6 +237,8 @@ class StaffInput:
             return await parse_account_command(line, self._device, last, register.sightings.of, signer, authorise)
 
     async def _load_ticket(self, ticket: bytes | None) -> NewOrder:
+        if Role.TILL not in self._abilities().roles and not self._device.views.tickets.is_used:
+            raise RegisterError(_("this barcode is not a voucher"))
         self._require_tap(Operation.TOP_UP)
         await self._until_processed()
         with self._device.views.changing:

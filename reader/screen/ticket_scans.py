@@ -1,7 +1,8 @@
-"""Finding the ticket that a scanner has typed, whatever keyboard layout the scanner and this machine are set to.
+"""Finding the ticket or voucher that a scanner has typed, whatever keyboard layouts it and this machine are set to.
 
 A scanner presses the keys of its own layout, and the browser reads them by the machine's. The page therefore sends the
-text that it saw, and then the keys by their US labels. The command is `ticket TEXT [KEYS]`.
+text that it saw, and then the keys by their US labels. The command is `scan TEXT KEYS`, or
+`ticket TEXT [KEYS]` if it must not be taken for a voucher.
 """
 
 from __future__ import annotations
@@ -11,8 +12,10 @@ from typing import Final
 
 from mesh.payments.formats.ticket_code import is_ticket_code, ticket_id
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.register.voucher_number import is_voucher_number, strip_separators, voucher_value
 
 COMMAND: Final = "ticket"
+_SCAN: Final = "scan"
 _QWERTZ: Final = ("yzYZ", "zyZY")
 _AZERTY: Final = ("qwaz;QWAZ:!@#$%^&*()", "azqwmAZQWM1234567890")
 _LAYOUTS: Final = {
@@ -45,11 +48,23 @@ def find_ticket(views: DeviceViews, words: list[str]) -> bytes | None:
     return next((code for code in ids if views.tickets.credit(views.tickets.ticket_of(code)).list_id), None)
 
 
+def find_voucher(views: DeviceViews, line: str, *, is_paying: bool) -> str | None:
+    """Return the voucher number in a `scan` command. Between sales, an invalid one is more likely a ticket."""
+    command, *words = line.split()
+    numbers = filter(is_voucher_number, map(strip_separators, readings(words[:2]))) if command == _SCAN else iter(())
+    if (number := next(numbers, None)) is None or is_paying or not views.tickets.is_used:
+        return number
+    config = views.venue.document()
+    return number if config and config.card_mac_key and voucher_value(config.card_mac_key, number) else None
+
+
 def scanned_words(views: DeviceViews, line: str) -> list[str] | None:
     """Return the scan in a line, or None for another command. A terminal gets a code after what was typed."""
     match line.split():
         case [command, *words] if command.lower() == COMMAND:
             return words
+        case [command, text, keys] if command == _SCAN:
+            return [text, keys]
         case [*_, code] if is_ticket_code(code) and find_ticket(views, [code]) is not None:
             return [code]
         case _:

@@ -17,6 +17,13 @@ LAYOUTS = {
 """The characters of `_KEYS`, without and with Shift. A space is a dead key."""
 
 
+def type_keys(page, keys, *, pause_s=0.3):
+    """Type as a person does. The events' own times count, so nothing waits."""
+    start_s = time.time()
+    for number, key in enumerate(keys):
+        _press(page, "", key, 0, start_s + number * pause_s)
+
+
 def scan(page, code, scanner="us", machine="us"):
     time_s = time.time()  # A scan takes no time, however busy this machine is.
     for character in code:

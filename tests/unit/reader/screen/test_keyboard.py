@@ -2,7 +2,9 @@
 
 import pytest
 
+from reader.display.panel_parts import Light, Panel
 from tests.support.browser.chromium import Chromium
+from tests.support.browser.scanner import scan, type_keys
 from tests.support.browser.scripted_page import still_page
 from tests.support.browser.touch_screen import Fingers
 from tests.support.register.price_lists import products
@@ -87,3 +89,37 @@ def test_numeric_keypad_types_digits_without_num_lock(browser):
             still.page.call("Input.dispatchKeyEvent", type="keyDown", code=code, key=key)
         press(still.page, "Enter")
         assert still.said == ["sale 12.50"]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("many", [0, 8])
+def test_foreign_barcode_neither_reaches_a_keypad_nor_pays(browser, many):
+    with still_page(browser, products(many) if many else ()) as still:
+        page, staff = still.page, Fingers(still.page)
+        if many:
+            staff.touch("Beer 0.4")
+        for code in ("A4C7-1", "47-1", "471X", "4006381333931"):
+            scan(page, code)
+            assert still.said == [f"scan {code} {code}"]
+        type_keys(page, [*"AB 471", "Enter"], pause_s=0)
+        assert still.said == ["scan AB471 AB471"]
+        staff.touch("More", "Cash drawer", "Cash in")
+        type_keys(page, "4C71", pause_s=0)  # This scanner sends no Enter.
+        assert staff.text(".typed") == ""
+        type_keys(page, ["Enter"])
+        assert still.said == ["scan 4C71 4C71"]
+
+
+@pytest.mark.full
+def test_person_types_amounts_and_numbers_and_corrects_a_slip(browser):
+    with still_page(browser) as still:
+        page, staff = still.page, Fingers(still.page)
+        type_keys(page, [*"12,5", "Enter"])
+        assert still.said == ["sale 12.50"]
+        staff.touch("More", "Cash drawer", "Cash in")
+        type_keys(page, ["q", "Backspace", *"75", "Enter"])
+        assert still.said == ["put in 75.00"]
+        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=("cash", "voucher number")))
+        staff.touch("More", "Voucher")
+        type_keys(page, [*"6500-0482-9301-6529-5926", "Enter"])
+        assert still.said == ["voucher 65000482930165295926"]

@@ -345,7 +345,7 @@ def test_a_voucher_is_typed_or_scanned_and_no_amount_is_left_of_it(browser):
             staff.touch("OK")
             press = "(key) => document.body.dispatchEvent(new KeyboardEvent('keydown', { key, bubbles: true }))"
             still.page.run(f"{json.dumps([*number, 'Enter'])}.forEach({press})")
-            assert still.said == [f"voucher {number.replace('-', '')}", f"voucher {number}"]
+            assert still.said == [f"voucher {number.replace('-', '')}", f"scan {number} {number}"]
             instruction = with_full_stop(capitalise(type_or_touch("type 'voucher'", "Voucher")))
             still.says(Panel(Light.AMBER, "VOUCHER", "EUR 6.50", "It is worth more.", instruction, asks))
             assert staff.text(".staff .say") == "Touch Voucher."
