@@ -276,6 +276,9 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "SENTENCE_CHARS_MAX": "REFUSAL_CHARS_MAX",
         "SETTLEMENT_IDLE_S_MAX": "HTTP_IDLE_S_MAX",
         "SETTLEMENT_REQUEST_S_MAX": "HTTP_REQUEST_S_MAX",
+        "TICKET_FILE_ROWS_MAX": "LONG_LIST_ROWS_MAX",
+        "TICKET_WORKBOOK_SCALE": "LONG_WORKBOOK_SCALE",
+        "WRISTBAND_ROWS_MAX": "LONG_LIST_ROWS_MAX",
     },
     "mesh.replication.events": {
         "Brought": "BatchImported",

@@ -146,17 +146,15 @@ STATEMENT_FILES_MAX: Final = 2048
 CLAIM_LIST_BYTES_MAX: Final = 8 * 1024 * 1024
 CODE_LIST_BYTES_MAX: Final = 16 * 1024 * 1024
 TICKET_FILE_BYTES_MAX: Final = 128 * 1024 * 1024
-TICKET_FILE_ROWS_MAX: Final = 600_000
-"""With the 56 columns of pretix, the limit on cells leaves over 260,000 rows."""
-TICKET_WORKBOOK_SCALE: Final = 16
-"""A ticket shop's workbook may be this many times as large as another list's."""
 TICKET_TILLS_CHARS_MAX: Final = 1000
 TICKET_LIST_ROWS_MAX: Final = 500
 """Tickets per entry, which then has 10 kB."""
 TABLE_ROWS_MAX: Final = 20_000
 """Non-empty rows in a list's CSV file or worksheet, including those that are skipped."""
-WRISTBAND_ROWS_MAX: Final = 150_000
-"""The same, in a CSV file with a row for each wristband."""
+LONG_LIST_ROWS_MAX: Final = 300_000
+"""The same, in a list of tickets, printed codes or claims, whether it is a CSV file or a workbook."""
+LONG_WORKBOOK_SCALE: Final = 16
+"""Such a workbook may have this many times the cells and unpacked bytes of another list's."""
 TABLE_COLUMNS_MAX: Final = 1024
 TABLE_CELLS_MAX: Final = 500_000
 WORKBOOK_ROWS_MAX: Final = 5_000

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from dataclasses import dataclass
 from email.message import Message
 from email.parser import BytesHeaderParser
+from itertools import islice, pairwise
 from typing import Final
 from urllib.parse import parse_qsl
 
@@ -49,13 +51,14 @@ def parse_form(content_type: str, body: bytes) -> FormData:
 
 
 def _parse_multipart(body: bytes, boundary: bytes) -> FormData:
-    parts = (b"\r\n" + body).split(b"\r\n--" + boundary, FIELDS_MAX)
-    if not boundary or len(parts) < 2 or not parts[-1].startswith(b"--"):
+    delimiters = list(islice(re.finditer(rb"(?:\r\n|\A)--" + re.escape(boundary), body), FIELDS_MAX))
+    if not (boundary and delimiters and body.startswith(b"--", delimiters[-1].end())):
         raise BadForm("the form is incomplete or has too many fields")
     form, text_bytes = FormData({}, {}), 0
-    for part in parts[1:-1]:
-        head, _, content = part.partition(b"\r\n\r\n")
-        headers = BytesHeaderParser().parsebytes(head[:_PART_HEAD_BYTES_MAX].lstrip())
+    for before, after in pairwise(delimiters):  # A large file is copied only once.
+        head = body[before.end() : min(before.end() + _PART_HEAD_BYTES_MAX, after.start())].partition(b"\r\n\r\n")[0]
+        content = body[before.end() + len(head) + len(b"\r\n\r\n") : after.start()]
+        headers = BytesHeaderParser().parsebytes(head.lstrip())
         name, filename = str(headers.get_param("name", "", "content-disposition")), headers.get_filename()
         if filename is None:
             text_bytes += len(content)

@@ -40,8 +40,8 @@ class Office:
         self.loader = Loader(venue, self.sync, self.acknowledged.forget_cleared)
         self.changed_at = time.monotonic()
         """When a form last changed something. Pages never show an older snapshot."""
-        self.shop_lists: dict[str, ShopList] = {}
-        """The ticket shop's list that was last uploaded, by a random token."""
+        self.shop_lists: dict[str, tuple[ShopList | None, bytes]] = {}
+        """The ticket shop's list that was last uploaded, by a random token, and its file if columns can be chosen."""
         self.is_open = False
         self._opening, self._stopping = threading.Lock(), threading.Event()
         self._resources = ExitStack()

@@ -14,6 +14,7 @@ HEADINGS = {
     "fr": "Code de commande|ID de la position|Statut|E-mail|Produit|ID produit|Prix|Nom du participant|Bon|"
     "Secret du billet|ID du siège|Bloqué|Add-on à la position ID|Code postal",
 }
+PSEUDONYM = {"en": "Pseudonymization ID", "de": "Pseudonyme ID", "fr": "ID pseudonyme"}
 WORDS = {
     "paid": {"de": "bezahlt", "fr": "Payé"},
     "pending": {"de": "ausstehend", "fr": "en attente"},
@@ -35,6 +36,7 @@ class Position(NamedTuple):
     add_on_to: int | str = ""
     secret: str = ""
     blocked: str = ""
+    split_from: str = ""
 
     @property
     def code(self):
@@ -64,8 +66,12 @@ def export_rows(positions, language="en"):
     return rows
 
 
-def export(*orders, language="en"):
-    file = io.StringIO()
+def export(*orders, language="en", has_pseudonyms=False):
+    file, positions = io.StringIO(), [one for positions in orders for one in positions]
+    rows = export_rows(positions, language)
+    if has_pseudonyms:
+        pseudonyms = (code_of(one.split_from or one.order, -one.number)[:10].upper() for one in positions)
+        rows = [[*row, cell] for row, cell in zip(rows, [PSEUDONYM[language], *pseudonyms], strict=True)]
     options = {"quoting": csv.QUOTE_NONNUMERIC} if language == "en" else {"delimiter": ";"}
-    csv.writer(file, **options).writerows(export_rows([one for positions in orders for one in positions], language))
+    csv.writer(file, **options).writerows(rows)
     return file.getvalue().encode()

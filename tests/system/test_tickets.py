@@ -22,7 +22,7 @@ from tests.support.processes.deployment import HOST, Reader, create_office, enro
 from tests.support.processes.manual import plain_commands, read_pages
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.payouts import Festival, execute, tap
-from tests.support.processes.programs import eventually, run_ok
+from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.ticket_shop import CREDIT, GUEST, code_of, export, order
 
 __all__ = ["hold_panels"]
@@ -275,3 +275,57 @@ def test_office_page_imports_after_a_choice_of_products_and_a_preview(tmp_path, 
     browser.confirm(upload(*(order(f"N{number}", "10.00") for number in range(1, 2001))))
     books = browser.submit(browser.wait_for("/tickets", "Add up the credit"), "/tickets/books")
     assert "Credit of 2,002 tickets" in books.text
+
+
+FOREIGN = """Statut de la commande;Numéro de billet;Tarif;Montant tarif;Taille
+Validé;172754126;Crédit;50,00;M
+Remboursé;172754188;Crédit;30,00;L
+Validé;172754190;Pass;89,00;S
+""".encode()
+
+
+def test_command_shows_the_columns_and_takes_the_choices_each_time(tmp_path, stack):
+    office, _ = open_event(tmp_path, stack)
+    (path := tmp_path / "shop.csv").write_bytes(FOREIGN)
+    command = "tickets", "import", path, "--venue", office, "--no-mdns", "--interface", HOST, "--yes"
+    choices = "--amount-column=D --status-column=A --paid=Validé --product-column=Tarif --product=Crédit".split()
+    result = json.loads(run_ok(TAPMESH, *command, *choices, "--code-column=B", "--ignore-column=Taille", "--json"))
+    assert result["added"] == {"tickets": 1, "amount_minor": 50_00}
+    assert [one["use"] for one in result["columns"]] == ["status", "ticket code", "shop product", "credit", "ignored"]
+    refused = run(TAPMESH, *command, "--amount-column=D")
+    assert refused.returncode and "'Validé', 'Remboursé'" in refused.stderr and "--ignore-column" in refused.stderr
+    assert "172754126" not in refused.stderr + json.dumps(result)
+
+
+def test_office_page_asks_for_the_columns_and_values_of_a_foreign_list(tmp_path, stack):
+    office, _ = open_event(tmp_path, stack)
+    browser = stack.enter_context(running_office(office))
+    page = browser.submit(browser.get("/tickets"), "/tickets/upload", list=FOREIGN)
+    assert "Missing column 'credit'" in page.text and "Validé · Remboursé" in page.text and "172754126" not in page.html
+    uses = ["status", "ticket code", "shop product", "credit", "unclear"]
+    page = browser.submit(page, "/tickets/columns", use=uses)
+    assert "other products: E ('Taille')" in page.text
+    page = browser.submit(page, "/tickets/columns", use=[*uses[:-1], "ignored"])
+    assert "paid" not in page.fields("/tickets/import")
+    preview = browser.submit(page, "/tickets/import", product="Crédit", paid="Validé")
+    assert "To add 1 EUR 50.00" in preview.text and "Taille Not used" in preview.text
+    assert "Signed the changes to 1 ticket" in browser.confirm(preview).text
+
+
+def test_reader_tells_vouchers_from_tickets_and_foreign_barcodes(tmp_path, stack):
+    office, till = open_event(tmp_path, stack, order("DIGIT", "25.00", secret="1" * 20))
+    run_ok(TAPMESH, "venue", "vouchers", "1", "5.00", "--venue", office, "--out", path := tmp_path / "vouchers.csv")
+    (voucher,) = csv.DictReader(path.read_text("utf-8-sig").splitlines())
+    keys = voucher["number"].translate(str.maketrans("1234567890-", "!@#$%^&*()6"))  # A French scanner's.
+    bar = Reader(enrol(office, "Bar", "reader"), stack)
+    load_bootstrap_bundle(office, bar.directory)
+    bar.start()
+    assert refusal(bar, "scan A4C7-1 A4C7-1") == "this barcode is not a voucher"
+    run_ok(TAPMESH, "tickets", "import", tmp_path / "orders.csv", "--product", CREDIT, *syncing(office, bar))
+    eventually(lambda: "not a voucher" not in refusal(bar, "scan A4C7-1 A4C7-1"))
+    bar.request("sale 5", "amber")
+    assert bar.request(f"scan {keys} {keys}")["event"] == "paid"
+    load_bootstrap_bundle(office, till.directory)
+    till.start()
+    assert "has no credit" in refusal(till, f"scan {'2' * 20} {'2' * 20}")
+    assert till.tap(f"scan {'1' * 20} {'1' * 20}", "guest")["balance_minor"] == 25_00

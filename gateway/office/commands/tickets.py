@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import click
 
@@ -20,11 +21,14 @@ from mesh.limits import TICKET_FILE_BYTES_MAX
 from mesh.office.tickets.books import TicketBooks, load_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import ImportPlan, import_credit
-from mesh.office.tickets.shop_list import read_shop_list
+from mesh.office.tickets.shop_columns import CODE, IGNORED
+from mesh.office.tickets.shop_list import BadShopList, ShopList, read_shop_list
 from mesh.office.venue import read_config
 from mesh.payments.formats.csv_export import encode_csv
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.files import write_new_file
+
+_COLUMN_OPTIONS: Final = {"code": CODE, "amount": "credit", "status": "status", "product": "shop product"}
 
 
 @click.group()
@@ -41,36 +45,48 @@ def tickets() -> None:
     multiple=True,
     help="A product that is credit, by name or id. Repeatable.  [default: as in the last import]",
 )
+@click.option(
+    "--paid", metavar="VALUE", multiple=True, help="A status that means paid. Repeatable.  [default: the known words]"
+)
+@click.option("--code-column", metavar="COLUMN", help="The column with the code that the till scans.")
+@click.option("--amount-column", metavar="COLUMN", help="The column with the credit.")
+@click.option("--status-column", metavar="COLUMN", help="The column that says whether a row is paid.")
+@click.option("--product-column", metavar="COLUMN", help="The column that says what was bought.")
+@click.option("--ignore-column", metavar="COLUMN", multiple=True, help="A column that does not matter. Repeatable.")
 @click.option("--withdraw-absent", is_flag=True, help="Also withdraw the credit that FILE does not list.")
 @signing_options
 def import_command(
     file: Path,
     products: tuple[str, ...],
+    paid: tuple[str, ...],
     venue: Path,
     *,
     withdraw_absent: bool,
     dry_run: bool,
     yes: bool,
     as_json: bool,
-    **network: Any,
+    **options: Any,
 ) -> None:
     """Publish the paid credit in a ticket shop's list, and withdraw what was cancelled.
 
-    FILE is pretix's order export, or a CSV file or workbook with the columns 'ticket code' and 'credit'. Importing
-    again publishes only the changes.
+    FILE is pretix's order export, or any CSV file or workbook with ticket codes and amounts. A COLUMN is a heading, or
+    a letter as in a spreadsheet. Importing again publishes only the changes.
     """
-    data = read_list_file(file, csv_bytes_max=TICKET_FILE_BYTES_MAX, meaning="the ticket shop's list")
-    shop = read_shop_list(data, read_config(venue).card_id_key)
+    choices = [(one, use) for name, use in _COLUMN_OPTIONS.items() if (one := options.pop(f"{name}_column"))]
+    choices += [(one, IGNORED) for one in options.pop("ignore_column")]
+    shop = _read_list(file, venue, choices)
+    shop = shop.with_paid(paid) if paid else shop
 
     def report(plan: ImportPlan, *, is_signed: bool) -> None:
         if as_json:
-            print_json({**text.plan_document(plan), "is_signed": is_signed and plan.has_changes})
+            columns = list(map(asdict, shop.columns))
+            print_json({**text.plan_document(plan), "columns": columns, "is_signed": is_signed and plan.has_changes})
         else:
             echo(text.imported_text(plan) if is_signed else "Preview: nothing was signed.")
 
     def review(plan: ImportPlan) -> None:
         if not as_json:
-            echo_lines(table_lines(text.plan_tables(plan), text.plan_notes(plan)))
+            echo_lines(table_lines([*text.column_tables(shop.columns), *text.plan_tables(plan)], text.plan_notes(plan)))
         if dry_run:
             report(plan, is_signed=False)
             raise click.exceptions.Exit
@@ -82,7 +98,17 @@ def import_command(
         report(plan, is_signed=True)
         return plan.has_changes
 
-    decide_and_publish(venue, network, decide)
+    decide_and_publish(venue, options, decide)
+
+
+def _read_list(file: Path, venue: Path, choices: list[tuple[str, str]]) -> ShopList:
+    data = read_list_file(file, csv_bytes_max=TICKET_FILE_BYTES_MAX, meaning="the ticket shop's list")
+    try:
+        return read_shop_list(data, read_config(venue).card_id_key, choices)
+    except BadShopList as error:
+        for line in table_lines(text.column_tables(error.columns), ()):
+            click.echo(line, err=True)
+        raise
 
 
 def _read_books(venue: Path) -> TicketBooks:

@@ -12,11 +12,13 @@ from gateway.office.pages.adjustments import sign_plan
 from gateway.office.text import tickets as text
 from mesh.errors import LocalError
 from mesh.limits import TICKET_FILE_BYTES_MAX
+from mesh.messages import message_of
 from mesh.office.tickets.books import TicketBooks, load_books, read_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import ImportPlan, import_credit
 from mesh.office.tickets.orders import load_orders
-from mesh.office.tickets.shop_list import read_shop_list
+from mesh.office.tickets.shop_columns import UNCLEAR
+from mesh.office.tickets.shop_list import BadShopList, ShopList, read_shop_list
 from mesh.office.venue import read_config
 from mesh.payments.formats.csv_export import encode_csv
 
@@ -53,28 +55,55 @@ def refunds(visit: Visit) -> Download:
 
 @routes.action("/tickets/upload", "Reading the shop's list")
 def upload(form: Submission) -> Page:
-    """Keep the list in memory while products are chosen. Unlike the file, it has no codes or names."""
-    data = form.upload("list", csv_bytes_max=TICKET_FILE_BYTES_MAX)
-    shop, token = read_shop_list(data, read_config(form.venue).card_id_key), secrets.token_hex(8)
-    form.office.shop_lists = {token: shop}
+    return _read_list(form, form.upload("list", csv_bytes_max=TICKET_FILE_BYTES_MAX), [])
+
+
+@routes.action("/tickets/columns", "Reading the shop's list")
+def choose_columns(form: Submission) -> Page:
+    uses = zip(form.all("column"), form.all("use"), strict=False)
+    choices = [(column, use) for column, use in uses if use in text.COLUMN_USES.keys() - {UNCLEAR}]
+    return _read_list(form, _uploaded(form)[1], choices)
+
+
+def _read_list(form: Submission, data: bytes, choices: list[tuple[str, str]]) -> Page:
+    """Keep the list in memory for the next step. The file has codes and names, so it is kept only to choose columns."""
+    token, shop, problem, form.office.shop_lists = secrets.token_hex(8), None, "", {}
+    chosen = load_orders(form.venue).products  # First, so that the orders and the rows are not in memory together.
+    try:
+        shop = read_shop_list(data, read_config(form.venue).card_id_key, choices)
+        columns = shop.columns
+    except BadShopList as error:
+        if not error.columns:
+            raise
+        columns, problem = error.columns, message_of(error)
+    form.office.shop_lists = {token: (shop, data if columns else b"")}
+    # Jobs keep their pages, so this one must not refer to the rows.
+    values = shop and (shop.describe_products(), chosen, shop.describe_statuses())
     return Page(
-        "ticket_products.html", token=token, products=shop.describe_products(), chosen=load_orders(form.venue).products
+        "ticket_choices.html", token=token, columns=columns, uses=text.COLUMN_USES, problem=problem, values=values
     )
+
+
+def _uploaded(form: Submission) -> tuple[ShopList | None, bytes]:
+    if form.text("list") not in form.office.shop_lists:
+        raise LocalError("upload the list again: another one was uploaded since, or the office was restarted")
+    return form.office.shop_lists[form.text("list")]
 
 
 @routes.action("/tickets/import", "Importing the credit")
 def import_list(form: Submission) -> Done:
-    if (shop := form.office.shop_lists.get(form.text("list"))) is None:
-        raise LocalError("upload the list again: another one was uploaded since, or the office was restarted")
-    if shop.products and not form.all("product"):
+    shop, _ = _uploaded(form)
+    if shop is None or (shop.products and not form.all("product")):
         raise LocalError("choose the products that are credit. Nothing was imported")
+    shop = shop.with_paid(form.all("paid")) if form.flag("has_statuses") else shop
 
     def review(plan: ImportPlan) -> None:
         if plan.has_changes:
-            tables, notes = list(text.plan_tables(plan)), list(text.plan_notes(plan))
+            tables, notes = [*text.column_tables(shop.columns), *text.plan_tables(plan)], list(text.plan_notes(plan))
             form.confirm("ticket_preview.html", button="Sign", tables=tables, notes=notes)
 
     plan = import_credit(form.venue, shop, form.all("product"), review, withdraw_absent=form.flag("withdraw_absent"))
+    form.office.shop_lists = {}
     unchanged = [] if plan.has_changes else [*text.absent_text(plan), *text.plan_notes(plan)]
     return Done(text.imported_text(plan), *unchanged, to="/tickets")
 

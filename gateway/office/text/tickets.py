@@ -8,8 +8,10 @@ from typing import Any, Final
 
 from gateway.office.text.adjustments import Table
 from mesh.core.text import format_count
+from mesh.office.spreadsheets.grid import quoted
 from mesh.office.tickets.books import Fate, ShopItem, TicketBooks
 from mesh.office.tickets.importing import WITHDRAW_ABSENT, ImportPlan, Tally
+from mesh.office.tickets.shop_columns import IGNORED, UNCLEAR, USES, Column
 from mesh.office.tickets.shop_list import Place
 from mesh.payments.formats.csv_export import NameCell
 from mesh.payments.formats.ticket_code import ticket_number
@@ -26,6 +28,16 @@ _TALLIES: Final = {
     "withdrawn": "To withdraw",
     "absent": "Absent from this list, and kept",
 }
+COLUMN_USES: Final = {UNCLEAR: "Not decided", IGNORED: "Not used", **{use: use.capitalize() for use in USES}} | {
+    "shop product": "Product",
+    "pseudonym": "Pseudonymization ID",
+}
+
+
+def column_tables(columns: Sequence[Column]) -> Iterator[Table]:
+    rows = [(one.letters, one.heading, COLUMN_USES[one.use], ", ".join(map(quoted, one.samples))) for one in columns]
+    if rows:
+        yield Table("Columns", 4, [("", "Heading", "Use", "Samples"), *rows])
 
 
 def plan_tables(plan: ImportPlan) -> Iterator[Table]:

@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import Final
 
 from mesh.errors import LocalError
-from mesh.limits import WRISTBAND_ROWS_MAX
+from mesh.limits import LONG_LIST_ROWS_MAX
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.holder_columns import HOLDER, find_holder_columns
@@ -110,7 +110,7 @@ def read_claims(
 
 def _find_list(data: bytes, note: Note) -> tuple[Sheet, list[int]]:
     """Return the list, and the columns with the account holder's name."""
-    sheet = find_table(data, _COLUMNS, _COLUMNS[:1], note, _OPTIONAL_COLUMNS, rows_max=WRISTBAND_ROWS_MAX)
+    sheet = find_table(data, _COLUMNS, _COLUMNS[:1], note, _OPTIONAL_COLUMNS, rows_max=LONG_LIST_ROWS_MAX)
     holder = find_holder_columns(sheet)
     names = [HOLDER] if len(holder) == 1 else ["first name", "last name"]
     sheet = replace(sheet, columns=sheet.without(HOLDER).columns | dict(zip(names, holder, strict=False)))

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from mesh.errors import LocalError
-from mesh.limits import WRISTBAND_ROWS_MAX
+from mesh.limits import LONG_LIST_ROWS_MAX
 from mesh.office.spreadsheets.grid import BadSheet, Note
 from mesh.office.spreadsheets.number_format import SPREADSHEET_DIGITS
 from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
@@ -35,7 +35,7 @@ _NOTATIONS: Final[dict[str, Callable[[str], bytes]]] = {
 def read_codes(data: bytes, note: Note) -> dict[bytes, str]:
     """Return the normalised codes by UID, or raise `LocalError`."""
     try:
-        sheet = find_table(data, _COLUMNS, _COLUMNS, note, rows_max=WRISTBAND_ROWS_MAX)
+        sheet = find_table(data, _COLUMNS, _COLUMNS, note, rows_max=LONG_LIST_ROWS_MAX)
     except BadSheet as error:
         raise _list_error(str(error)) from error
     sheet.note_columns(note)

@@ -113,6 +113,15 @@ SYNONYMS: Final = {
     "product id": "produkt-id, id produit",
     "add-on to": "add-on to position id, zusatzprodukt zu position, add-on à la position id",
     "blocked": "gesperrt, bloqué",
+    "pseudonym": "pseudonymization id, pseudonyme id, id pseudonyme",
+    "order detail": """name, nom, full name, guest, guest name, attendee, attendee name, attendee email, customer,
+        customer name, customer email, buyer, buyer name, buyer email, ticket holder, gast, kunde, käufer, teilnehmer,
+        client, acheteur, participant, phone, phone number, telefon, telefonnummer, téléphone, city, stadt, ort, ville,
+        zip code, postcode, plz, code postal, country, land, pays, date, datum, order date, order time, purchase date,
+        bestelldatum, kaufdatum, date de commande, date de la commande, id, ticket id, ticket number, ticketnummer""",
+    "event detail": """event, event name, veranstaltung, événement, ticket, billet, ticket type, tickettyp, currency,
+        währung, devise""",
+    "ticket price": "price, preis, prix, ticketpreis, prix du billet",
 }
 """Other headings for each column, most specific first. Case, accents, spaces and punctuation do not matter."""
 

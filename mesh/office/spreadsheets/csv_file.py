@@ -1,4 +1,4 @@
-"""Splitting of CSV text into cells."""
+"""Splitting of CSV text, in UTF-8, into cells."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from mesh.limits import TABLE_ROWS_MAX
-from mesh.office.spreadsheets.grid import BadSheet, Grid, Row, check_size, filled_rows
+from mesh.office.spreadsheets.grid import BadSheet, Grid, Row, check_size, filled_rows, iterate_filled
 
 SEPARATORS: Final = ",;\t|"
 _DECLARATION: Final = re.compile(r'"?sep=([^\w"\r\n])"?[,;\t ]*(?:\r\n|\r|\n)', re.IGNORECASE)
@@ -19,43 +19,51 @@ _DECLARATION: Final = re.compile(r'"?sep=([^\w"\r\n])"?[,;\t ]*(?:\r\n|\r|\n)', 
 _TEXT_FORMULA: Final = re.compile(r'="([^"]*)"')
 """The notation with which exports keep Excel from dropping leading zeros."""
 _MARKDOWN_RULE: Final = re.compile(r"[\s:]*-[-\s:]*")
-_SAMPLE_CHARS: Final = 64 * 1024
+_SAMPLE_BYTES: Final = 64 * 1024
 _LINES_PER_ROW_MAX: Final = 10
 """Allowance for empty lines and multi-line cells."""
 
 
-def sample_grids(text: str) -> dict[str, Grid]:
+def sample_grids(text: bytes) -> dict[str, Grid]:
     """Split the beginning of the text with each possible separator, so that the caller can look for the header."""
-    declared = _DECLARATION.match(text)
+    sample = text[:_SAMPLE_BYTES].decode("utf-8-sig", "ignore")
+    declared = _DECLARATION.match(sample)
     grids = {}
     for separator in dict.fromkeys((declared[1] if declared else "") + SEPARATORS):
         rows: list[Row] = []
         with suppress(csv.Error):
-            rows.extend(enumerate(csv.reader(_lines(text[:_SAMPLE_CHARS]), delimiter=separator, skipinitialspace=True)))
+            lines = io.StringIO(sample, newline="")
+            rows.extend(enumerate(csv.reader(lines, delimiter=separator, skipinitialspace=True)))
         grids[separator] = Grid([row for row in rows if any(row[1])])
     return grids
 
 
-def read_csv(text: str, separator: str, rows_max: int = TABLE_ROWS_MAX) -> Grid:
-    """Split the whole text, or raise `BadSheet`."""
+def read_csv(text: bytes, separator: str, rows_max: int = TABLE_ROWS_MAX, first_rows: int | None = None) -> Grid:
+    """Split the text, or raise `BadSheet`. With `first_rows`, the others are left in :attr:`Grid.more`."""
     text = _without_padding(text)
-    check_size(max(text.count("\n"), text.count("\r")) // _LINES_PER_ROW_MAX, 0, rows_max)
+    line_ends = max(text.count(b"\n"), text.count(b"\r"))
+    check_size(line_ends // _LINES_PER_ROW_MAX, 0, rows_max)
+    if line_ends >= rows_max:  # Refuse a long list before any work is done on its rows.
+        counted = itertools.islice(iterate_filled(_records(text, separator, {})), rows_max + 1)
+        check_size(sum(1 for _ in counted), 0, rows_max)
     spreadsheet_rows: dict[int, int] = {}
-    rows = filled_rows(_records(text, separator, spreadsheet_rows), rows_max)
+    more = iterate_filled(_records(text, separator, spreadsheet_rows))
     if separator == "|":
-        rows = [row for row in rows if not _MARKDOWN_RULE.fullmatch("".join(row[1]))]
-    if '="' in text:
-        rows = [(line, [_unwrap(cell) for cell in cells]) for line, cells in rows]
-    is_all_quoted = text.count('","') >= sum(len(cells) - 1 for _, cells in rows)
-    return Grid(rows, spreadsheet_rows=spreadsheet_rows, bare_commas=separator == "," and not is_all_quoted)
+        more = (row for row in more if not _MARKDOWN_RULE.fullmatch("".join(row[1])))
+    if b'="' in text:
+        more = ((line, [_unwrap(cell) for cell in cells]) for line, cells in more)
+    rows = filled_rows(itertools.islice(more, first_rows), rows_max)
+    is_all_quoted = text.count(b'","') >= sum(len(cells) - 1 for _, cells in rows)
+    return Grid(rows, spreadsheet_rows=spreadsheet_rows, bare_commas=separator == "," and not is_all_quoted, more=more)
 
 
-def _records(text: str, separator: str, spreadsheet_rows: dict[int, int]) -> Iterator[Row]:
+def _records(text: bytes, separator: str, spreadsheet_rows: dict[int, int]) -> Iterator[Row]:
     """Yield each record with its first line, and record in `spreadsheet_rows` where line and row differ."""
     lines = _lines(text)
-    skipped = 1 if _DECLARATION.match(text) and lines.readline() else 0
+    skipped = 1 if _DECLARATION.match(_lines(text).readline()) and lines.readline() else 0
     # People type a space after the separator. Before a quotation mark, it would make the mark part of the cell.
-    is_spaced = re.search(rf'{re.escape(separator)} +"[^"]*"(?:{re.escape(separator)}|\r|$)', text, re.MULTILINE)
+    spaced = rf'{re.escape(separator)} +"[^"]*"(?:{re.escape(separator)}|\r|$)'
+    is_spaced = re.search(spaced.encode(), text, re.MULTILINE)
     reader = csv.reader(lines, delimiter=separator, strict=True, skipinitialspace=is_spaced is not None)
     line = skipped + 1
     for row in itertools.count(1):
@@ -71,14 +79,16 @@ def _records(text: str, separator: str, spreadsheet_rows: dict[int, int]) -> Ite
         line = skipped + reader.line_num + 1
 
 
-def _lines(text: str) -> io.StringIO:
-    return io.StringIO(text, newline="")
+def _lines(text: bytes) -> io.TextIOWrapper:
+    return io.TextIOWrapper(io.BytesIO(text), "utf-8-sig", newline="")
 
 
-def _without_padding(text: str) -> str:
+def _without_padding(text: bytes) -> bytes:
     """Drop the empty rows after the last filled one, of which Excel may save a million, and end-of-file marks."""
-    text = text.rstrip("\0\x1a")
-    line_end = re.compile(r"[\r\n]").search(text, len(text.rstrip(f"{SEPARATORS} \r\n")))
+    text, padding = text.rstrip(b"\0\x1a"), f"{SEPARATORS} \r\n".encode()
+    if text[-_SAMPLE_BYTES:].rstrip(padding):  # A few are not worth a copy of the text.
+        return text
+    line_end = re.compile(rb"[\r\n]").search(text, len(text.rstrip(padding)))
     return text[: line_end.start()] if line_end else text
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
@@ -63,6 +63,8 @@ class Grid:
     """The cells that the workbook marks as unusable, by row number and column index."""
     labels: Mapping[int, str] = field(default_factory=dict)
     """What messages call the rows of a table that the user never saw as a file."""
+    more: Iterable[Row] = ()
+    """The rows after `rows` of a file that is streamed. They can be read once, which may raise `BadSheet`."""
 
     def problem(self, line: int, cells: Sequence[str], index: int) -> CellProblem | None:
         """Return why a cell cannot be used. In CSV, or after pasting values, only its text marks an error."""
@@ -84,15 +86,19 @@ def filled_rows(rows: Iterable[Row], rows_max: int = TABLE_ROWS_MAX) -> list[Row
     """Collect the non-empty rows. Raises `BadSheet` as soon as they exceed a size limit."""
     kept: list[Row] = []
     cell_count = 0
-    for line, cells in rows:
-        if not "".join(cells).strip():
-            continue
-        if "".join(cells[TABLE_COLUMNS_MAX:]).strip():
-            raise BadSheet(f"the list has too many columns; the limit is {TABLE_COLUMNS_MAX}")
-        kept.append((line, cells[:TABLE_COLUMNS_MAX]))
-        cell_count += len(kept[-1][1])
+    for row in iterate_filled(rows):
+        kept.append(row)
+        cell_count += len(row[1])
         check_size(len(kept), cell_count, rows_max)
     return kept
+
+
+def iterate_filled(rows: Iterable[Row]) -> Iterator[Row]:
+    for line, cells in rows:
+        if "".join(cells[TABLE_COLUMNS_MAX:]).strip():
+            raise BadSheet(f"the list has too many columns; the limit is {TABLE_COLUMNS_MAX}")
+        if "".join(cells).strip():
+            yield line, cells[:TABLE_COLUMNS_MAX]
 
 
 def check_size(row_count: int, cell_count: int, rows_max: int = TABLE_ROWS_MAX) -> None:

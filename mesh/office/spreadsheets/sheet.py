@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import Final
 
 from mesh.core.device_name import plain_name
 from mesh.core.text import format_list
-from mesh.limits import TABLE_ROWS_MAX
+from mesh.limits import LONG_LIST_ROWS_MAX, LONG_WORKBOOK_SCALE, TABLE_ROWS_MAX, WORKBOOK_ROWS_MAX
 from mesh.office.spreadsheets.columns import match_columns
 from mesh.office.spreadsheets.csv_file import SEPARATORS, read_csv, sample_grids
-from mesh.office.spreadsheets.encoding import decode_list, repair_accents, repair_grid
+from mesh.office.spreadsheets.encoding import recode_list, repair_accents, repair_grid
 from mesh.office.spreadsheets.grid import BadSheet, Grid, Note, Row, cell_at, column_letters, ignore_note, quoted
 from mesh.office.spreadsheets.workbook import is_workbook, read_workbook
 
@@ -23,6 +23,8 @@ __all__ = ["BadSheet", "Note", "Sheet", "find_table", "format_problems", "ignore
 PROBLEMS_SHOWN_MAX: Final = 20
 _ROWS_ABOVE_MAX: Final = 20
 """Non-empty rows allowed above the header, for titles and dates."""
+_FIRST_ROWS: Final = 100
+"""Rows that are read before the others are streamed."""
 _HEADINGS_MAX: Final = 256
 """Cells of a row that are looked at to decide whether it is the header."""
 _ROWS_PER_ENTRY_MAX: Final = 4
@@ -130,25 +132,48 @@ def find_table(
     """Like :func:`read_sheet`, but leave :meth:`Sheet.note_columns` to the caller.
 
     `auxiliary` columns occur only in other systems' exports. They are matched, but not checked for typos or ties.
-    `rows_max` applies to CSV files, and `workbook_scale` multiplies the limits of workbooks.
+    `rows_max` applies to CSV files and, above the default, to workbooks. `workbook_scale` multiplies their limits.
     """
-    search = _HeaderSearch(known, required, auxiliary)
-    if isinstance(data, Grid):
-        grid = data
-    elif is_workbook(data):
-        grids = read_workbook(data, note, workbook_scale)
-        grid = _pick_worksheet([repair_grid(one, note) for one in grids], search, note)
-    else:
-        grid = repair_grid(_split_text(decode_list(data, note), search, note, rows_max), note)
+    search = _HeaderSearch(known, required, auxiliary, rows_max, workbook_scale)
+    return _read_table(data if isinstance(data, Grid) else _read_grid(data, search, note), search, note)
+
+
+def stream_table(
+    data: bytes, required: Sequence[str], auxiliary: Sequence[str], note: Note
+) -> tuple[Sheet, Iterator[Row]]:
+    """Return a long list's header, without any `columns`, and its rows. Either step may raise :class:`BadSheet`.
+
+    The column names only help to find the header, so that the caller can ask the user about unknown headings.
+    """
+    search = _HeaderSearch(required, required, auxiliary, LONG_LIST_ROWS_MAX, is_streamed=True)
+    sheet = _read_table(_read_grid(data, search, note), search, note)
+    header = dict(sheet.source.rows)[sheet.header]
+    return sheet, chain(sheet.rows, (row for row in sheet.source.more if row[1] != header))
+
+
+def _read_grid(data: bytes, search: _HeaderSearch, note: Note) -> Grid:
+    if is_workbook(data):
+        scale = max(search.scale, LONG_WORKBOOK_SCALE if (is_long := search.rows_max > TABLE_ROWS_MAX) else 1)
+        grids = read_workbook(data, note, scale, search.rows_max if is_long else scale * WORKBOOK_ROWS_MAX)
+        return _pick_worksheet([repair_grid(one, note) for one in grids], search, note)
+    text = repair_accents(recode_list(data, note), note)
+    samples = sample_grids(text)
+    separator = max(samples, key=lambda separator: search.rank(samples[separator]))
+    first_rows = _FIRST_ROWS if search.is_streamed else None
+    return repair_grid(read_csv(text, separator, search.rows_max, first_rows), note)
+
+
+def _read_table(grid: Grid, search: _HeaderSearch, note: Note) -> Sheet:
     if not grid.rows:
-        raise BadSheet(format_problems([f"{grid.place(1)}: missing column {name!r}" for name in required or known[:1]]))
+        missing = search.required or search.known[:1]
+        raise BadSheet(format_problems([f"{grid.place(1)}: missing column {name!r}" for name in missing]))
     position = search.position(grid)
     line, cells = grid.rows[position]
     headings = tuple(" ".join(_plain(cell).split()) for cell in cells)
     names = tuple(heading.lower() for heading in headings)
     below = grid.rows[position + 1 :]
     sheet = Sheet({}, line, len(_trimmed(cells)), [row for row in below if row[1] != cells], names, headings, grid)
-    sheet = replace(sheet, columns=search.columns(sheet, note))
+    sheet = sheet if search.is_streamed else replace(sheet, columns=search.columns(sheet, note))
     if position:
         note(f"Text above the header is not used: {sheet.places([line for line, _ in grid.rows[:position]])}.")
     if repeats := [line for line, other in below if other == cells]:
@@ -178,11 +203,22 @@ class _HeaderSearch:
     known: Sequence[str]
     required: Sequence[str]
     auxiliary: Sequence[str]
+    rows_max: int
+    scale: int = 1
+    is_streamed: bool = False
 
     def position(self, grid: Grid) -> int:
         """Return the index of the row that is most like the header."""
-        scores = [self._score(cells) for _, cells in grid.rows[: _ROWS_ABOVE_MAX + 1]]
-        return scores.index(max(scores))
+        ranks = [self._rank(*row) for row in grid.rows[: _ROWS_ABOVE_MAX + 1]]
+        return ranks.index(max(ranks))
+
+    def rank(self, grid: Grid) -> tuple[int, ...]:
+        return max((self._rank(*row) for row in grid.rows[: _ROWS_ABOVE_MAX + 1]), default=())
+
+    def _rank(self, line: int, cells: Sequence[str]) -> tuple[int, ...]:
+        """A streamed list may have no known heading. Its header is then the first of the fullest rows."""
+        filled = sum(bool(cell.strip()) for cell in cells)
+        return (filled > 1, *self._score(cells), filled, -line) if self.is_streamed else self._score(cells)
 
     def score(self, grid: Grid) -> tuple[int, int, int]:
         """Return the score of the row that is most like the header."""
@@ -246,13 +282,6 @@ class _HeaderSearch:
                 )
 
 
-def _split_text(text: str, search: _HeaderSearch, note: Note, rows_max: int) -> Grid:
-    """Split CSV text with the separator that yields the best header."""
-    text = repair_accents(text, note)
-    samples = sample_grids(text)
-    return read_csv(text, max(samples, key=lambda separator: search.score(samples[separator])), rows_max)
-
-
 def _pick_worksheet(grids: Sequence[Grid], search: _HeaderSearch, note: Note) -> Grid:
     """Return the first worksheet that has the list's columns, and report the others."""
     if not grids:
@@ -275,7 +304,7 @@ def _rejoin(grid: Grid, search: _HeaderSearch, note: Note) -> Grid | None:
     The header is then a single cell, and the rows are either single cells too, or split at their decimal commas.
     """
     rows = {line: _trimmed(cells) for line, cells in grid.rows}
-    text = "\n".join(",".join(rows.get(line, ())).replace("\n", " ") for line in range(1, max(rows) + 1))
+    text = "\n".join(",".join(rows.get(line, ())).replace("\n", " ") for line in range(1, max(rows) + 1)).encode()
     samples = sample_grids(text)
     separator = max(SEPARATORS, key=lambda separator: search.score(samples[separator]))
     if search.score(samples[separator])[1] < 2:
@@ -288,7 +317,7 @@ def _rejoin(grid: Grid, search: _HeaderSearch, note: Note) -> Grid | None:
                 "the wrong separator: use the CSV file itself"
             )
     note(f"The sheet holds CSV text that was not split into columns; it is split at each {separator!r}.")
-    return replace(read_csv(repair_accents(text, note), separator), unit="row", spreadsheet_rows={})
+    return replace(read_csv(repair_accents(text, note), separator, search.rows_max), unit="row", spreadsheet_rows={})
 
 
 def _plain(cell: str) -> str:

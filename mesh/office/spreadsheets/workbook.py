@@ -8,10 +8,10 @@ import zlib
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from mesh.limits import WORKBOOK_PARTS_MAX, WORKBOOK_XML_BYTES_MAX
-from mesh.office.spreadsheets.grid import BadSheet, CellProblem, Grid, Note, check_size, filled_rows
+from mesh.limits import WORKBOOK_CELLS_MAX, WORKBOOK_PARTS_MAX, WORKBOOK_ROWS_MAX, WORKBOOK_XML_BYTES_MAX
+from mesh.office.spreadsheets.grid import BadSheet, CellProblem, Grid, Note, check_size, iterate_filled
 from mesh.office.spreadsheets.number_format import SPREADSHEET_DIGITS, format_number
-from mesh.office.spreadsheets.workbook_xml import ODS_CONTENT, XLSX_WORKBOOK, Layout, survey_ods, survey_xlsx
+from mesh.office.spreadsheets.workbook_xml import ODS_CONTENT, XLSX_WORKBOOK, Budget, Layout, survey_ods, survey_xlsx
 
 _ZIP: Final = b"PK\x03\x04"
 _ZIP_DIRECTORY_ENTRY: Final = b"PK\x01\x02"
@@ -40,19 +40,19 @@ def is_workbook(data: bytes) -> bool:
     return data.startswith((_ZIP, _COMPOUND_FILE))
 
 
-def read_workbook(data: bytes, note: Note, scale: int = 1) -> list[Grid]:
-    """Return the visible, non-empty worksheets in order, or raise `BadSheet`. `scale` multiplies the size limits."""
+def read_workbook(data: bytes, note: Note, scale: int = 1, rows_max: int = WORKBOOK_ROWS_MAX) -> list[Grid]:
+    """Return the visible, non-empty worksheets in order, or raise `BadSheet`. `scale` multiplies the other limits."""
     if data.startswith(_COMPOUND_FILE):
         is_encrypted = "EncryptedPackage".encode("utf-16-le") in data
         raise BadSheet(_PROTECTED if is_encrypted else "the old .xls format is not supported: save it as .xlsx or CSV")
     try:
-        parts = _unpack(data, scale * WORKBOOK_XML_BYTES_MAX)
+        parts, budget = _unpack(data, scale * WORKBOOK_XML_BYTES_MAX), Budget(rows_max, scale * WORKBOOK_CELLS_MAX)
         if b"encryption-data" in parts.get("meta-inf/manifest.xml", b""):
             raise BadSheet(_PROTECTED)
         if XLSX_WORKBOOK in parts:
-            layouts = survey_xlsx(parts, scale)
+            layouts = survey_xlsx(parts, budget)
         elif ODS_CONTENT in parts and b"spreadsheet" in parts.get("mimetype", b""):
-            layouts = survey_ods(parts, scale)
+            layouts = survey_ods(parts, budget)
         else:
             raise BadSheet("the file is neither an .xlsx nor an .ods workbook: save it as one of these, or as CSV")
         return _read_sheets(_pack(parts), layouts, note)
@@ -129,7 +129,7 @@ def _grid(name: str, values: Sequence[Sequence[object]], layout: Layout) -> Grid
         if row in rows and rows[row][column]:
             rows[row][column] = before + rows[row][column] + after
     _fill_merged(rows, layout)
-    filled = filled_rows((row + 1, cells) for row, cells in sorted(rows.items()))
+    filled = list(iterate_filled((row + 1, cells) for row, cells in sorted(rows.items())))
     problems = {(row + 1, column): shown.problem for (row, column), shown in layout.shown.items() if shown.problem}
     problems |= {
         (row + 1, column): _TOO_MANY_DIGITS

@@ -15,7 +15,6 @@ from itertools import product
 from typing import Final
 from xml.etree.ElementTree import Element, fromstring, iterparse
 
-from mesh.limits import WORKBOOK_CELLS_MAX, WORKBOOK_ROWS_MAX
 from mesh.office.spreadsheets.grid import BadSheet, CellProblem, error_value, quoted
 from mesh.office.spreadsheets.number_format import Shown, show_by_code, show_by_text, text_affixes
 
@@ -36,7 +35,7 @@ _BUILT_IN_FORMATS: Final = {
 """The predefined formats of ECMA-376, reduced to what matters here. Their currency is that of the viewer's machine."""
 _ERROR_TEXT: Final = re.compile(r"#\W?[^\W\d_].*")
 _SPARSE_FACTOR: Final = 5
-"""The factor by which the rectangles around the filled cells may exceed `WORKBOOK_CELLS_MAX`."""
+"""The factor by which the rectangles around the filled cells may exceed the limit on those."""
 
 
 @dataclass(slots=True)
@@ -64,12 +63,12 @@ def _uncalculated(formula: str) -> Shown:
     return Shown(formula, CellProblem(cause, "recalculate the file in the spreadsheet and save it"))
 
 
-class _Budget:
+class Budget:
     """The size limits, which all sheets of a workbook share."""
 
-    def __init__(self, scale: int) -> None:
+    def __init__(self, rows_max: int, cells_max: int) -> None:
         self._rows = self._cells = self._area = 0
-        self._rows_max, self._cells_max = scale * WORKBOOK_ROWS_MAX, scale * WORKBOOK_CELLS_MAX
+        self._rows_max, self._cells_max = rows_max, cells_max
 
     def add(self, layout: Layout, height: int, width: int, cell_count: int) -> None:
         """Count filled cells that extend a sheet to at least this height and width."""
@@ -93,10 +92,10 @@ class _Budget:
 # --- Office Open XML (.xlsx) ------------------------------------------------------------------------------------
 
 
-def survey_xlsx(parts: Mapping[str, bytes], scale: int = 1) -> dict[str, Layout]:
+def survey_xlsx(parts: Mapping[str, bytes], budget: Budget) -> dict[str, Layout]:
     """Return the layout of each sheet by name. Raises `BadSheet` if the sheets are too large."""
     targets = {link.get("Id"): link.get("Target", "") for link in fromstring(parts["xl/_rels/workbook.xml.rels"])}
-    formats, budget = _xlsx_formats(parts.get("xl/styles.xml", b"<none/>")), _Budget(scale)
+    formats = _xlsx_formats(parts.get("xl/styles.xml", b"<none/>"))
     workbook, layouts = fromstring(parts[XLSX_WORKBOOK]), {}
     is_calculated = all(workbook.find(f"{{*}}calcPr[@fullCalcOnLoad='{yes}']") is None for yes in ("1", "true"))
     for sheet in workbook.iterfind("{*}sheets/{*}sheet"):
@@ -116,7 +115,7 @@ def _xlsx_formats(xml: bytes) -> dict[str, str]:
     return {str(index): codes.get(style.get("numFmtId", ""), "") for index, style in enumerate(used)}
 
 
-def _xlsx_sheet(xml: bytes, formats: Mapping[str, str], budget: _Budget, *, is_calculated: bool) -> Layout:
+def _xlsx_sheet(xml: bytes, formats: Mapping[str, str], budget: Budget, *, is_calculated: bool) -> Layout:
     layout, row = Layout(), -1
     for element in _elements(xml, ("}row", "}mergeCell")):
         if element.tag.endswith("}mergeCell"):
@@ -167,9 +166,9 @@ def _position(reference: str) -> tuple[int, int]:
 # --- OpenDocument (.ods) ----------------------------------------------------------------------------------------
 
 
-def survey_ods(parts: Mapping[str, bytes], scale: int = 1) -> dict[str, Layout]:
+def survey_ods(parts: Mapping[str, bytes], budget: Budget) -> dict[str, Layout]:
     """Return the layout of each sheet by name. Raises `BadSheet` if the sheets are too large."""
-    layouts, layout, budget, row = {}, Layout(), _Budget(scale), 0
+    layouts, layout, row = {}, Layout(), 0
     for element in _elements(parts[ODS_CONTENT], (f"{_TABLE}table", f"{_TABLE}table-row")):
         if element.tag == f"{_TABLE}table":
             layouts[element.get(f"{_TABLE}name", "")] = layout

@@ -3,7 +3,8 @@
 * Paid credit is published. Credit that was published stays while its order is pending again.
 * Credit is withdrawn if the list has it as cancelled or, without statuses, states a smaller amount. Credit that the
   list merely lacks is *absent*, and is withdrawn only on request.
-* If a position has a new code, that replaces the old one, and its credit and loads stay as they are.
+* If a position has a new code, that replaces the old one, and its credit and loads stay as they are. A position is
+  known by its pseudonymization id, which outlasts a split of its order, or else by its order and number.
 * A product stops being credit only together with that request, since its credit would stay behind as absent.
 """
 
@@ -16,10 +17,12 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from mesh.core.kinds import Kind
+from mesh.core.text import format_list
 from mesh.limits import TICKET_LIST_ROWS_MAX
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config
 from mesh.office.spreadsheets.grid import quoted
+from mesh.office.spreadsheets.sheet import PROBLEMS_SHOWN_MAX
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import BadShopList, ListedCredit, Place, ShopList, sum_credit
 from mesh.payments.entries.rules import RULES_TICKETS
@@ -130,18 +133,21 @@ def plan_import(
     if dropped := [shop.products[key] for key in sorted((orders.products - chosen) & shop.products.keys())]:
         notes.append(_explain_dropped(dropped, withdraw_absent=withdraw_absent))
     places = orders.places | {ticket: listed[code].place for ticket, code in codes.items()}
-    orders = ShopOrders(places, dict(orders.corrected), chosen | (orders.products - shop.products.keys()))
+    identities = orders.identities | {ticket: one for ticket, code in codes.items() if (one := listed[code].identity)}
+    orders = ShopOrders(places, dict(orders.corrected), chosen | (orders.products - shop.products.keys()), identities)
     names = sorted(shop.products[key] for key in chosen)
     plan = ImportPlan(config.currency, views.tickets.next_number(), orders, names, notes)
     comparison = _Comparison(views.tickets, plan, withdraw_absent=withdraw_absent, is_correction=bool(dropped))
     for ticket, code in codes.items():
         credit = published.get(ticket) or TicketCredit(ticket)
-        amount_minor = comparison.compare(credit, listed[code], has_statuses=shop.has_statuses)
+        amount_minor = comparison.compare(credit, listed[code], has_statuses=bool(shop.statuses))
         if ticket in published and views.tickets.code_of(ticket) != code:
             plan.codes[ticket] = code
             plan.moved.add(amount_minor)
     absent = {ticket for ticket in published.keys() - codes.keys() if published[ticket].amount_minor}
-    if absent and plan.raised.keys() - published.keys():
+    if absent and (new := plan.raised.keys() - published.keys()):
+        at_risk = {ticket for ticket in absent if not withdraw_absent or views.tickets.credit(ticket).loaded_minor}
+        _refuse_untraced_splits(shop, orders, at_risk, new)
         notes.append(_explain_unmatched(absent <= places.keys(), withdraw_absent=withdraw_absent))
     for ticket in absent:
         comparison.compare(published[ticket], ListedCredit(Place("", "")), has_statuses=True)
@@ -184,6 +190,19 @@ def _explain_unmatched(knows_orders: bool, *, withdraw_absent: bool) -> str:
     )
 
 
+def _refuse_untraced_splits(shop: ShopList, orders: ShopOrders, absent: set[bytes], new: set[bytes]) -> None:
+    """Stop if a ticket of unknown identity has left its order, and a new one has its number, as after a split."""
+    numbers = {orders.place_of(ticket).position for ticket in new & orders.identities.keys()}
+    listed = {row.place.order for row in shop.rows}
+    places = map(orders.place_of, absent - orders.identities.keys())
+    if left := sorted("-".join(one) for one in places if all(one) and one.order in listed and one.position in numbers):
+        raise BadShopList(
+            f"{format_list(left, PROBLEMS_SHOWN_MAX)} may have been split off into another order, whose credit would "
+            "then load again. First import an export that has the position, even as cancelled, with its "
+            "pseudonymization ID. Without one, give its rows their old order code for one import"
+        )
+
+
 def _identify_tickets(
     tickets: TicketsView, listed: Mapping[bytes, ListedCredit], published: Collection[bytes], orders: ShopOrders
 ) -> dict[bytes, bytes]:
@@ -191,12 +210,15 @@ def _identify_tickets(
     by_code = {code: tickets.ticket_of(code) for code in listed}
     unlisted = set(published).difference(by_code.values())
     by_place = {place: ticket for ticket, place in orders.places.items() if ticket in unlisted and all(place)}
-    codes = {
-        ticket if ticket in published else by_place.get(listed[code].place, ticket): code
-        for code, ticket in by_code.items()
-    }
-    if len(codes) < len(listed):
-        raise BadShopList("the list has both the old and the new code of a ticket. Use only the newest export")
+    by_identity = {identity: ticket for ticket, identity in orders.identities.items() if ticket in published}
+    codes = dict[bytes, bytes]()
+    for code, named in by_code.items():
+        identity, at_place = listed[code].identity, by_place.get(listed[code].place, named)
+        is_reused = bool(identity) and orders.identities.get(at_place, identity) != identity
+        ticket = named if named in published else by_identity.get(identity) or (named if is_reused else at_place)
+        if ticket in codes or (identity and by_identity.setdefault(identity, ticket) != ticket):
+            raise BadShopList("the list has both the old and the new code of a ticket. Use only the newest export")
+        codes[ticket] = code
     return codes
 
 

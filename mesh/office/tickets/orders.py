@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+import struct
 from dataclasses import dataclass, field, replace
+from itertools import starmap
 from pathlib import Path
+from sys import intern
 from typing import Final
 
 from mesh.errors import LocalError
@@ -15,6 +18,8 @@ from mesh.shell.system.files import make_new_directory, replace_file
 TICKETS_DIRECTORY: Final = "tickets"
 _FILE: Final = "orders.json"
 _VERSION: Final = 1
+_IDENTITY: Final = struct.Struct("16s16s")
+"""A ticket and its identity. As JSON objects, 80,000 of them would take 20 MB more to read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +29,8 @@ class ShopOrders:
     """What counts as imported for the tickets that had credit from a wrong product."""
     products: frozenset[str] = frozenset()
     """The products that count as credit."""
+    identities: dict[bytes, bytes] = field(default_factory=dict)
+    """The keyed hash of each ticket's pseudonymization id, if a list had one."""
 
     def place_of(self, ticket: bytes) -> Place:
         """Return an empty place if the ticket's is unknown."""
@@ -41,12 +48,13 @@ def load_orders(venue: Path) -> ShopOrders:
     path = venue / TICKETS_DIRECTORY / _FILE
     try:
         stored = json.loads(path.read_bytes())
-        places = {bytes.fromhex(ticket): Place(*place) for ticket, place in stored["places"].items()}
+        places = {bytes.fromhex(ticket): Place(*map(intern, place)) for ticket, place in stored.pop("places").items()}
         corrected = {bytes.fromhex(ticket): int(minor) for ticket, minor in stored["corrected"].items()}
-        return ShopOrders(places, corrected, frozenset(stored["products"]))
+        identities = dict(_IDENTITY.iter_unpack(bytes.fromhex(stored.get("identities", ""))))
+        return ShopOrders(places, corrected, frozenset(stored["products"]), identities)
     except FileNotFoundError:
         return ShopOrders()
-    except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
+    except (OSError, ValueError, LookupError, TypeError, AttributeError, struct.error) as error:
         remedy = "Restore it from a backup, or delete it and import a full export again"
         raise LocalError(f"{path} cannot be read ({error}). {remedy}") from error
 
@@ -58,6 +66,7 @@ def save_orders(venue: Path, orders: ShopOrders) -> None:
         "places": {ticket.hex(): place for ticket, place in orders.places.items()},
         "corrected": {ticket.hex(): minor for ticket, minor in orders.corrected.items()},
         "products": sorted(orders.products),
+        "identities": b"".join(starmap(_IDENTITY.pack, orders.identities.items())).hex(),
     }
     if not directory.exists():
         make_new_directory(directory)

@@ -1,41 +1,51 @@
 """A ticket shop's list: pretix's order positions, or any table of codes and amounts. No I/O.
 
-Codes are hashed as they are read, and no message quotes one. Columns about people are never looked at.
+Codes are hashed as they are read, and no message quotes one. Of the other columns, only a few samples are kept.
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import cache, partial
+from sys import intern
 from typing import Final, NamedTuple
 
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
-from mesh.limits import AMOUNT_MINOR_MAX, TICKET_FILE_ROWS_MAX, TICKET_WORKBOOK_SCALE
-from mesh.office.spreadsheets.columns import match_columns, words_of
-from mesh.office.spreadsheets.grid import BadSheet, Note, cell_at, quoted
+from mesh.limits import AMOUNT_MINOR_MAX
+from mesh.office.spreadsheets.columns import words_of
+from mesh.office.spreadsheets.grid import BadSheet, Note, Row, cell_at, quoted
 from mesh.office.spreadsheets.sections import total_subject
-from mesh.office.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, find_table, format_problems
+from mesh.office.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, format_problems, stream_table
 from mesh.office.spreadsheets.values import is_blank, is_shortened_number, parse_amount, parse_flag
+from mesh.office.tickets import shop_columns
+from mesh.office.tickets.shop_columns import OPTIONAL, REQUIRED, UNCLEAR, USES, Column, mask_codes
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.ticket_code import CODE_CHARS_MAX, CODE_CHARS_MIN, is_ticket_code, ticket_id
+from mesh.remedies import Caution, advise, option
 
-_REQUIRED: Final = ("ticket code", "credit")
-_OPTIONAL: Final = ("order", "position", "add-on to", "shop product", "product id", "status", "blocked")
 _ESCAPED: Final = re.compile(r"'(?=[-+=@%|])")
 """The apostrophe with which exports keep a spreadsheet from evaluating a code."""
 _DIGIT: Final = re.compile("[0-9]")
 _GUESSABLE_CHARS: Final = 12
+_NO_CODE: Final = re.compile(
+    r"[^@]+@[^@]+\.[A-Za-z]+|[0-9]{1,4}([-./])[0-9]{1,2}\1[0-9]{2,4}(?:T.+)?|[0-9.,']+[.,][0-9]+"
+)
+"""An email address, a date or an amount."""
+_ROWS_PER_CODE_MAX: Final = 20
+_STATUSES_SHOWN_MAX: Final = 50
 _HINT: Final = "From pretix, export 'Order data' as a workbook, or its 'Order positions' as CSV"
 
 
 class BadShopList(LocalError):
-    def __init__(self, problem: str) -> None:
-        super().__init__(f"{problem}. Nothing was imported")
+    def __init__(self, *problem: str, columns: Sequence[Column] = ()) -> None:
+        super().__init__(advise(*problem, ". Nothing was imported"))
+        self.columns = columns
+        """Not empty if another choice of columns may help."""
 
 
 class Status(Enum):
@@ -45,10 +55,13 @@ class Status(Enum):
     CANCELLED = auto()
     BLOCKED = auto()
     TEST = auto()
+    OTHER = auto()
+    """Not chosen as paid, and of no known meaning. Its credit counts as absent."""
 
 
+_PAID: Final = frozenset({"paid in full", *"paid bezahlt paye payee completed complete".split()})
+"""Whole statuses, so that "paid back" is none of them."""
 _STATUS_WORDS: Final = {
-    **dict.fromkeys("paid bezahlt paye payee completed complete".split(), Status.PAID),
     **dict.fromkeys(
         "canceled cancelled refunded storniert erstattet annule annulee rembourse".split(), Status.CANCELLED
     ),
@@ -57,12 +70,14 @@ _STATUS_WORDS: Final = {
         Status.UNPAID,
     ),
 }
-"""By a status's first word, so that "canceled (paid fee)" is not paid."""
+"""By a status's first word, as in "canceled (paid fee)"."""
 _SKIPPED: Final = {
+    Status.PAID: "priced at zero, as an add-on is if the ticket's price includes it",
     Status.UNPAID: "not paid",
     Status.CANCELLED: "cancelled",
     Status.BLOCKED: "blocked in the shop",
     Status.TEST: "ordered in the shop's test mode",
+    Status.OTHER: "whose status was not chosen as paid",
 }
 
 
@@ -76,13 +91,17 @@ class Place(NamedTuple):
 class ShopRow(NamedTuple):
     line: int
     ticket: bytes
-    """Empty if the cell is no valid code."""
+    """Empty if the cell is no valid code, and for an add-on, whose credit goes to its ticket."""
     place: Place
     add_on_to: str
     product: str
     """The product's id, or else its name."""
-    status: Status | None
+    status: str
+    mark: Status | None
+    """`BLOCKED` or `TEST`, if another column says so."""
     amount: str
+    identity: bytes
+    """The keyed hash of the pseudonymization id, which outlasts a change of order and code. May be empty."""
 
 
 @dataclass(slots=True)
@@ -90,6 +109,7 @@ class ListedCredit:
     """The sums of the credit rows that belong to one ticket."""
 
     place: Place
+    identity: bytes = b""
     paid_minor: int = 0
     unpaid_minor: int = 0
     cancelled_minor: int = 0
@@ -102,9 +122,29 @@ class ShopList:
     """Names by id. Empty if the list has no products, so that every row is credit."""
     unit: str
     """What the rows' numbers count."""
-    has_statuses: bool
-    """False if the list states only each ticket's present credit, and not what was cancelled."""
+    statuses: Mapping[str, Status | None]
+    """The meaning of each value. Empty if the list states only present credit, and not what was cancelled."""
+    columns: Sequence[Column]
+    """Empty for pretix."""
     notes: Sequence[str]
+
+    def describe_statuses(self) -> list[tuple[str, int, bool]]:
+        """Return the most frequent values with their counts and whether they mean paid, unless they are pretix's."""
+        counts = Counter(row.status for row in self.rows if self.statuses and self.columns)
+        shown = counts.most_common(_STATUSES_SHOWN_MAX)
+        return [(value, count, self.statuses[value] is Status.PAID) for value, count in shown]
+
+    def with_paid(self, values: Collection[str]) -> ShopList:
+        """Return a copy in which only these statuses are paid, or raise :class:`BadShopList`."""
+        paid = {value.casefold() for value in values}
+        if unknown := paid.difference(map(str.casefold, self.statuses)):
+            raise BadShopList(f"no row has the status {quoted(min(unknown))}")
+        others = {value: Status.OTHER if one in {None, Status.PAID} else one for value, one in self.statuses.items()}
+        return replace(self, statuses=others | {value: Status.PAID for value in others if value.casefold() in paid})
+
+    def status_of(self, row: ShopRow) -> Status | None:
+        status = self.statuses[row.status] if self.statuses else Status.PAID
+        return status if row.mark is Status.BLOCKED and status is Status.CANCELLED else row.mark or status
 
     def describe_products(self) -> dict[str, str]:
         counts = Counter(row.product for row in self.rows)
@@ -124,89 +164,136 @@ class ShopList:
         return format_list([quoted(name) for name in self.products.values()], PROBLEMS_SHOWN_MAX)
 
 
-def read_shop_list(data: bytes, event_key: bytes) -> ShopList:
-    """Read a CSV file or workbook, or raise :class:`BadShopList`."""
+def read_shop_list(data: bytes, event_key: bytes, choices: Collection[tuple[str, str]] = ()) -> ShopList:
+    """Read a CSV file or workbook, or raise :class:`BadShopList`. `choices` are pairs of a column and its use."""
     notes = list[str]()
     try:
-        limits = {"rows_max": TICKET_FILE_ROWS_MAX, "workbook_scale": TICKET_WORKBOOK_SCALE}
-        sheet = find_table(data, _REQUIRED, _REQUIRED, notes.append, _OPTIONAL, **limits)
+        sheet, records = stream_table(data, REQUIRED, OPTIONAL, notes.append)
+        pretix = shop_columns.match_pretix(sheet.names)
+        if pretix and choices:
+            raise BadShopList("this is pretix's export, whose columns are known. Choose none")
+        columns = [] if pretix else shop_columns.propose_columns(sheet.headings, choices)
+        used = pretix or {one.use: index for index, one in enumerate(columns) if one.use in USES}
+        reader = _RowReader(replace(sheet, columns=used), columns, event_key, notes)
+        rows = list(_skip_repeats(sheet, reader.read(records), notes))
     except BadSheet as error:
-        raise BadShopList(f"{error}. {_HINT}") from error
-    # The organiser's own questions come last, and may repeat a heading.
-    columns = {name: found[0] for name, found in match_columns(sheet.names, [*_REQUIRED, *_OPTIONAL]).items()}
-    used = ", ".join(quoted(sheet.headings[index]) for index in sorted(columns.values()))
-    notes.append(f"Only these columns are read: {used}.")
-    products, rows, first, repeats = dict[str, str](), list[ShopRow](), dict[Place, ShopRow](), 0
-    for row, name in _read_rows(sheet, columns, event_key, notes):
-        if all(row.place) and (earlier := first.setdefault(row.place, row)) is not row:
-            if earlier[1:] != row[1:]:
-                problem = f"this position is also in {sheet.place(earlier.line)}, with other values. Use one export"
-                raise BadShopList(f"{sheet.place(row.line)}: {problem}")
-            repeats += 1
-            continue
-        rows.append(row)
-        if row.product:
-            products.setdefault(row.product, name or row.product)
-    if repeats:
-        notes.append(f"Skipped {format_count(repeats, 'repeated row')}.")
+        raise BadShopList(str(error)) from error
+    shop_columns.conclude_columns(columns, _PAID)
+    _check_columns(columns, rows, reader.unlike_codes)
+    if pretix:
+        headings = ", ".join(quoted(sheet.headings[index]) for index in sorted(pretix.values()))
+        notes.append(f"This is pretix's export. Only these columns are read: {headings}.")
+    elif "status" not in used:
+        notes.append(Caution("No column is read as the status, so every row counts as paid."))
+    statuses = {value: _read_status(value) for value in {row.status for row in rows if "status" in used}}
+    return ShopList(rows, reader.products, sheet.source.unit, statuses, columns, notes)
+
+
+def _check_columns(columns: Sequence[Column], rows: Sequence[ShopRow], unlike_codes: int) -> None:
+    uses = {one.use for one in columns}
+    for use, flag in zip(REQUIRED, ("code", "amount"), strict=True):
+        if columns and use not in uses:
+            choose = f"missing column {use!r}: choose it", option(f" with --{flag}-column")
+            raise BadShopList(*choose, f". {_HINT}", columns=columns)
     if not rows:
         raise BadShopList("the list has no tickets")
-    return ShopList(rows, products, sheet.source.unit, "status" in columns, notes)
+    codes = Counter(row.ticket for row in rows if row.ticket and columns)
+    if columns and (2 * unlike_codes > len(rows) or codes.total() > _ROWS_PER_CODE_MAX * len(codes)):
+        cause = "these cannot be ticket codes: they repeat, or are email addresses, dates or amounts. Choose the codes"
+        raise BadShopList(cause, option(" with --code-column"), columns=columns)
+    if unclear := [f"{one.letters} ({quoted(one.heading)})" for one in columns if one.use == UNCLEAR]:
+        names = format_list(unclear, PROBLEMS_SHOWN_MAX)
+        cause = f"a column that is not read may mark refunds or other products: {names}. Choose a use for each"
+        flags = option(" with --status-column or --product-column, or with --ignore-column if it does not matter")
+        raise BadShopList(cause, flags, columns=columns)
 
 
-def _read_rows(
-    sheet: Sheet, columns: Mapping[str, int], event_key: bytes, notes: list[str]
-) -> Iterator[tuple[ShopRow, str]]:
-    """Yield each row with its product's name."""
-    indexes = [columns.get(name, len(sheet.names) + 1) for name in (*_REQUIRED, *_OPTIONAL)]
-    read_status, is_pretix, short = cache(_read_status), {"order", "add-on to"} <= columns.keys(), 0
-    for line, cells in sheet.rows:
-        code, amount, order, position, parent, name, product, status, blocked = (cell_at(cells, i) for i in indexes)
-        code = code[1:] if _ESCAPED.match(code) else code
-        if not _DIGIT.search(code) and total_subject(code or next(filter(str.strip, cells))) is not None:
-            notes.append(f"Skipped as a total: {sheet.place(line)}.")
-            continue
-        if problem := sheet.misfit(cells) if len(cells) > len(sheet.names) else None:
-            raise BadShopList(f"{sheet.place(line)}: {problem}")
-        is_valid = is_ticket_code(code) and not is_shortened_number(code)
-        is_valid = is_valid and not sheet.source.problem(line, cells, indexes[0])
-        if is_valid and code.lower() in f"{order} {position}".lower():
-            problem = "its order or position contains the ticket code, which must not be stored. Delete that column"
-            raise BadShopList(f"{sheet.place(line)}: {problem}")
-        short += is_valid and len(code) < _GUESSABLE_CHARS
-        # pretix marks test orders only by their code.
-        state = Status.TEST if is_pretix and order[1:2] == "0" else read_status(status, blocked, "status" in columns)
-        ticket = ticket_id(event_key, code) if is_valid else b""
-        yield ShopRow(line, ticket, Place(order, position), parent, product or name, state, amount), name
-    if short:
-        notes.append(f"Codes of under {_GUESSABLE_CHARS} characters can be guessed by anyone with a copy of the logs.")
+def _skip_repeats(sheet: Sheet, rows: Iterable[ShopRow], notes: list[str]) -> Iterator[ShopRow]:
+    first, repeats = dict[Place, ShopRow](), 0
+    for row in rows:
+        if not all(row.place) or (earlier := first.setdefault(row.place, row)) is row:
+            yield row
+        elif earlier[1:] == row[1:]:
+            repeats += 1
+        else:
+            problem = f"this position is also in {sheet.place(earlier.line)}, with other values. Use one export"
+            raise BadShopList(f"{sheet.place(row.line)}: {problem}")
+    if repeats:
+        notes.append(f"Skipped {format_count(repeats, 'repeated row')}.")
 
 
-def _read_status(status: str, blocked: str, has_column: bool) -> Status | None:
-    known = _STATUS_WORDS.get(words_of(status).partition(" ")[0]) if has_column else Status.PAID
-    return Status.BLOCKED if known is not Status.CANCELLED and parse_flag(blocked) else known
+class _RowReader:
+    """Reduces each row to the cells that are used, and collects the products and samples on the way."""
+
+    def __init__(self, sheet: Sheet, columns: Sequence[Column], event_key: bytes, notes: list[str]) -> None:
+        self._sheet, self._columns, self._event_key, self._notes = sheet, columns, event_key, notes
+        self.products = dict[str, str]()
+        self.unlike_codes = 0
+
+    def read(self, records: Iterable[Row]) -> Iterator[ShopRow]:
+        sheet, short = self._sheet, 0
+        indexes = [sheet.columns.get(use, len(sheet.names) + 1) for use in USES]
+        marks_tests = {"order", "add-on to"} <= sheet.columns.keys()  # As pretix does, also without its other columns.
+        for line, cells in records:
+            code, *texts, pseudonym = (cell_at(cells, index) for index in indexes)
+            amount, order, position, parent, name, product, status, blocked = map(intern, texts)
+            code = code[1:] if _ESCAPED.match(code) else code
+            if not _DIGIT.search(code) and total_subject(code or next(filter(str.strip, cells))) is not None:
+                self._notes.append(f"Skipped as a total: {sheet.place(line)}.")
+                continue
+            is_valid = is_ticket_code(code) and not is_shortened_number(code)
+            is_valid = is_valid and not sheet.source.problem(line, cells, indexes[0])
+            if problem := self._find_fault(cells, code * is_valid, f"{order} {position}", blocked):
+                raise BadShopList(f"{sheet.place(line)}: {problem}")
+            shop_columns.add_samples(self._columns, cells)
+            short += is_valid and len(code) < _GUESSABLE_CHARS
+            self.unlike_codes += _NO_CODE.fullmatch(code) is not None
+            if product := product or name:
+                self.products.setdefault(product, name or product)
+            mark = Status.TEST if marks_tests and order[1:2] == "0" else Status.BLOCKED if parse_flag(blocked) else None
+            ticket = ticket_id(self._event_key, code) if is_valid and not parent else b""
+            # No code has a space, so these hashes are distinct from those of codes.
+            identity = b"" if parent or is_blank(pseudonym) else ticket_id(self._event_key, f"pseudonym {pseudonym}")
+            yield ShopRow(line, ticket, Place(order, position), parent, product, status, mark, amount, identity)
+        if short:
+            guessable = f"Codes of under {_GUESSABLE_CHARS} characters can be guessed"
+            self._notes.append(f"{guessable} by anyone with a copy of the logs.")
+
+    def _find_fault(self, cells: list[str], code: str, place: str, blocked: str) -> str | None:
+        if code and code.lower() in place.lower():
+            return "its order or position contains the ticket code, which must not be stored. Delete that column"
+        if not is_blank(blocked) and parse_flag(blocked) is None:
+            return "'blocked' must be yes, no or empty"
+        return self._sheet.misfit(cells) if len(cells) > len(self._sheet.names) else None
+
+
+def _read_status(status: str) -> Status | None:
+    words = words_of(status)
+    return Status.PAID if words in _PAID else _STATUS_WORDS.get(words.partition(" ")[0])
 
 
 def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, note: Note) -> dict[bytes, ListedCredit]:
     """Return the credit of these products by the ticket that its guest shows, or raise :class:`BadShopList`."""
-    positions = {row.place: row for row in shop.rows if row.place.position}
+    positions = {row.place: row for row in shop.rows if row.place.position and not row.add_on_to}
     parse = cache(partial(_parse_credit, currency=currency))
     listed, problems = dict[bytes, ListedCredit](), list[str]()
     skipped = defaultdict[str, list[tuple[int, int]]](list)
-    for row in (row for row in shop.rows if not shop.products or row.product in products):
+    rows = [row for row in shop.rows if not shop.products or row.product in products]
+    _check_statuses({row.status for row in rows if shop.status_of(row) is None and not is_blank(row.amount)})
+    for row in rows:
         holder = positions.get(Place(row.place.order, row.add_on_to)) if row.add_on_to else row
-        if holder is row and is_blank(row.amount):
+        if holder is not None and is_blank(row.amount):
             skipped["for lack of an amount"].append((row.line, 0))
             continue
-        amount_minor = parse(row.amount)
-        if holder is None or not holder.ticket or row.status is None or amount_minor is None:
-            problems.append(f"{shop.unit} {row.line}: {_explain(row, holder, currency)}")
+        amount_minor, status = parse(row.amount), shop.status_of(row) or Status.OTHER
+        if holder is None or not holder.ticket or amount_minor is None:
+            problems.append(f"{shop.unit} {row.line}: {_explain(holder, currency)}")
             continue
-        status = Status.BLOCKED if row.status is Status.PAID and holder.status is Status.BLOCKED else row.status
-        if status is not Status.PAID:
+        status = Status.BLOCKED if status is Status.PAID and shop.status_of(holder) is Status.BLOCKED else status
+        if status is not Status.PAID or not amount_minor:
             skipped[_SKIPPED[status]].append((row.line, amount_minor))
-        if status is not Status.TEST and not is_blank(row.amount):
-            credit = listed.setdefault(holder.ticket, ListedCredit(holder.place))
+        if status not in {Status.TEST, Status.OTHER}:
+            credit = listed.setdefault(holder.ticket, ListedCredit(holder.place, holder.identity))
             credit.paid_minor += amount_minor * (status is Status.PAID)
             credit.unpaid_minor += amount_minor * (status is Status.UNPAID)
             credit.cancelled_minor += amount_minor * (status in {Status.CANCELLED, Status.BLOCKED})
@@ -214,21 +301,28 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
                 problems.append(f"{shop.unit} {row.line}: the ticket's credit is too large")
     if problems:
         raise BadShopList(format_problems(problems))
-    for reason, rows in skipped.items():
-        lines = format_list([f"{shop.unit} {line}" for line, _ in rows], PROBLEMS_SHOWN_MAX)
-        total = currency.format(sum(minor for _, minor in rows))
-        note(f"Skipped {format_count(len(rows), 'row')} with {total}, {reason}: {lines}.")
+    for reason, amounts in skipped.items():
+        lines = format_list([f"{shop.unit} {line}" for line, _ in amounts], PROBLEMS_SHOWN_MAX)
+        total = currency.format(sum(minor for _, minor in amounts))
+        note(f"Skipped {format_count(len(amounts), 'row')} with {total}, {reason}: {lines}.")
     return listed
+
+
+def _check_statuses(unknown: Collection[str]) -> None:
+    if unknown:
+        values = format_list([quoted(mask_codes(value)) for value in sorted(unknown)], PROBLEMS_SHOWN_MAX)
+        cause = f"the status must be paid, pending, expired or cancelled, not {values}. Or choose those that mean paid"
+        raise BadShopList(cause, option(" with --paid VALUE"))
 
 
 def _parse_credit(text: str, currency: Currency) -> int | None:
     try:
-        return 0 if is_blank(text) else parse_amount(text, currency)
+        return parse_amount(text, currency)
     except LocalError:
         return None
 
 
-def _explain(row: ShopRow, holder: ShopRow | None, currency: Currency) -> str:
+def _explain(holder: ShopRow | None, currency: Currency) -> str:
     """Name the fault without quoting a cell, which may be a misplaced code."""
     if holder is None:
         return "the ticket of this add-on is missing: export all products, not only the credit"
@@ -237,6 +331,4 @@ def _explain(row: ShopRow, holder: ShopRow | None, currency: Currency) -> str:
             f"expected a ticket code of {CODE_CHARS_MIN} to {CODE_CHARS_MAX} characters without spaces. If a "
             "spreadsheet has changed it, use the shop's original file"
         )
-    if row.status is None:
-        return "the status must be paid, pending, expired or cancelled, in English, German or French"
     return f"expected a positive amount, such as {currency.format(1250)}"

@@ -1,5 +1,6 @@
 import pytest
 
+from mesh.limits import WORKBOOK_ROWS_MAX
 from mesh.office.payouts.claim_import import BadClaimList, WristbandIndex, read_claims
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.payee import Payee
@@ -158,3 +159,9 @@ def test_a_row_that_was_paid_under_earlier_rules_can_be_imported_again():
 def test_a_lone_column_with_another_name_or_a_part_is_not_the_holder(heading):
     with pytest.raises(BadClaimList, match="not clear whether"):
         read(f"wristband;iban;{heading}\n3f9a-77c2;{IBAN};Berg")
+
+
+@pytest.mark.full
+def test_workbook_may_have_more_rows_than_other_lists():
+    rows = [("3f9a-77c2", "Jörg Müßig", IBAN)] * WORKBOOK_ROWS_MAX
+    assert len(read(with_rows(("wristband", "account holder", "iban"), *rows))) == 1

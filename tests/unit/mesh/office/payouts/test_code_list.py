@@ -3,9 +3,11 @@ import random
 import pytest
 
 from mesh.errors import LocalError
+from mesh.limits import TABLE_ROWS_MAX
 from mesh.office.payouts.code_list import read_codes
 from mesh.office.payouts.code_strength import require_unguessable
 from tests.support.supplier import random_code, random_uid
+from tests.support.workbooks import with_rows
 
 UIDS = [bytes.fromhex(text) for text in ("04A1B2C3D4E504", "04112233445580", "040000000000E1")]
 CODES = ["K7M2XW4Q9B", "3TPA8ZC5HD", "V6RN2EYG7S"]
@@ -132,3 +134,9 @@ def test_list_for_the_reference_event():
     codes = read(f"{uid[::-1].hex()};{code}" for uid, code in listed.items())
     require_unguessable(codes, len(codes))
     assert codes == listed
+
+
+@pytest.mark.full
+def test_workbook_may_have_more_rows_than_other_lists():
+    rows = [(f"04{number:012x}", f"C{number}") for number in range(TABLE_ROWS_MAX + 1)]
+    assert len(read_codes(with_rows(("uid", "code"), *rows), lambda sentence: None)) == len(rows)

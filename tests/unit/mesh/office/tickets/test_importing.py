@@ -11,7 +11,7 @@ from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.formats.ticket_code import ticket_id
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.histories.tickets import KEY, TicketScene
-from tests.support.ticket_shop import CREDIT, code_of, export, order
+from tests.support.ticket_shop import CREDIT, TICKET, Position, code_of, export, order
 
 ANNA, BERT = ticket_id(KEY, code_of("ANNAS")), ticket_id(KEY, code_of("BERTS"))
 
@@ -208,3 +208,62 @@ def test_office_without_its_orders_does_not_take_a_new_code_for_a_new_ticket():
 
 def test_new_ticket_beside_an_absent_one_is_a_warning():
     assert "their credit loads again" in Shop().read(export(order("SPLIT", "50.00"))).notes[-1]
+
+
+def group(second="GROUP", **options):
+    """Export an order of two tickets, whose second has credit, and may have been split off into another order."""
+    positions = Position(second, 2, TICKET, "75.00"), Position(second, 3, CREDIT, "50.00", add_on_to=2)
+    split = [one._replace(split_from="GROUP") for one in positions]
+    return export(order("GROUP"), split, **{"has_pseudonyms": True, **options})
+
+
+SECOND = ticket_id(KEY, code_of("GROUP", 2))
+
+
+@pytest.mark.parametrize("language", ["en", "de", "fr"])
+def test_split_ticket_keeps_its_identity_and_its_loads(language):
+    shop = Shop()
+    shop.read(group())
+    shop.load(SECOND, shop.gates[0])
+    plan = shop.read(group("SPLIT", language=language), withdraw_absent=True)
+    assert (plan.raised, plan.cancelled, plan.codes) == ({}, {}, {SECOND: ticket_id(KEY, code_of("SPLIT", 2))})
+    assert (shop.orders.place_of(SECOND).order, shop.credit(SECOND).next_part()) == ("SPLIT", range(0))
+
+
+@pytest.mark.parametrize("is_loaded", [False, True])
+def test_split_of_a_ticket_without_an_identity_waits_for_an_export_that_gives_it_one(is_loaded):
+    shop = Shop()
+    shop.read(group(has_pseudonyms=False))
+    if is_loaded:
+        shop.load(SECOND, shop.gates[0])
+    with pytest.raises(LocalError, match="GROUP-2 may have been split off"):
+        shop.read(group("SPLIT"), withdraw_absent=is_loaded)
+    assert not shop.read(group()).has_changes
+    assert shop.read(group("SPLIT")).changed == {SECOND}
+
+
+def test_position_that_a_split_freed_is_another_ticket():
+    shop = Shop()
+    shop.read(group())
+    other = Position("GROUP", 2, CREDIT, "5.00", secret="another-guests-code", split_from="OTHER")
+    plan = shop.read(export([other], has_pseudonyms=True))
+    assert (plan.raised, plan.codes) == ({ticket_id(KEY, other.code): 500}, {})
+
+
+@pytest.mark.parametrize("is_known", [False, True])
+def test_exports_from_before_and_after_a_split_are_not_added_up(is_known):
+    shop = Shop()
+    if is_known:
+        shop.read(group())
+    with pytest.raises(LocalError, match="both the old and the new code"):
+        shop.read(group() + group("SPLIT"))
+
+
+def test_identities_are_saved_as_hashes_and_may_be_missing(tmp_path):
+    shop, path = Shop(), tmp_path / "tickets/orders.json"
+    shop.read(group())
+    save_orders(tmp_path, shop.orders)
+    assert load_orders(tmp_path).identities == shop.orders.identities != {}
+    assert code_of("GROUP", -2)[:10] not in path.read_text().lower()
+    path.write_text('{"version": 1, "places": {}, "corrected": {}, "products": []}')
+    assert load_orders(tmp_path) == ShopOrders()

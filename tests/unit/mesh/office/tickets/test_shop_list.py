@@ -1,6 +1,9 @@
+import tracemalloc
+
 import pytest
 
-from mesh.limits import WORKBOOK_CELLS_MAX
+from mesh.limits import LONG_LIST_ROWS_MAX, WORKBOOK_CELLS_MAX
+from mesh.office.tickets.shop_columns import CODE, IGNORED, UNCLEAR
 from mesh.office.tickets.shop_list import BadShopList, read_shop_list, sum_credit
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.ticket_code import ticket_id
@@ -24,8 +27,9 @@ ORDERS = (
 PAID = {code_of("PLAIN"): 4000, code_of("GROUP"): 1725, code_of("LESS3"): 500, code_of("ALONE"): 125000, SIGNED: 2000}
 
 
-def read(data, *products):
-    shop = read_shop_list(data, KEY)
+def read(data, *products, choices=(), paid=()):
+    shop = read_shop_list(data, KEY, choices)
+    shop = shop.with_paid(paid) if paid else shop
     notes = list(shop.notes)
     listed = sum_credit(shop, shop.find_products(products), EUR, notes.append)
     return {ticket: credit.paid_minor for ticket, credit in listed.items() if credit.paid_minor}, " ".join(notes)
@@ -84,6 +88,13 @@ def test_any_table_of_codes_and_amounts_is_read_and_case_matters(text):
         (b"code,credit\nk7m2x9q4w8z3,12,50\n", "line 2: expected 2 cells"),
         (b"code,credit\n12345678,k7m2x9q4w8z3\n", "line 2: expected a positive amount"),
         (b"code,credit,status\nk7m2x9q4w8z3,5,pagado\n", "the status must be"),
+        (b"code,credit,status\nk7m2x9q4w8z3,5,paid back\n", "not 'paid back'"),
+        (b"code,credit,status\n12345678,5,k7m2x9q4w8z3\n", "the status must be"),
+        (b"code,credit,blocked\nk7m2x9q4w8z3,5,stolen\n", "'blocked' must be yes, no or empty"),
+        (b"k7m2x9q4w8z3,5\nk7m2x9q4w8z4,5\n", "missing column 'ticket code'"),
+        (b"code,credit\nann@example.org,5\nbob@example.org,5\n", "cannot be ticket codes"),
+        (b"code,credit\n2031-07-01,5\n02.07.2031,5\n", "cannot be ticket codes"),
+        (b"ticket,price\n" + b"Weekend-Pass,89\n" * 21, "cannot be ticket codes"),
         (export(order("PLAIN", "40.00")[1:]), "export all products"),
     ],
 )
@@ -109,3 +120,103 @@ def test_position_in_two_pasted_exports_counts_once_or_is_refused():
     assert read(export(*ORDERS, *ORDERS), CREDIT)[0] == read(export(*ORDERS), CREDIT)[0]
     with pytest.raises(BadShopList, match="line 4: this position is also in line 2"):
         read(export(order("PLAIN", "40.00"), order("PLAIN", "40.00", status="canceled")), CREDIT)
+
+
+HELLOASSO = """Liste des participants
+Référence commande;Statut de la commande;Nom;Numéro de billet;Tarif;Montant tarif
+81001;Validé;Ana;172754126;Crédit;50,00
+81002;Remboursé;Bob;172754188;Crédit;30,00
+81003;Validé;Cé;172754190;Pass;89,00
+81004;En cours;Dan;172754191;Crédit;10,00
+""".encode()
+CHOICES = [("montant tarif", "credit"), ("B", "status"), ("Tarif", "shop product"), ("A", IGNORED)]
+
+
+@pytest.mark.parametrize("left_out", range(len(CHOICES)))
+def test_foreign_list_stops_until_each_column_has_a_use(left_out):
+    with pytest.raises(BadShopList) as refusal:
+        read_shop_list(HELLOASSO, KEY, CHOICES[:left_out] + CHOICES[left_out + 1 :])
+    columns = refusal.value.columns
+    assert [one.letters for one in columns if one.use == UNCLEAR] == ["FBEA"[left_out]]
+    assert (columns[1].samples, columns[3].samples) == (["Validé", "Remboursé", "En cours"], ["172..."] * 3)
+
+
+def test_only_the_chosen_values_count():
+    with pytest.raises(BadShopList, match="not 'Validé'"):
+        read(HELLOASSO, "Crédit", choices=CHOICES)
+    with pytest.raises(BadShopList, match="no row has the status 'valid'"):
+        read(HELLOASSO, "Crédit", choices=CHOICES, paid=["Valid"])
+    paid, notes = read(HELLOASSO, "Crédit", choices=CHOICES, paid=["validé"])
+    assert paid == hashed({"172754126": 5000}) and "EUR 30.00, cancelled" in notes
+
+
+def test_list_without_a_known_heading_is_read_by_letters_and_warns_of_the_missing_status():
+    data = b"Uitvoer\nToegang;Tegoed;Staat\nk7m2x9q4w8z3;17,50;open\n"
+    paid, notes = read(data, choices=[("A", CODE), ("B", "credit"), ("C", IGNORED)])
+    assert paid == hashed({"k7m2x9q4w8z3": 1750}) and "every row counts as paid" in notes
+
+
+@pytest.mark.parametrize(
+    ("choices", "cause"),
+    [
+        ([("Z", CODE)], "no columns 'Z'"),
+        ([("A", CODE), ("A", "credit")], "two uses"),
+        ([("A", CODE), ("B", CODE)], "same use"),
+    ],
+)
+def test_impossible_choice_is_refused(choices, cause):
+    with pytest.raises(BadShopList, match=cause):
+        read_shop_list(HELLOASSO, KEY, choices)
+
+
+@pytest.mark.parametrize(
+    ("heading", "harmless", "unclear"),
+    [
+        ("Note", ("", ""), ("", "refunded")),
+        ("Quantity", ("1", "1"), ("1", "2")),
+        ("Ticket type", ("Credit", "Credit"), ("Credit", "Pass")),
+        ("Payment status", ("paid", "Paid"), ("paid", "open")),
+    ],
+)
+def test_unread_column_stops_the_import_only_if_it_could_matter(heading, harmless, unclear):
+    text = f"Name,E-mail,Order date,Price,ticket code,credit,status,{heading}\n"
+    text += "Ann,a@example.org,2031-03-01,89,SECRETCODE0001,5,paid,{}\nBob,,2031-03-02,79,SECRETCODE0002,5,paid,{}"
+    assert len(read(text.format(*harmless).encode())[0]) == 2
+    with pytest.raises(BadShopList, match=rf"other products: H \('{heading}'\)"):
+        read(text.format(*unclear).encode())
+
+
+def test_question_of_pretix_is_never_the_amount():
+    header, *rows = export(order("PLAIN", "40.00"), language="de").decode().splitlines()
+    data = "\n".join([f"{header};Guthaben", *(f"{row};500" for row in rows)]).encode()
+    assert read(data, CREDIT)[0] == hashed({code_of("PLAIN"): 4000})
+
+
+def test_rows_priced_at_zero_are_counted():
+    _, notes = read(export(order("FREE1", "0.00"), order("FREE2", "0.00", "5.00")), CREDIT)
+    assert "2 rows with EUR 0.00, priced at zero" in notes and "line 3, line 5" in notes.replace(" and", ",")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "cp1252"])
+def test_reading_keeps_neither_unused_cells_nor_the_decoded_text(encoding):
+    header, *rows = export(*(order(f"A1{number}", "5.00") for number in range(1000))).decode().splitlines()
+    wide = [
+        header + ",Question" * 40,
+        *(row + f",Zoë’s answer {'x' * 40}" * 40 for row in rows),
+        header + ",Question" * 40,
+    ]
+    data = (text := "\r\n".join(wide)).encode(encoding)
+    tracemalloc.start()
+    try:
+        shop = read_shop_list(data, KEY)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert len(shop.rows) == 2000 and peak_bytes < len(text) * (1 if encoding == "utf-8" else 2)
+
+
+@pytest.mark.full
+def test_list_over_the_limit_is_refused_before_its_rows_are_read():
+    with pytest.raises(BadShopList, match=f"more than {LONG_LIST_ROWS_MAX} rows"):
+        read(b"code,credit\nk7m2x9q4w8z3,12,50\n" + b"a,1\n" * LONG_LIST_ROWS_MAX)
