@@ -263,8 +263,10 @@ class App {
     if (this.mayRedeem) this.do(`voucher ${voucher}`);
   }
 
+  // A scan must neither pay for another screen's guest nor end that payment.
   scan({ text, keys }) {
-    this.do(`${this.mayRedeem ? "scan" : "ticket"} ${text} ${keys}`);
+    if (this.mayRedeem) this.do(`scan ${text} ${keys}`);
+    else if (this.state.cash_due === null) this.do(`ticket ${text} ${keys}`);
   }
 
   pay() {

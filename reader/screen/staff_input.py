@@ -113,6 +113,8 @@ class StaffInput:
 
     async def _execute_or_parse(self, line: str, origin: Origin, ticket: bytes | None) -> RegisterReply | Command:
         """Return the reply to a register command, or a command for the checkout. Raise `LocalError` to refuse it."""
+        if line == TICKET and Role.TILL not in self._abilities().roles and not self._device.views.tickets.is_used:
+            raise RegisterError(_("this barcode is not a voucher"))
         await self._register.cashiers.sign_out_removed()
         admitted = await self._register.permissions.admit(normalise_command(line), origin.screen)
         line = line if admitted == normalise_command(line) else admitted  # Errors quote a line as it was typed.
@@ -237,8 +239,6 @@ class StaffInput:
             return await parse_account_command(line, self._device, last, register.sightings.of, signer, authorise)
 
     async def _load_ticket(self, ticket: bytes | None) -> NewOrder:
-        if Role.TILL not in self._abilities().roles and not self._device.views.tickets.is_used:
-            raise RegisterError(_("this barcode is not a voucher"))
         self._require_tap(Operation.TOP_UP)
         await self._until_processed()
         with self._device.views.changing:
