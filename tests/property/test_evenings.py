@@ -67,7 +67,7 @@ def test_cash_receipts_and_reports_agree(postgresql_ledgers, tmp_path, seed):
 @pytest.mark.full
 @pytest.mark.proves("S3.12")
 def test_they_agree_in_every_situation(sqlite_ledgers, tmp_path):
-    seeds = (0, 2, 3, 7)  # Together, they reach even the rarest situations.
+    seeds = (0, 2, 4, 7)  # Together, they reach even the rarest situations.
     seen = sum((check_evening(sqlite_ledgers, seed, tmp_path, steps=90) for seed in seeds), Counter())
     assert not SITUATIONS - seen.keys()
 
