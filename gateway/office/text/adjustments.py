@@ -35,7 +35,7 @@ _DOUBTS: Final = {
     Doubt.UNKNOWN_OPERATION: "They could be sales or cash",
     Doubt.UNKNOWN_CREDIT: "It could be cash, ticket credit or a replacement",
     Doubt.UNKNOWN_NIGHT: "The night, and so the trader, is unknown",
-    Doubt.UNFINISHED: "Interrupted top-up: accept if it was paid",
+    Doubt.UNFINISHED: "Interrupted top-up or refund: accept if the guest is owed it",
 }
 
 

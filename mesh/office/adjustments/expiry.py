@@ -19,6 +19,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
+from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import find_wristband
 from mesh.remedies import SettleMissingTaps, advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
@@ -69,11 +70,10 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
 
 
 def plan_restoration(holdings: Holdings, wristband: str | None = None) -> AdjustmentPlan:
-    """Cancel the expiry of one balance, or of all."""
+    """Cancel the expiry of one balance, also on the wristbands that it replaced, or of all."""
     cards = holdings.views.cards
-    signed = (
-        cards.account(find_wristband(wristband, cards.known_cards())).adjustments if wristband else cards.adjustments()
-    )
+    accounts = inherited_accounts(cards, find_wristband(wristband, cards.known_cards())) if wristband else None
+    signed = cards.adjustments() if accounts is None else [one for account in accounts for one in account.adjustments]
     expired = [one.body for one in signed if one.body.reason is Reason.EXPIRY]
     total = event_config(holdings.views).currency.format(-sum(one.wristband_minor for one in expired))
     return make_plan(holdings.views, (one.cancelled() for one in expired), notes=[f"This restores {total} to guests."])

@@ -151,7 +151,9 @@ def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
     if found.reason is Reason.OWN_PURCHASES:
         raise CannotAdjust("this charge belongs to a case. To change it, ", ShowCase())
     parts = [one for one in bodies if one.subject == found.subject] if found.reason is Reason.CORRECTION else [found]
-    notes = [note for one in parts for note in _check_balance(holdings, one.card, -one.wristband_minor)]
+    # Like a verdict, the rejection of a gap may overdraw the wristband: what was spent of it is the venue's loss.
+    changes = ((one.card, 0 if one.posts_taps else -one.wristband_minor) for one in parts)
+    notes = [note for card, change_minor in changes for note in _check_balance(holdings, card, change_minor)]
     amount = event_config(holdings.views).currency.format(max(map(abs, found.amounts)))
     summary = f"This cancels the adjustment of {amount}." if any(found.amounts) else "It was already cancelled."
     return make_plan(holdings.views, [one.cancelled() for one in parts], notes=[summary, *notes])

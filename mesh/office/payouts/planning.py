@@ -31,6 +31,7 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
+from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.replacements import overcharged_minor
 from mesh.remedies import EndEvent, Enrol, Publish, ShowNight, UseNewestRules, advise
 
@@ -62,7 +63,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
     ClaimHold.UNDECIDED_CHARGE: "this part of the balance was already spent with a previous wristband",
     ClaimHold.OVERCHARGED: "a charge for a previous wristband has become too high, so the guest may be owed this too",
-    ClaimHold.UNFINISHED_TOP_UP: "a top-up was interrupted, and the guest may be owed this amount too",
+    ClaimHold.UNFINISHED_TOP_UP: "a top-up or refund was interrupted, and the guest may be owed this amount too",
     ClaimHold.EXPIRED: "this amount expired before it was claimed",
     ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
     ClaimHold.INVALID_ACCOUNT: "the account number is not valid",
@@ -131,12 +132,12 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
             **dict.fromkeys(payee_holds(claim), True),
         }
         reasons = tuple(reason for reason, is_true in applies.items() if is_true)
-        account = views.cards.account(wristband)
+        accounts = inherited_accounts(views.cards, wristband)
         further = {
             ClaimHold.UNDECIDED_CHARGE: payable.held_back_minor,
             ClaimHold.OVERCHARGED: 0 if payable.is_replaced else overcharged_minor(views.cards, wristband),
             ClaimHold.UNFINISHED_TOP_UP: unfinished[wristband],
-            ClaimHold.EXPIRED: max(0, expired_minor(account) + min(0, account.balance_minor)),
+            ClaimHold.EXPIRED: max(0, sum(expired_minor(one) + min(0, one.balance_minor) for one in accounts)),
         }
         if reasons and (payable.amount_minor or not is_paid):
             held.append(HeldBack(wristband, payable.amount_minor, reasons))

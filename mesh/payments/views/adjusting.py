@@ -6,6 +6,7 @@ What the records prove is drafted as it stands. Anything else has a :class:`Doub
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -117,7 +118,7 @@ class TapSearch:
         self._devices = {device.serial: device for device in views.devices.all()}
         sign_offs = [one.body for one in views.closes.sign_offs() if one.body.type is not SignOffType.CLOSED]
         revoked = views.trust.revocations.serials()
-        self._with_unfinished = {one.tap.card for one in listed_top_ups(views).values()}
+        self._unfinished = {one.tap.card: one for one in listed_top_ups(views).values() if not one.is_refund}
         self._named = {device.serial for device in given_up}
         gone = self._named | lost_serials(views, self._nights)
         self._given_up = gone | {one.serial for one in sign_offs}
@@ -149,10 +150,13 @@ class TapSearch:
         credit_minor = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
         synced_minor = sum(txn.amount_minor for txn in account.counted if txn.operation == CORRECTED)
         shortfall_minor = sum(direct_amounts(account)) - synced_minor
+        cancelled = Counter[int]()
         for gap in search_history(cards, card, self._source.witnesses(card)):
             is_wanted = not gap.is_filled or (with_posted and gap.record.hash in posted)
             shortfall_minor -= gap.change_minor if gap.is_cancelled else 0
-            is_sync = _may_sync_balance(gap, shortfall_minor)
+            on_copies_minor = cancelled[gap.extent.last_seq]  # A write with the same counter is on another chip.
+            cancelled[gap.extent.last_seq] -= gap.change_minor if gap.is_cancelled else 0
+            is_sync = _may_sync_balance(gap, shortfall_minor - on_copies_minor)
             if is_wanted and not (gap.is_cancelled or gap.is_untrusted):
                 for found in self._of_gap(_without_credit(gap) if is_sync else gap, credit_minor):
                     credit_minor -= max(0, found.draft.top_ups_minor)
@@ -172,8 +176,9 @@ class TapSearch:
         split = self._split(gap, device, credit_minor)
         may_be_cashless = split.top_ups_minor > max(0, credit_minor) and self._may_be_cashless(gap)
         is_unknown = may_be_cashless and self._count_as not in {CountAs.CASH, CountAs.TICKET}
-        # An adjustment without a till would not replace that till's unfinished top-up.
-        is_ticket = may_be_cashless and self._count_as is CountAs.TICKET and gap.card not in self._with_unfinished
+        torn = self._unfinished.get(gap.card)  # Only an adjustment with the same till, or none, replaces that top-up.
+        count_as = self._count_as or (CountAs.TICKET if torn and torn.is_ticket else None)
+        is_ticket = may_be_cashless and count_as is CountAs.TICKET and (torn is None or torn.is_ticket)
         doubt, is_estimate = doubt or (Doubt.UNKNOWN_CREDIT if is_unknown else None), is_unknown or _is_estimate(gap)
         for found in self._drafts(gap, device, doubt, split, is_ticket=is_ticket):
             yield replace(
@@ -313,18 +318,20 @@ class TapSearch:
         return self._index.night_of(self._log_ids[txn.log], txn.seq)
 
     def _of_unfinished(self, top_up: UnfinishedTopUp) -> UnpostedTaps:
-        till, tap, money = top_up
+        till, tap, money, _ = top_up
         draft = ManagerAdjustment(
             reason=Reason.MISSING_TAPS,
             subject=tap.tap_id,
             card=tap.card,
             wristband_minor=tap.amount_minor,
-            serial=till.serial,
-            top_ups_minor=tap.amount_minor,
+            serial=top_up.serial,
+            sales_minor=-tap.amount_minor if top_up.is_refund else 0,
+            top_ups_minor=0 if top_up.is_refund else tap.amount_minor,
             night=self._index.night_of(money.log_id, money.seq) if money and money.seq else self._index.newest,
             gap=UNFINISHED_TOP_UP,
         )
-        return UnpostedTaps(superseding(self._views.cards.account(tap.card), draft), till, Doubt.UNFINISHED, 0)
+        draft = superseding(self._views.cards.account(tap.card), draft)
+        return UnpostedTaps(draft, till, Doubt.UNFINISHED, tap.amount_minor if tap.operation is Operation.VOID else 0)
 
     def _of_untrusted(self, card: bytes, account: WristbandAccount, txn: Transaction) -> UnpostedTaps:
         serial = self._views.trust.author(self._log_ids[txn.log])

@@ -135,12 +135,12 @@ def loss_problems(
 
 
 def top_up_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
-    for till, tap, _money in unfinished_top_ups(holdings.views):
+    for one in unfinished_top_ups(holdings.views):
+        tap, name = one.tap, "refund" if one.is_refund else "top-up"
         number, amount = wristband_number(tap.card), wording.money(tap.amount_minor)
-        text = f"A top-up of {amount} for wristband {number} was interrupted at {till.name}, and is not credited."
-        remedy = advise(
-            "Check whether the till kept the money. To accept or reject it, ", at_office(SettleMissingTaps())
-        )
+        text = f"A {name} of {amount} for wristband {number} was interrupted at {one.till.name}, and is not credited."
+        question = "the guest got it in another way" if one.is_refund else "the till kept the money"
+        remedy = advise(f"Check whether {question}. To accept or reject it, ", at_office(SettleMissingTaps()))
         yield Problem("unfinished_top_up", Severity.WARNING, number, text, remedy, tap.amount_minor, tap.tap_id.hex())
 
 

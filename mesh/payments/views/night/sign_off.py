@@ -40,17 +40,21 @@ def draft_sign_off(
 
 
 def lost_serials(views: DeviceViews, nights: Sequence[Night]) -> set[int]:
-    """Return the devices that may have entries which never sync. One that only rested for a night is not among them."""
-    sign_offs = [entry.body for entry in views.closes.sign_offs()]
-    newest = {part.device.serial: part for night in nights for part in night.devices}
-    closed = {serial for serial, part in newest.items() if part.close is not None and not part.close.by_manager}
+    """Return the devices that may have entries which never sync.
+
+    One that only rested for a night is not among them, nor one that was found and has closed since its write-off.
+    """
+    sign_offs = views.closes.sign_offs()
+    newest = {part.device.serial: part.close for night in nights for part in night.devices}
+    closed_ms = {serial: close.time_ms for serial, close in newest.items() if close and not close.by_manager}
+    given_up_ms = dict(sorted((one.body.serial, one.time_ms) for one in sign_offs if one.body.type is SignOffType.LOST))
+    found = {serial for serial, time_ms in given_up_ms.items() if closed_ms.get(serial, 0) > time_ms}
+    retired = {one.body.serial for one in sign_offs if one.body.type is SignOffType.RETIRED}
     written_off = ((part, part.write_off) for night in nights for part in night.devices if part.write_off)
-    return {
-        *views.trust.revocations.serials(),
-        *(one.serial for one in sign_offs if one.type is SignOffType.LOST),
-        *(one.serial for one in sign_offs if one.type is SignOffType.RETIRED and one.serial not in closed),
-        *(part.device.serial for part, how in written_off if how.is_for_good or (part.has_opened and not part.close)),
+    silent = {
+        part.device.serial for part, how in written_off if how.is_for_good or (part.has_opened and not part.close)
     }
+    return {*views.trust.revocations.serials(), *({*given_up_ms, *silent} - found), *(retired - closed_ms.keys())}
 
 
 def sign_off_entries(sign_off: SignOff) -> list[tuple[Kind, bytes]]:

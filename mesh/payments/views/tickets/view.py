@@ -163,8 +163,11 @@ class TicketsView:
 
     def is_load_over(self, card: bytes, tap_id: bytes) -> bool:
         """Return True if this tap is a load that was written, or whose place on the wristband another tap took."""
+        return any(map(self._is_counter_used, self.loads_by_tap(card, tap_id)))
+
+    def loads_by_tap(self, card: bytes, tap_id: bytes) -> list[TicketLoad]:
         loads = (load.body for ticket in self.tickets_of(card) for load in self.signed_loads(ticket))
-        return any(load.tap_id == tap_id and self._is_counter_used(load) for load in loads)
+        return [load for load in loads if load.tap_id == tap_id]
 
     def repeated_tickets_of(self, card: bytes) -> list[bytes]:
         """Like :meth:`tickets_of`, but quickly empty unless the wristband may have a duplicate."""

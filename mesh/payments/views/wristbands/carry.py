@@ -63,6 +63,12 @@ def inherits_from(cards: Wristbands, card: bytes, old: bytes) -> bool:
     return cards.rules() >= RULES_GUEST_ACCOUNTS and old in previous_wristbands(cards, card)
 
 
+def inherited_accounts(cards: Wristbands, card: bytes) -> list[WristbandAccount]:
+    """Return a wristband's account, and those whose balances follow the guest to it."""
+    previous = previous_wristbands(cards, card) if cards.rules() >= RULES_GUEST_ACCOUNTS else ()
+    return [cards.account(one) for one in (card, *previous)]
+
+
 def without_carry_over(account: WristbandAccount) -> WristbandAccount:
     carried_minor = sum(one.amount_minor for one in account.carried)
     return replace(account, balance_minor=account.balance_minor - carried_minor, carried=())

@@ -61,9 +61,9 @@ def paid_before_reissue_minor(predecessors: Iterable[WristbandAccount]) -> int:
     return sum(max(0, min(disposed_minor(old) - transferred_minor(old), -old.balance_minor)) for old in predecessors)
 
 
-def disposed_minor(account: WristbandAccount) -> int:
-    """Sum what the office paid out, expired or charged. Beside a double spend, only bank payouts count."""
-    bodies = [] if account.conflicts else [signed.body for signed in account.adjustments]
+def disposed_minor(account: WristbandAccount, *, despite_cases: bool = False) -> int:
+    """Sum what the office paid out, expired or charged. Beside a double spend, only bank payouts count by default."""
+    bodies = [] if account.conflicts and not despite_cases else [signed.body for signed in account.adjustments]
     reasons = {Reason.PAID_BY_HAND, Reason.EXPIRY, Reason.OWN_PURCHASES, Reason.DUPLICATE_CREDIT}
     reasons |= {Reason.CORRECTION} if account.rules >= RULES_GUEST_ACCOUNTS else set()
     amounts = [one.wristband_minor for one in bodies if one.reason in reasons]

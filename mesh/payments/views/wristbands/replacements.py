@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.manager_adjustment import Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -113,8 +113,12 @@ class ReplacedAccount:
 
     def due_minor(self, *, with_purchases: bool) -> int:
         """Return the part of the shortfall that the guest has received twice."""
-        own_minor = sum(one.amount_minor for one in self.purchases if one.is_own and with_purchases)
-        return min(disposed_minor(self.account) + self.duplicated_minor + own_minor, self.own_shortfall_minor)
+        account, own_minor = self.account, sum(one.amount_minor for one in self.purchases if one.is_own)
+        follows_guest = account.rules >= RULES_GUEST_ACCOUNTS
+        twice_minor = disposed_minor(account, despite_cases=follows_guest) + self.duplicated_minor
+        if follows_guest and any(one.body.posts_taps and not one.body.wristband_minor for one in account.adjustments):
+            twice_minor = max(twice_minor, self.own_shortfall_minor - own_minor)  # The till moved a rejected credit.
+        return min(twice_minor + (own_minor if with_purchases else 0), self.own_shortfall_minor)
 
 
 def assess_replaced(cards: Wristbands, card: bytes, account: WristbandAccount | None = None) -> ReplacedAccount | None:

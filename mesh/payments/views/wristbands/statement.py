@@ -161,7 +161,7 @@ def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[Witn
         provisional_minor,
         tuple(missing),
         newest,
-        movable_minor=max(0, available) if newest else 0,
+        movable_minor=max(0, available) if newest or credited_top_ups(account) else 0,
         available_minor=available,
         paid_before_minor=paid_before_reissue_minor(cards.predecessors(card)),
         unposted_minor=proven - account.balance_minor,

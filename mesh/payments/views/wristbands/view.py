@@ -33,6 +33,7 @@ from mesh.payments.views.wristbands.account import (
     WristbandAccount,
 )
 from mesh.payments.views.wristbands.accounting import Aborts, apply_rules
+from mesh.payments.views.wristbands.adjustments import credited_top_ups
 from mesh.payments.views.wristbands.carry import carry_over
 from mesh.payments.views.wristbands.claims import decision_claim, decode_manager_claim
 from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
@@ -209,8 +210,13 @@ class WristbandsView:
         return KeysView(self._state.packed)
 
     def known_cards(self) -> set[bytes]:
-        """Like :meth:`cards`, but include the wristbands whose taps are all lost, if a reader has seen them."""
-        return {*self._state.packed, *self.sightings.cards()}
+        """Like :meth:`cards`, but include the wristbands whose taps are all lost, if a reader has seen them.
+
+        One whose first top-up was interrupted is known once a manager has credited that.
+        """
+        without_taps = (card for card in self._state.claims if card not in self._state.packed)
+        credited = (card for card in without_taps if credited_top_ups(self.account(card)))
+        return {*self._state.packed, *self.sightings.cards(), *credited}
 
     def taps(self, card: bytes) -> list[tuple[Transaction, bytes]]:
         """Return each well-formed transaction of a wristband, valid or not, with the record that it wrote.

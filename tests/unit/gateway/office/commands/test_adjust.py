@@ -363,7 +363,7 @@ def test_unfinished_top_up_is_reported_until_it_is_decided(event, tmp_path):
     assert f"EUR 50.00 for wristband {event.number}" in night_report(event)
     (tmp_path / "claims.csv").write_text(f"wristband,name,iban\n{event.number},Ann,{IBAN}", "utf-8")
     tapmesh("payouts", "import", tmp_path / "claims.csv", "--venue", event.home)
-    assert "top-up was interrupted" in event.command("payouts", "run")
+    assert "top-up or refund was interrupted" in event.command("payouts", "run")
     with running_office(event.home) as browser:
         page = browser.wait_for("/adjustments", f"{event.number} Till 1 EUR 50.00")
         browser.confirm(browser.submit(page, "/adjustments/missing-taps", decide="accept"))
