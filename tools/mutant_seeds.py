@@ -12,11 +12,8 @@ from dataclasses import replace
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import play
 from mesh.testing.scenario import Fault
-from tests.simulators.people import search as people
-from tests.simulators.people.books import search as books
+from tests.simulators.people.money import search as people
 from tests.simulators.people.nights import search as nights
-from tests.simulators.people.payouts import search as payouts
-from tests.simulators.people.tickets import search as tickets
 from tests.simulators.shell.run import run_shell
 from tools.mutant_verdict import Verdict, judge, leaves
 
@@ -27,7 +24,7 @@ INJECTIONS = 2
 def select_simulator(description: str) -> Callable[[int], Sequence[object]]:
     """Return a function from a seed to its violations, for the text of a `Simulator:` header."""
     name, *extras = description.split(", ")
-    searches = {"people": people, "nights": nights, "payouts": payouts, "books": books, "tickets": tickets}
+    searches = {"people": people, "nights": nights}
     if (search := searches.get(name)) is not None:
         return lambda seed: search.run_history(search.draw_history(seed)).violations
     if name == "shell":

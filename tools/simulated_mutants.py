@@ -13,10 +13,7 @@ A mutant's header (see tools/mutants.py) names the scenario that detects it, or 
     Simulator: shell                       # the production I/O layer (tests.simulators.shell.run)
     Simulator: shell, disk_fails           # plus a keyword option of `run_shell`
     Simulator: people                      # the check that follows people, whose seeds are short: up to 1,000
-    Simulator: nights                      # the same, through several evenings
-    Simulator: payouts                     # the same, for bank payouts after the event
-    Simulator: books                       # the same, through ordinary mishaps until the books are closed
-    Simulator: tickets                     # the same, for credit that was bought with the ticket
+    Simulator: nights                      # the same, for the completeness of nights
     Simulator: - TLS is not simulated      # out of scope
 
 A mutant is detected if a seed violates an invariant or crashes conclusively (tools/mutant_verdict.py), and the same
@@ -66,7 +63,7 @@ def _run_unpatched(snapshot: Path, simulator: str, seed: int) -> Verdict | None:
 
 def detect(snapshot: Path, mutant: Mutant, seeds_max: int = SEEDS_MAX) -> MutantResult:
     """Run the recorded seed and then seeds from 1, until one fails with the mutant."""
-    if mutant.simulator in {"people", "nights", "payouts", "books", "tickets"}:
+    if mutant.simulator in {"people", "nights"}:
         seeds_max *= PEOPLE_SEEDS_FACTOR
     seeds = list(dict.fromkeys([mutant.seed, *range(1, seeds_max + 1)]))
     verdict = _run_seeds(snapshot, mutant, mutant.simulator, seeds)

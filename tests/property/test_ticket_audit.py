@@ -12,8 +12,9 @@ from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.entries.ticket import TicketList
-from tests.simulators.people.tickets.festival import TicketFestival
-from tests.simulators.people.tickets.search import draw_history, play
+from tests.simulators.people.money.festival import Festival
+from tests.simulators.people.money.search import draw_history, play
+from tests.simulators.people.money.shop import ticket_books
 from tests.simulators.people.venue import Venue
 from tests.support.factory import LogWriter
 from tests.support.histories.tickets import FIRST, SECOND, TicketScene
@@ -32,19 +33,19 @@ def audit_office(festival):
     office = festival.venue.office
     batches = [one for log_id in office.geneses for one in office.batches(log_id, 0, office.held_seq(log_id))]
     books = audit(Deliveries(office.process.root, batches), random.Random(0), office.views.money_rules())
-    assert_matches_ticket_books(books, festival.shop.books())
+    assert_matches_ticket_books(books, ticket_books(festival))
     return books
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(1, 101)))
 def test_audit_agrees_during_and_after_a_random_event(seed, tmp_path):
-    history = draw_history(seed)
+    history = draw_history(seed, ["guests", "networks", "tickets"])
     with closing(Venue(history.layout, seed, tmp_path)) as venue:
-        festival = TicketFestival(venue, seed)
+        festival = Festival(venue, seed, tmp_path)
         for step in history.steps:
             festival.run(step)
         audit_office(festival)
-        play(festival, replace(history, steps=()), tmp_path)
+        play(festival, replace(history, steps=()))
         books, report = audit_office(festival), ledger_report(venue.ledger)
     assert_matches_ledger(books, report)
     registers = {device.name: register.report() for device, register in books.registers.items()}

@@ -1,71 +1,200 @@
-"""The check that follows people. `python -m tests.simulators.people SEED --shrink` explains a failure."""
+"""The check that follows money. `python -m tests.simulators.people SEED --shrink` explains a failure."""
 
-from dataclasses import replace
+from functools import cache
 
 import pytest
 
-from tests.simulators.people import closing
-from tests.simulators.people.evening import Step
-from tests.simulators.people.manager import Remedy
-from tests.simulators.people.search import History, draw_history, run_history, shrink
-from tests.simulators.people.truth import Assertion
-from tests.simulators.people.venue import Layout
+from tests.simulators.people.money import checks, devices
+from tests.simulators.people.money.coverage import REQUIRED
+from tests.simulators.people.money.festival import ACTIONS, Assertion
+from tests.simulators.people.money.search import draw_history, parse_history, run_history, shrink
+from tests.simulators.people.money.steps import parse_step
+from tests.simulators.people.money.table import WORDS
 from tests.support.tiers import seed_sweep
-from tools.simulated_mutants import recorded_seeds
 
-MUTANT_SEEDS = recorded_seeds("people")
-"""When the episodes change, update them with `python -m tools.simulated_mutants --record`."""
-TWO_TILLS = Layout(tills=2, bars=0, ceiling=100_00, copy_cap=150_00)
-DOUBLE_SPEND = (
-    Step("top_up", amount=10_00),
-    Step("copy"),
-    Step("partition", device=1),
-    Step("spree", device=1),
-    Step("pay_out"),
+SEEDS = range(1, 1001)
+TICKET = "order_credit=30 import_list"
+ENDED = "top_up=50 Bob.top_up=40 end_event claim Bob.claim#1"
+
+EPISODES = {
+    # Copies, finders and stolen devices
+    "copies_share_one_ceiling": (
+        "top_up=100 partition@B copy buy=0.1 buy=0.1 copy buy=0.1 buy=0.1 copy spree@B pay_out tills:1"
+    ),
+    "approval_reserves_the_balance": "top_up=300 copy pay_out@B!x thief.pay_out",
+    "declined_check_reserves_nothing": "top_up=500 toggle_uplink pay_out",
+    "large_reissue_needs_the_ledger": "top_up=500 copy partition@B thief.pay_out lose_wristband ask_at_till@B bars:0",
+    "cancelled_sale_starts_a_branch": "top_up=300 copy buy@B=50!ac buy@B=50 thief.buy@C=2",
+    "finder_is_disputed_without_a_fork": "top_up=100 lose_wristband thief.buy ask_at_till ask_at_office",
+    "late_top_up_does_not_pay_for_a_finder": (
+        "top_up=30 partition@B top_up@B=50 lose_wristband ask_at_till thief.buy@B=30"
+    ),
+    "untrusted_top_up_is_credited": "top_up=20 top_up@B=50 steal@B#2 revoke credit_top_ups ask_at_till pay_out",
+    "lost_top_up_is_credited": "top_up=20 partition@B top_up@B=50 lose@B revoke credit_top_ups",
+    "torn_reissue_counts_as_paid": "top_up=500 lose_wristband ask_at_till@B!dc lose_wristband",
+    "cutoff_keeps_earlier_logs": "top_up=50 restart top_up steal revoke",
+    "revocation_undoes_no_payout": "top_up@B=300 partition copy thief.pay_out@B copy thief.buy lose@B revoke bars:0",
+    "returned_top_up_is_not_spent": "top_up pay_out copy top_up=30!ac thief.buy copy top_up=50!ac thief.buy buy=50",
+    "till_posts_a_torn_credit_that_was_paid": "top_up=50 pay_out copy top_up!ac thief.buy@C buy@C=5",
+    "till_reimburses_a_clone": "top_up=50 copy partition@C thief.buy@C buy connect_all ask_at_till",
+    "manager_unblocks_a_wristband": "top_up=50 copy partition@C thief.buy@C buy connect_all ask_at_office#1 buy",
+    # Lost readers
+    "wristband_that_only_a_till_has_seen": "partition top_up=50 Bob.top_up=40 lose check_balance Bob.check_balance",
+    "cancelled_sales_in_a_row": (
+        "top_up=50 Bob.top_up=50 buy@C!ac buy@C!ac buy@C Bob.buy@C!ac Bob.buy@C!ac Bob.buy@C lose"
+    ),
+    "three_cancelled_sales_in_a_row": "top_up=50 buy@C!ac buy@C!ac buy@C!ac buy@C",
+    "top_up_returned_after_a_cutoff": "top_up=50 partition top_up=50#2!ac buy@C=8 lose revoke find",
+    "cancelled_sale_after_an_untrusted_one": "top_up=30 partition@B buy@B lose@B revoke buy@C!acr find top_up=90",
+    "lost_top_up_after_cancelled_sales": (
+        "Bob.top_up=150 Bob.buy@C!ac Bob.buy@B=30!ac Bob.buy@C!ac Bob.buy@B partition Bob.top_up=90#1 lose revoke "
+        "Bob.buy@B=30"
+    ),
+    "lost_top_up_is_no_balance_sync": (
+        "top_up=100 copy partition thief.buy@C=50!ac thief.buy@C top_up=50 lose check_balance@B ceiling:15000"
+    ),
+    "spare_shows_a_lost_sale": "top_up=50 partition@B buy@B=30 lose@B check_balance@C",
+    # Replacements and corrections
+    "late_top_up_follows_the_guest": "top_up partition@B top_up@B=50 lose_wristband ask_at_till",
+    "finder_is_written_off": "top_up=50 partition@C lose_wristband ask_at_till thief.buy@C connect_all write_off_cases",
+    "own_late_purchase_is_charged": "top_up=50 partition@C buy@C lose_wristband ask_at_till",
+    "charge_passes_through_a_wristband_with_a_case": (
+        "top_up partition@B pay_out lose_wristband ask_at_till@B lose_wristband thief.buy ask_at_till@B"
+    ),
+    "expiry_is_restored_to_the_replacement": "top_up@B partition lose_wristband ask_at_till end_event expire",
+    "interrupted_first_top_up_is_paid": "top_up!bc",
+    "interrupted_refunds_are_paid": "top_up=50 buy@C void_sale@C!bc refund@B!dc",
+    "wrong_debit_is_credited_back": "top_up=100 debit_wrong_guest=30#1 notice_mistakes partition@C buy@C check_balance",
+    "every_way_to_pay": (
+        "top_up@B=50 top_up=30#1 void_top_up buy@C void_sale@C refund split_order@C split_order!cr split_order#1!c "
+        "next_night mistype_top_up give_to_guest pay_by_hand give_to_trader pay_trader never_claim"
+    ),
+    # Tickets
+    "used_ticket_loads_only_what_was_bought_since": f"{TICKET} load friend.load@B {TICKET} load@B",
+    "known_duplicate_is_not_paid": (
+        f"{TICKET} partition load friend.load@B connect_all friend.pay_out@B end_event friend.claim claim sign export"
+    ),
+    "withdrawal_is_unsafe_while_a_till_may_load_it": f"{TICKET} partition cancel_credit import_list refund_safe load",
+    "only_one_of_two_loads_is_paid_in_cash": (
+        f"{TICKET} partition load friend.load@B partition@B connect pay_out friend.pay_out@B"
+    ),
+    "unwritten_load_is_no_duplicate_after_a_reissue": f"{TICKET} load@B!bc load lose_wristband ask_at_till",
+    "cancelled_ticket_is_not_paid_by_bank": f"{TICKET} load cancel_credit refund_cancelled",
+    "dead_gate_loads_a_ticket_twice": f"{TICKET} partition load buy@C lose write_off load@B",
+    "rejected_load_is_charged_to_the_replacement": f"{TICKET} partition load lose load@B lose_wristband ask_at_till@B",
+    "spent_load_is_rejected": f"{TICKET} partition load load@B buy=30 lose pay_out@B",
+    "interrupted_load_is_no_traders_cash": f"{TICKET} top_up load!bc",
+    "till_that_was_found_blocks_no_refund": f"{TICKET} lose write_off find",
+    "gate_rests_for_a_night": f"{TICKET} rest next_night end_event",
+    # The bank
+    "office_that_is_cut_off_writes_no_file": f"{ENDED} toggle_desk sign sign@B export@B export",
+    "run_that_a_stale_office_has_replaced": f"{ENDED} sign@B overtake@B#9 export@B",
+    "returned_and_rejected_transfers": (
+        "top_up Bob.top_up end_event claim#2 Bob.claim#1 bank_rejects#1 sign export returned cancel_payouts sign "
+        "cancel_payouts"
+    ),
+    "wrong_return_is_corrected": f"{ENDED} sign export misstate_transfer",
+    "wrong_cancellation_is_corrected_too_late": f"{ENDED} sign export misstate_transfer#1 sign export",
+    "restored_office_pays_nothing_again": f"{ENDED} restore_laptop",
+}
+COVERING = (
+    "every_way_to_pay",
+    "copies_share_one_ceiling",
+    "till_reimburses_a_clone",
+    "manager_unblocks_a_wristband",
+    "late_top_up_does_not_pay_for_a_finder",
+    "finder_is_written_off",
+    "untrusted_top_up_is_credited",
+    "returned_top_up_is_not_spent",
+    "top_up_returned_after_a_cutoff",
+    "known_duplicate_is_not_paid",
+    "rejected_load_is_charged_to_the_replacement",
+    "returned_and_rejected_transfers",
+    "wrong_return_is_corrected",
 )
+"""Between them, these episodes move money in every way."""
 
 
-def assert_no_violation(seed):
-    outcome = run_history(draw_history(seed))
+def assert_no_violation(history):
+    outcome = run_history(history)
     assert not outcome.violations, f"\n{outcome}"
+    return outcome
+
+
+@cache
+def play(name):
+    return assert_no_violation(parse_history(EPISODES[name]))
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("seed", MUTANT_SEEDS)
-def test_seeds_that_detect_the_mutants(seed):
-    assert_no_violation(seed)
+@pytest.mark.parametrize("name", EPISODES)
+def test_episode(name):
+    play(name)
 
 
-@pytest.mark.parametrize("seed", seed_sweep(range(1, 401), quick=0))
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS, in_ci=6))
 def test_many_seeds(seed):
-    assert_no_violation(seed)
+    assert_no_violation(draw_history(seed))
 
 
-def test_credit_that_a_till_posts_by_itself_was_paid_for():
-    assert_no_violation(158)
+def test_table_has_every_action():
+    assert {parse_step(word).action for word in WORDS} == ACTIONS.keys()
 
 
+def test_steps_can_be_pasted_into_an_episode():
+    steps = [step for seed in range(20) for step in draw_history(seed).steps]
+    assert [parse_step(str(step)) for step in steps] == steps
+
+
+@pytest.mark.full
+def test_episodes_move_money_in_every_way():
+    assert not REQUIRED.difference(*(play(name).counts for name in COVERING))
+
+
+@pytest.mark.soak
+def test_seeds_move_money_in_every_way_and_are_mostly_exact():
+    outcomes = [run_history(draw_history(seed)) for seed in SEEDS[:150]]
+    assert not REQUIRED.difference(*(outcome.counts for outcome in outcomes))
+    assert sum("unprovable taps" in outcome.counts for outcome in outcomes) < len(outcomes) / 4
+
+
+@pytest.mark.full
 def test_a_seed_tells_the_same_story_every_time():
     assert run_history(draw_history(4)) == run_history(draw_history(4))
 
 
 @pytest.mark.full
+def test_cancelled_sales_in_a_row_need_no_decision():
+    for name in ("cancelled_sales_in_a_row", "three_cancelled_sales_in_a_row"):
+        assert "accept" not in str(play(name))
+
+
+@pytest.mark.full
+def test_withdrawal_is_refunded_during_the_event_once_every_till_has_confirmed_it():
+    story = str(assert_no_violation(parse_history(f"{TICKET} cancel_credit import_list refund_safe load")))
+    assert story.index("refunds EUR 30.00") < story.index("cancelled in the ticket shop")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("after_calls", range(7))
+def test_a_crash_at_each_step_of_an_export_is_made_up_for_by_a_restored_office(after_calls, monkeypatch):
+    monkeypatch.setattr("mesh.payments.entries.bank_payout.RELEASED_PER_ENTRY_MAX", 1)
+    history = parse_history(f"{ENDED} sign crash#{after_calls} export returned restore_desk export")
+    before_the_end = str(assert_no_violation(history)).partition("The closing")[0]
+    assert "crashes" in before_the_end and "submits run" in before_the_end.partition("restored")[2]
+
+
+@pytest.mark.full
 def test_a_loss_above_the_printed_exposure_is_reported_and_shrunk(monkeypatch):
-    history = History(1, TWO_TILLS, (*DOUBLE_SPEND, Step("restart")), remedy=None)
-    assert not run_history(history).violations
-    monkeypatch.setattr(closing, "printed_exposure", lambda layout, wristbands: 99_99)
-    shrunk = shrink(history, Assertion.LOSS_BOUNDED)
-    assert shrunk == replace(history, steps=DOUBLE_SPEND)
+    monkeypatch.setattr(checks, "printed_exposure", lambda layout, wristbands: 0)
+    shrunk = shrink(parse_history("top_up=100 copy partition@B spree@B restart pay_out"), Assertion.LOSS_BOUNDED)
+    assert str(shrunk) == "top_up=100 copy partition spree@B pay_out"
     assert "the venue lost EUR 100.00 on Ann's money" in str(run_history(shrunk))
 
 
+@pytest.mark.full
 def test_a_framed_guest_is_blocked_only_until_the_stolen_device_is_revoked(monkeypatch):
-    steps = (
-        Step("top_up", amount=10_00),
-        Step("steal_device", device=1),
-        Step("forge", amount=5_00),
-    )
-    history = History(1, TWO_TILLS, steps, Remedy.TILL)
-    assert not run_history(history).violations
-    monkeypatch.setattr("tests.simulators.people.manager.Manager.revoke", lambda *arguments: None)
-    assert Assertion.NOBODY_BLOCKED in run_history(history).broken
+    history = parse_history("top_up=100 steal@B forge=5")
+    assert_no_violation(history)
+    monkeypatch.setattr(devices, "revoke_device", lambda *arguments: None)
+    assert Assertion.GUEST_SERVED in run_history(history).broken

@@ -169,11 +169,7 @@ ROWS: Final = (
         reason="the replicated logs know nothing of who sells or forwards; subcommands are found by entry points",
     ),
     Row(
-        (
-            "tests.simulators.people.truth",
-            "tests.simulators.people.payouts.truth",
-            "tests.simulators.people.books.truth",
-        ),
+        ("tests.simulators.people.truth", "tests.simulators.people.bank"),
         only=(),
         reason="the ground truth about people must not share a mistake with the product's money rules",
     ),

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-from gateway.settlement_api import OfferedBatch
+from gateway.settlement_api import OfferedBatch, SuccessionRequest
 from mesh.core.chain import EntryBatch, encode_batch
 from mesh.core.kinds import Kind
 from mesh.core.log_flags import is_acknowledgement_log
@@ -53,8 +53,11 @@ class Network:
 
     def replace_ledger(self, seed: int, directory: Path) -> None:
         """Start an empty ledger, which the gateway fills with what it has."""
+        self.wait(1)  # The old one has yet to verify its last upload.
         self.service.close()
+        request = SuccessionRequest((self.ledger.epoch,))
         self._start_ledger(self.service.enrolled, seed, directory)
+        self.gateway.publish(Kind.SUCCESSION, self.service.succession(request))
         self.sync()
 
     def close(self) -> None:

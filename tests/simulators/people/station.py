@@ -28,7 +28,7 @@ from reader.tap import events
 from reader.tap.checkout import Checkout, ChipResponse
 from reader.tap.ports import JournalTransaction, ReaderIdentity
 from reader.tap.venue_views import VenueViews
-from tests.simulators.people.truth import ChipState, Wristband
+from tests.simulators.people.truth import ChipState, Deal, Wristband
 
 if TYPE_CHECKING:
     from mesh.payments.running.device import Device
@@ -53,9 +53,11 @@ class Chip:
     wristband: Wristband
     memory: SimWristband
     state: ChipState = ChipState()  # noqa: RUF009  # It is immutable.
+    last_deal: Deal | None = None
+    """The deal that wrote `state`."""
 
     def copy(self, name: str) -> Chip:
-        return Chip(name, self.wristband, self.memory.clone(), self.state)
+        return Chip(name, self.wristband, self.memory.clone(), self.state, self.last_deal)
 
     def write(self, effect: events.WriteSlot, tear: Tear | None) -> None:
         if effect.erases:
@@ -142,6 +144,13 @@ class Station:
         screens = self._run_effects(chip, tear)
         self.sightings.add(read.presented)
         return screens
+
+    def preview(self, chip: Chip) -> events.Screen:
+        """Return what a wristband would show here without an order. This leaves no trace."""
+        venue = VenueViews(self.views, self.process.name_of, self._now_us, self.has_peers)
+        checkout = Checkout(venue, ReaderIdentity(self.certificate, self.enrolled, self.trust), self._now_us)
+        checkout.handle(checkout.read(chip.memory.content, chip.memory.serial, b"", self._now_us()))
+        return next(effect.screen for effect in checkout.pending if isinstance(effect, events.Show))
 
     def _run_effects(self, chip: Chip | None = None, tear: Tear | None = None) -> list[events.Screen]:
         screens = []

@@ -1,27 +1,17 @@
-"""Ground truth: what each person paid in, was served and took home, and what they are therefore owed.
+"""Ground truth: what each guest, trader, the shop and the bank really handed over.
 
 This model imports nothing from the product, so it cannot share a mistake in the product's money rules. It knows what
-happened at the counters and which devices have met, but never reads a log, an account or a wristband record.
+happened at the counters and which devices have met, but never reads a log, an account or a wristband record. Amounts
+are in cents, and positive in the guest's favour.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import Enum, IntEnum, auto
 from typing import NamedTuple
-
-
-class Assertion(IntEnum):
-    LOSS_BOUNDED = 1
-    GUEST_WHOLE = 2
-    PAID_ONCE = 3
-    CASE_OPENED = 4
-    NOBODY_BLOCKED = 5
-
-    def __str__(self) -> str:
-        return self.name.lower().replace("_", "-")
 
 
 class Violation(NamedTuple):
@@ -32,18 +22,26 @@ class Violation(NamedTuple):
         return f"{self.assertion}: {self.message}"
 
 
-class Flow(Enum):
-    """What changed hands."""
+def euros(cents: int) -> str:
+    return f"EUR {cents / 100:.2f}"
 
-    PAID_IN = auto()
-    SERVED = auto()
-    RETURNED = auto()
-    """Goods went back to the bar."""
-    TOOK_HOME = auto()
-    MOVED = auto()
-    """Nothing: a till wrote money onto a wristband, or may have done so before it handed the cash back."""
-    FORGED = auto()
-    """Nothing: a stolen device signed a tap that never happened."""
+
+class Flow(Enum):
+    """What a deal is about. Nothing changes hands for the last four."""
+
+    GOODS = auto()
+    MONEY = auto()
+    """A top-up, its void, or a payout at a till."""
+    SHOP = auto()
+    BANK = auto()
+    BY_HAND = auto()
+    TICKET = auto()
+    """A till loads credit that the shop was paid for."""
+    MOVE = auto()
+    """A till writes a balance to a replacement, or restores it on a wristband."""
+    FORGERY = auto()
+    RETRACTION = auto()
+    """The office learns that it has promised too much, through a mistake or a cancelled ticket."""
 
 
 class ChipState(NamedTuple):
@@ -59,88 +57,148 @@ class Wristband:
 
     name: str
     is_copied: bool = False
-    is_lost: bool = False
+    is_replaced: bool = False
     is_disputed: bool = False
     """True once a till or manager has been asked to reimburse purchases made with it."""
-    reissues: int = 0
 
 
 @dataclass(slots=True, eq=False)
-class Tap:
-    """A tap for which something changed hands, or that wrote money onto a wristband."""
+class Deal:
+    """A tap, or a payment outside the registers."""
 
-    wristband: Wristband
-    device: str
     flow: Flow
+    place: str
     amount: int
-    by_owner: bool
-    is_blind: bool
-    """True if the device had not heard of something that happened earlier to this guest's money."""
-    states: tuple[ChipState, ...]
-    """The states that the device read and wrote."""
+    """The amount on the screen."""
+    cents: int
+    """The value that changed hands."""
+    begun: int
+    knew: frozenset[int]
+    """The moments that its device had heard of."""
     moment: int | None = None
-    """When the device recorded the tap. None for a torn top-up whose wristband has not come back."""
-    is_void: bool = False
-    """True if the device's record never reached the office, or is after the cutoff of its revocation."""
-    is_doubted: bool = False
-    """True for a sale at a device that was later revoked. Others must not decline a wristband on its word alone."""
+    """When its device recorded the outcome. None while the tap is unfinished."""
+    wristband: Wristband | None = None
+    by_owner: bool = True
+    cash: int = 0
+    """What it put into the drawer, according to the screen."""
+    is_cancelled: bool = False
+    states: tuple[ChipState, ...] = ()
+    """The states that the device read and wrote, if the write reached the chip."""
+    previous: Deal | None = None
+    """The write before it on the same chip."""
+    seen: list[int] = field(default_factory=list)
+    """The moments at which honest readers read its result, or a later one."""
+    is_disputed: bool = False
+    is_guessed: bool = False
+    """True if a manager had to give one verdict for it and for other taps, and no verdict was true of all."""
+
+    @property
+    def risk(self) -> int:
+        """The most that it can cost if another deal is made without knowing of it."""
+        if self.is_cancelled:
+            return max(0, self.amount) if self.states else 0
+        return abs(self.amount) if self.amount < 0 or self.flow in {Flow.MOVE, Flow.TICKET} else 0
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    low: int = 0
+    high: int = 0
+
+    def __add__(self, other: Bounds) -> Bounds:
+        return Bounds(self.low + other.low, self.high + other.high)
+
+    def __contains__(self, cents: int) -> bool:
+        return self.low <= cents <= self.high
+
+
+def total(deals: Iterable[Deal]) -> int:
+    return sum(deal.cents for deal in deals)
+
+
+def margin(deals: Iterable[Deal]) -> Bounds:
+    """Return by how much the books may be off, if they can count any part of each of these deals."""
+    bounds = Bounds()
+    for deal in deals:
+        true = deal.amount if deal.flow in {Flow.MOVE, Flow.TICKET} and not deal.is_cancelled else deal.cents
+        bounds += Bounds(min(0, deal.amount) - true, max(0, deal.amount) - true)
+    return bounds
 
 
 @dataclass(slots=True, eq=False)
 class Guest:
-    """A guest's money, including what others did with copies of the guest's wristbands or with lost ones."""
+    """A guest's money, including what a friend did with the ticket, and a thief with copied or lost wristbands."""
 
     name: str
     wristbands: list[Wristband] = field(default_factory=list)
-    taps: list[Tap] = field(default_factory=list)
+    deals: list[Deal] = field(default_factory=list)
+    promised: int = 0
+    """The manager's gifts."""
+    borne_for_tills: int = 0
+    """What a manager has charged to the venue, because the guest no longer had money that a till never took."""
+    claims: bool = True
+    add_ons: list[tuple[int, str]] = field(default_factory=list)
+    """The price and status of each position of credit in the shop."""
+    imported: int = 0
+    """The credit in the last export that the office has imported."""
+    refunded_as_safe: int = 0
+    recovered: int = 0
+    """The loads at lost tills that a manager has accepted. No record names their ticket."""
 
-    def total(self, *flows: Flow, where: Callable[[Tap], object] = lambda tap: True) -> int:
-        return sum(tap.amount for tap in self.taps if tap.flow in flows and where(tap))
+    def of(self, *flows: Flow) -> list[Deal]:
+        return [deal for deal in self.deals if deal.flow in flows and not deal.is_cancelled]
 
-    def net_taken(self, where: Callable[[Tap], object] = lambda tap: True) -> int:
-        """Return the goods and cash that left the venue, less what came in."""
-        taken = self.total(Flow.SERVED, Flow.TOOK_HOME, where=where)
-        return taken - self.total(Flow.PAID_IN, Flow.RETURNED, where=where)
+    @property
+    def credit(self) -> int:
+        return sum(price for price, status in self.add_ons if status == "paid")
 
     @property
     def owed(self) -> int:
-        """What the guest paid in, less what they bought and took home."""
-        return -self.net_taken(lambda tap: tap.by_owner)
+        """What the guest paid in or was promised, less what they bought and received."""
+        return self.promised + total(deal for deal in self.deals if deal.by_owner)
 
-    @property
-    def lost_top_ups(self) -> list[Tap]:
-        return [tap for tap in self.taps if tap.flow is Flow.PAID_IN and tap.by_owner and tap.is_void]
-
-    @property
-    def loss(self) -> int:
-        """The venue's loss, except for what it lost with a device: unrecorded debits and forged taps."""
-        with_devices = self.total(Flow.SERVED, Flow.TOOK_HOME, Flow.MOVED, where=lambda tap: tap.is_void)
-        return self.net_taken() - with_devices - self.total(Flow.FORGED)
-
-    @property
-    def is_exposed(self) -> bool:
-        return any(band.is_copied or band.is_lost or band.reissues > 1 for band in self.wristbands)
-
-    def stolen(self, band: Wristband) -> int:
-        return self.total(Flow.SERVED, Flow.TOOK_HOME, where=lambda tap: tap.wristband is band and not tap.by_owner)
+    def thefts(self, band: Wristband) -> list[Deal]:
+        return [deal for deal in self.deals if deal.wristband is band and not deal.by_owner]
 
     def reimbursable(self, cap: int) -> int:
-        return sum(min(cap, self.stolen(band)) for band in self.wristbands if band.is_disputed)
+        return sum(min(cap, -total(self.thefts(band))) for band in self.wristbands if band.is_disputed)
+
+    def unreimbursed(self, cap: int) -> int:
+        """Return the thefts that no manager was told of, or that exceed the cap."""
+        disputed = (-total(deal for deal in self.thefts(band) if deal.is_disputed) for band in self.wristbands)
+        return -total(deal for deal in self.deals if not deal.by_owner) - sum(min(cap, one) for one in disputed)
+
+    def unforeseeable(self, deals: Iterable[Deal], among: Iterable[Deal] | None = None) -> int:
+        """Return the most that these deals can cost because their devices had not heard of earlier ones.
+
+        Offices can always ask the ledger, so one of their payments never excuses another. A device cannot tell a copy's
+        higher balance from top-ups that it has not heard of.
+        """
+        others, by_office, cents = list(self.deals if among is None else among), {Flow.BANK, Flow.BY_HAND}, 0
+        for deal in (deal for deal in deals if not deal.is_cancelled):
+            unknown = [one for one in others if one.begun < deal.begun and one.moment not in deal.knew]
+            at_stake = sum(one.risk for one in unknown if not {one.flow, deal.flow} <= by_office)
+            is_copied = deal.wristband is not None and deal.wristband.is_copied
+            cents += deal.risk if at_stake and is_copied else min(deal.risk, at_stake)
+        return cents
+
+    def has_two_histories(self, band: Wristband, trusted: set[str]) -> bool:
+        """Return True if these devices have posted different states of a wristband after the same number of writes."""
+        deals = (one for one in self.deals if one.wristband is band and one.place in trusted)
+        states = {state for one in deals if one.moment and not one.is_cancelled for state in one.states}
+        return len({state.writes for state in states}) < len(states)
 
 
 class Knowledge:
-    """Which device has heard of what. A fact is the moment at which something happened to a guest's money."""
+    """Which device has heard of what. A fact is the moment at which a device recorded something."""
 
     def __init__(self) -> None:
         self.now = 0
-        self._about: defaultdict[Guest, set[int]] = defaultdict(set)
         self._known: defaultdict[str, set[int]] = defaultdict(set)
 
-    def add(self, device: str, *guests: Guest) -> int:
+    def add(self, device: str) -> int:
         self.now += 1
         self._known[device].add(self.now)
-        for guest in guests:
-            self._about[guest].add(self.now)
         return self.now
 
     def tell(self, sender: str, receiver: str) -> None:
@@ -149,54 +207,51 @@ class Knowledge:
     def knows(self, device: str, moment: int | None) -> bool:
         return moment in self._known[device]
 
-    def is_blind(self, device: str, guest: Guest) -> bool:
-        return not self._about[guest] <= self._known[device]
+    def of(self, device: str) -> frozenset[int]:
+        return frozenset(self._known[device])
 
 
-def euros(cents: int) -> str:
-    return f"EUR {cents / 100:.2f}"
+class Truth:
+    def __init__(self, knowledge: Knowledge, names: Iterable[str]) -> None:
+        self.knowledge, self.guests = knowledge, [Guest(name) for name in names]
+        self.passers_by = Guest("Passers-by")
+        """Has the payments in cash and by voucher, which concern only the traders."""
+        self.promised_to_traders, self.paid_to_traders = Counter[str](), Counter[str]()
+        self.cutoffs: dict[str, int] = {}
+        """The last moment of each revoked device that the manager trusts."""
 
+    def add(self, guest: Guest, flow: Flow, place: str, cents: int, amount: int | None = None) -> Deal:
+        """Record a deal that is complete."""
+        knew, moment = self.knowledge.of(place), self.knowledge.add(place)
+        guest.deals.append(Deal(flow, place, cents if amount is None else amount, cents, moment, knew, moment))
+        return guest.deals[-1]
 
-def check_loss(guest: Guest, exposure: int, cap: int) -> Iterator[Violation]:
-    """Check assertions 1 and 3. `exposure` is the printed bound for the guest's wristbands, without reimbursements."""
-    reimbursable = guest.reimbursable(cap)
-    loss = f"the venue lost {euros(guest.loss)} on {guest.name}'s money"
-    if guest.is_exposed and guest.loss > exposure + reimbursable:
-        limit = f"the exposure is {euros(exposure)}, plus {euros(reimbursable)} of reimbursements"
-        yield Violation(Assertion.LOSS_BOUNDED, f"{loss}; {limit}")
+    def retract(self, guest: Guest, office: str, cents: int, knew: frozenset[int]) -> None:
+        """Record that money was promised wrongly, at a time when the office `knew` only these moments."""
+        self.add(guest, Flow.RETRACTION, office, 0, -cents).knew = knew
 
-    def is_unshared(tap: Tap) -> bool:
-        return not tap.is_void and (tap.is_blind or (tap.is_doubted and tap.wristband.is_copied))
+    def deals_at(self, place: str) -> list[Deal]:
+        return [deal for guest in (*self.guests, self.passers_by) for deal in guest.deals if deal.place == place]
 
-    blind = guest.total(Flow.SERVED, Flow.TOOK_HOME, Flow.MOVED, where=is_unshared)
-    if guest.loss > blind + reimbursable:
-        limit = f"devices that lacked entries paid {euros(blind)}, and {euros(reimbursable)} could be reimbursed"
-        yield Violation(Assertion.PAID_ONCE, f"{loss}; {limit}")
+    def is_trusted(self, deal: Deal, office: str) -> bool:
+        """Return True if the office has the deal's entry, from before any cutoff."""
+        cutoff = self.cutoffs.get(deal.place, self.knowledge.now)
+        return self.knowledge.knows(office, deal.moment) and (deal.moment or 0) <= cutoff
 
+    def unprovable(self, deals: Iterable[Deal], office: str, in_service: set[str]) -> list[Deal]:
+        """Return the taps that the books may miscount. Every other deal must be counted to the cent."""
 
-def check_guest(guest: Guest, cap: int) -> Iterator[Violation]:
-    """Check assertion 2 for a guest who has tried every remedy."""
-    above_cap = sum(max(0, guest.stolen(band) - cap) for band in guest.wristbands)
-    if guest.owed > above_cap:
-        message = f"{guest.name} is still owed {euros(guest.owed)}; thefts exceed the cap by {euros(above_cap)}"
-        yield Violation(Assertion.GUEST_WHOLE, message)
+        def is_lost(deal: Deal) -> bool:
+            return deal.place not in in_service and not self.knowledge.knows(office, deal.moment)
 
+        def is_seen(deal: Deal) -> bool:
+            return any(self.knowledge.knows(office, moment) for moment in deal.seen)
 
-def check_bar(device: str, guests: list[Guest], posted: int) -> Iterator[Violation]:
-    """Check assertion 2 for a bar, given its sales in the ledger less voids and refunds."""
-
-    def is_here(tap: Tap) -> bool:
-        return tap.device == device and tap.moment is not None
-
-    served = sum(
-        guest.total(Flow.SERVED, where=is_here) - guest.total(Flow.RETURNED, where=is_here) for guest in guests
-    )
-    if posted != served:
-        yield Violation(Assertion.GUEST_WHOLE, f"{device} served {euros(served)}, and is paid {euros(posted)}")
-
-
-def has_two_histories(guest: Guest, band: Wristband, trusted: set[str]) -> bool:
-    """Return True if these devices have recorded different states of a wristband after the same number of writes."""
-    taps = (tap for tap in guest.taps if tap.wristband is band and tap.device in trusted and tap.moment is not None)
-    states = {state for tap in taps for state in tap.states}
-    return len({state.writes for state in states}) < len(states)
+        return [
+            deal
+            for deal in deals
+            if deal.flow not in {Flow.SHOP, Flow.BANK, Flow.BY_HAND, Flow.RETRACTION}
+            if deal.flow is Flow.FORGERY
+            or deal.is_guessed
+            or (is_lost(deal) and (deal.is_cancelled or not is_seen(deal)))
+        ]

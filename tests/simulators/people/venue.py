@@ -1,4 +1,4 @@
-"""The devices and limits of one evening. The office is also the gateway, and is always in zone 0."""
+"""The devices and limits of one event. The office is also the gateway, and is always in zone 0."""
 
 from __future__ import annotations
 
@@ -15,12 +15,14 @@ from mesh.payments.views.config.automerge_document import ConfigFields, make_ini
 from mesh.testing.venue_sim.wristband import CARD_ID_KEY
 from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority
 from tests.simulators.people.network import Network
+from tests.simulators.people.nights.bars import Bar
 from tests.simulators.people.station import Station
-from tests.simulators.people.truth import Knowledge, euros
+from tests.simulators.people.truth import Knowledge
 
 PER_TAP_CAP: Final = 50_00
 TILL_CAP: Final = 10_000_00
 """High enough to pay out or reissue any balance in one tap."""
+MAC_KEY: Final = bytes(range(16))
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,20 +34,14 @@ class Layout:
     bars: int
     ceiling: int
     copy_cap: int
-    mac_key: bytes | None = None
-    """The key for NTAG21x chips, if the venue takes them."""
-
-    def __str__(self) -> str:
-        limits = f"offline ceiling {euros(self.ceiling)}, reimbursement cap {euros(self.copy_cap)}"
-        return f"tills: {self.tills}, bars: {self.bars}, {limits}"
 
 
 @cache
 def _enrol() -> dict[str, EnrolledDevice]:
     roles = {"Office": (Role.MANAGER, Role.GATEWAY), "Ledger": (Role.SETTLEMENT,)}
-    roles |= {f"Till {letter}": (Role.READER, Role.TILL) for letter in "ABC"}
+    roles |= {f"Till {letter}": (Role.READER, Role.TILL) for letter in "ABC"} | {"Spare": (Role.READER, Role.TILL)}
     roles |= {f"Bar {letter}": (Role.READER,) for letter in "ABC"}
-    roles |= {f"Manager {letter}": (Role.MANAGER,) for letter in "ABC"}
+    roles |= {f"Manager {letter}": (Role.MANAGER,) for letter in "AB"}
     authority = VenueAuthority("People")
     return {name: authority.device(name, *held) for name, held in roles.items()}
 
@@ -66,8 +62,9 @@ class Venue(Network):
         self.enrolled = enrolled = _enrol()
         super().__init__(enrolled["Ledger"], seed, directory)
         names = [f"Till {letter}" for letter in "ABC"[: layout.tills]] + [f"Bar {x}" for x in "ABC"[: layout.bars]]
-        self.office, *self.readers = (Station(self.world, enrolled[one], directory, seed) for one in ("Office", *names))
-        self.gateway = self.office
+        self.office = self.gateway = Station(self.world, enrolled["Office"], directory, seed)
+        self.readers = [Bar(self.world, enrolled[name], directory, seed) for name in names]
+        """Those that are switched on, and in honest hands."""
         for station in (self.office, *self.readers):
             self.switch_on(station)
         limits = ConfiguredLimits(
@@ -76,7 +73,7 @@ class Venue(Network):
             top_up_cap_minor=TILL_CAP,
             payout_cap_minor=TILL_CAP,
         )
-        publish_configuration(self.office, limits, layout.mac_key)
+        publish_configuration(self.office, limits, MAC_KEY)
         devices = [*(station.enrolled for station in self.readers), self.service.enrolled]
         self.publish(Kind.DEVICE, *(device.certificate.der for device in devices))
         self.sync()

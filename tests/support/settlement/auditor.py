@@ -104,10 +104,12 @@ def assert_matches_ledger(books: Any, report: dict[str, Any]) -> None:
         cash[str(device.serial)] += amount if account == "top_up_cash" else 0
     for device, register in books.registers.items():
         cash[str(device.serial)] -= register.report()["accounts"]["tickets"]
-    assert cash == Counter({till["serial"]: till["box_minor"] for till in report["cash"]})
+    taken = {one["serial"]: one["box_minor"] - one["sales_minor"] + one["card_top_ups_minor"] for one in report["cash"]}
+    assert cash == Counter(taken)
     sold = Counter[str]()
     for (account, device, _), amount in books.by_device.items():
         sold[str(device.serial)] -= amount if account == "venue_sales" else 0
+    sold.update({str(device.serial): one.report()["accounts"]["vouchers"] for device, one in books.registers.items()})
     assert sold == Counter({str(device.serial): sales.report()["owed"] for device, sales in books.registers.items()})
     owed = Counter({one["serial"]: one["owed_minor"] for one in report["sold"]})
     unnamed_minor = 0  # The ledger cannot name a device whose certificate it lacks.

@@ -14,7 +14,7 @@ from mesh.payments.entries.end import end_bodies
 from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
 from mesh.payments.views.night.division import DeviceNight
 from mesh.payments.views.night.inferred import inferred_nights
-from reader.program.closing import announce_closing, announce_opening
+from reader.program.closing import announce_closing, announce_opening, unfinished_taps
 from tests.simulators.people.station import Station, complete
 
 
@@ -53,7 +53,9 @@ class Bar(Station):
     def _take(self, step: closing.Step | None) -> None:
         logs = self.process.logs
         if step is not None:
-            writer = closing.StepWriter(self.views, self.certificate, step, ())
+            writer = closing.StepWriter(
+                self.views, self.certificate, step, unfinished_taps(self.checkout.machine.open_intents)
+            )
             self.append_all(writer.drafts(logs.earlier, self.head(Lane.MONEY)))
             self.finish(Lane.MONEY)
         logs.enter_night(closing.reader_night(self.views, self.certificate).number)

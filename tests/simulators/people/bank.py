@@ -9,19 +9,7 @@ import csv
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from decimal import Decimal
-from enum import IntEnum
 from xml.etree import ElementTree as ET
-
-
-class PayoutAssertion(IntEnum):
-    PAID_ONCE = 1
-    GUEST_WHOLE = 2
-    RIGHT_ACCOUNT = 3
-    SAME_FILE = 4
-    WITHIN_LIMIT = 5
-
-    def __str__(self) -> str:
-        return self.name.lower().replace("_", "-")
 
 
 @dataclass(slots=True)
@@ -58,27 +46,15 @@ class Bank:
                 cents = int(Decimal(amount) * 100)
                 self.transfers.append(BankTransfer(run, reference, account, cents, account not in self.holders))
 
-    def received(self, holder: str) -> int:
-        return sum(one.cents for one in self.transfers if self.holders.get(one.account) == holder)
-
-    def check_guest(self, name: str, owed: int, spent_late: int) -> Iterator[tuple[PayoutAssertion, str]]:
-        """`owed` is what the guest paid in, less all purchases and cash. `spent_late` went through cut-off devices."""
-        received = self.received(name)
-        facts = f"{name} was owed {owed / 100:.2f} and received {received / 100:.2f}"
-        if received > max(0, owed + spent_late):
-            yield PayoutAssertion.PAID_ONCE, f"{facts}; cut-off devices explain {spent_late / 100:.2f}"
-        if received < owed:
-            yield PayoutAssertion.GUEST_WHOLE, facts
-
-    def check_files(self, guests: set[str]) -> Iterator[tuple[PayoutAssertion, str]]:
-        for holder in sorted(set(self.holders.values()) - guests):
-            if self.received(holder):
-                yield PayoutAssertion.RIGHT_ACCOUNT, f"{holder} received {self.received(holder) / 100:.2f}"
+    def irregularities(self, guests: set[str]) -> Iterator[str]:
+        for one in self.transfers:
+            if not one.is_returned and self.holders[one.account] not in guests:
+                yield f"{self.holders[one.account]} received {one.cents / 100:.2f}"
         if len(set(self._files.values())) < len(self._files):
-            yield PayoutAssertion.SAME_FILE, "two exports of one run gave different files"
+            yield "two exports of one run gave different files"
         for run, limit in self.limits.items():
             if (count := sum(one.run == run for one in self.transfers)) > limit:
-                yield PayoutAssertion.WITHIN_LIMIT, f"run {run} has {count} transfers, and the limit was {limit}"
+                yield f"run {run} has {count} transfers, and the limit was {limit}"
 
 
 def _read_xml(data: bytes) -> Iterator[tuple[str, str, str]]:

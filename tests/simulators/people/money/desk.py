@@ -24,8 +24,8 @@ class Crash(Exception):
 class Desk:
     """An `Office`. Like a real one, it exchanges entries only when a command syncs. It can always reach the ledger."""
 
-    def __init__(self, name: str, station: Station, venue: Venue) -> None:
-        self.name, self.station, self._venue = name, station, venue
+    def __init__(self, station: Station, venue: Venue) -> None:
+        self.name, self.station, self._venue = station.name, station, venue
         self.is_connected = True
         self._interruption: tuple[int, Callable[[], None]] | None = None
 

@@ -1,1 +1,0 @@
-"""The check that follows honest guests and traders through ordinary mishaps, until the books are closed."""

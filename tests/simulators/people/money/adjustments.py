@@ -1,0 +1,241 @@
+"""The manager's adjustments: missing taps, corrections, payments by hand and expiry."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from mesh.core.kinds import Kind
+from mesh.office.adjustments.expiry import plan_expiry, plan_restoration
+from mesh.office.adjustments.manual import Party, PartyType, plan_cancellation, plan_correction, plan_payment
+from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.adjustments.plan import AdjustmentPlan, adjustment_id
+from mesh.office.traders.book import TraderBook
+from mesh.office.traders.drafts import draft_assignment, draft_payment, name_trader
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
+from mesh.payments.views.adjusting import Doubt, Verdict
+from mesh.payments.views.wristbands.gap_split import CountAs
+from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
+from tests.simulators.people.money.cases import Case
+from tests.simulators.people.money.festival import TODAY, Festival, action
+from tests.simulators.people.money.steps import Step
+from tests.simulators.people.truth import Deal, Flow, Guest, Wristband
+
+_VENUE = Party(PartyType.VENUE)
+
+
+def _typed(cents: int) -> str:
+    return f"{cents / 100:.2f}"
+
+
+def _note(festival: Festival) -> str:
+    return f"note {festival.rng.getrandbits(32)}"
+
+
+def _wristband(festival: Festival, band: Wristband) -> Party:
+    return Party(PartyType.WRISTBAND, festival.number(band))
+
+
+def _correct(festival: Festival, cents: int, source: Party, target: Party) -> AdjustmentPlan | None:
+    plan = partial(plan_correction, amount=_typed(cents), source=source, target=target, note=_note(festival))
+    return festival.adjust(f"adjust correct {_typed(cents)} --from {source.type} --to {target.type}", plan)
+
+
+def _cancel(festival: Festival, adjustment: ManagerAdjustment) -> None:
+    festival.adjust("adjust cancel", partial(plan_cancellation, wanted_id=adjustment_id(adjustment)))
+
+
+def _newest(festival: Festival, step: Step) -> Wristband | None:
+    return next(reversed(festival.person(step).wristbands), None)
+
+
+def assign_traders(festival: Festival) -> None:
+    """Give each reader to a trader of the same name."""
+    for device in festival.devices:
+        book = TraderBook.read(festival.office)
+        if assignment := draft_assignment(book, name_trader(book, device.name), [device.certificate], None):
+            festival.venue.publish(Kind.TRADER, assignment.encode())
+
+
+@action
+def give_to_guest(festival: Festival, step: Step) -> None:
+    if (band := _newest(festival, step)) and _correct(festival, step.amount, _VENUE, _wristband(festival, band)):
+        festival.person(step).guest.promised += step.amount
+
+
+@action
+def give_to_trader(festival: Festival, step: Step) -> None:
+    assign_traders(festival)
+    if _correct(festival, step.amount, _VENUE, Party(PartyType.TRADER, name := festival.reader(step).name)):
+        festival.truth.promised_to_traders[name] += step.amount
+
+
+@action
+def pay_trader(festival: Festival, step: Step) -> None:
+    assign_traders(festival)
+    book, name = TraderBook.read(festival.office), festival.reader(step).name
+    festival.venue.publish(Kind.TRADER_PAYMENT, draft_payment(book, book.find(name), step.amount, TODAY).encode())
+    festival.truth.paid_to_traders[name] += step.amount
+    festival.story.append(f"Office pays {_typed(step.amount)} to the trader of {name}")
+
+
+@action
+def debit_wrong_guest(festival: Festival, step: Step) -> None:
+    """The manager later cancels the debit, or credits it back."""
+    if (band := _newest(festival, step)) and (
+        plan := _correct(festival, step.amount, _wristband(festival, band), _VENUE)
+    ):
+        credit = partial(_correct, festival, step.amount, _VENUE, _wristband(festival, band))
+        festival.mistakes.append(credit if step.choice % 2 else partial(_cancel, festival, plan.adjustments[0]))
+
+
+@action
+def notice_mistakes(festival: Festival, step: Step) -> None:
+    """After the end of the event, a mistyped top-up waits for the closing, which first cancels the unpaid runs."""
+    while festival.mistakes:
+        festival.mistakes.pop(0)()
+    for deal in list(festival.mistyped) if festival.office.views.closes.last_night() is None else ():
+        if festival.truth.is_trusted(deal, festival.venue.office.name):
+            correct_top_up(festival, deal)
+
+
+def correct_top_up(festival: Festival, deal: Deal) -> None:
+    guest, excess = festival.counters.people[deal].guest, deal.amount - deal.cents
+    festival.truth.retract(guest, festival.venue.office.name, excess, festival.mistyped.pop(deal))
+    repay_till(festival, guest, deal.place, excess, guest.wristbands)
+
+
+def repay_till(festival: Festival, guest: Guest, till: str, cents: int, wristbands: list[Wristband]) -> None:
+    """Relieve a till of money that it never took. The venue bears what these wristbands no longer have."""
+    for band in wristbands:
+        if festival.counters.cards[band] in festival.office.views.cards.known_cards():
+            festival.adjust("adjust restore", partial(plan_restoration, wristband=festival.number(band)))
+        if part := min(cents, festival.payable(band).amount_minor):
+            cents -= part * bool(_correct(festival, part, _wristband(festival, band), Party(PartyType.TILL, till)))
+    if cents and _correct(festival, cents, _VENUE, Party(PartyType.TILL, till)):
+        guest.borne_for_tills += cents
+
+
+@action
+def pay_by_hand(festival: Festival, step: Step) -> partial[AdjustmentPlan] | None:
+    """Pay a part of a balance that nothing holds back. Return the command that records it."""
+    if (band := _newest(festival, step)) is None or (payable := festival.payable(band)).holds:
+        return None
+    cents = min(step.amount, payable.amount_minor)
+    record = partial(plan_payment, wristband=festival.number(band), amount=_typed(cents), note=_note(festival))
+    if not cents or not festival.adjust(f"adjust paid {band.name} {_typed(cents)}", record):
+        return None
+    festival.truth.add(festival.person(step).guest, Flow.BY_HAND, festival.venue.office.name, -cents)
+    return record
+
+
+@action
+def expire(festival: Festival, step: Step) -> None:
+    festival.adjust("adjust expire", partial(plan_expiry, claims=festival.claims))
+
+
+@action
+def credit_top_ups(festival: Festival, step: Step) -> None:
+    """The guest reports the top-ups at revoked tills, which their drawers confirm, and which the office lacks."""
+    guest, office, counters = festival.person(step).guest, festival.venue.office, festival.counters
+    paid = [one for one in guest.of(Flow.MONEY) if one.place in festival.truth.cutoffs and one.cents == one.amount > 0]
+    missing = [one for one in paid if not festival.truth.is_trusted(one, office.name)]
+    for deal in missing:
+        if deal.wristband is not None and (card := counters.cards[deal.wristband]) in office.cards.known_cards():
+            same = (
+                one.wristband is deal.wristband and (one.place, one.cents) == (deal.place, deal.cents)
+                for one in missing
+            )
+            key = key_id(festival.venue.enrolled[deal.place].certificate.log_key)
+            if credit := draft_top_up_credit(card, office.cards.account(card), key, deal.cents, sum(same)):
+                festival.story.append(f"Office runs 'cases credit-top-up {deal.wristband.name} {_typed(deal.cents)}'")
+                office.publish(Kind.TOP_UP_CREDIT, credit.encode())
+            deal.seen.append(festival.venue.knowledge.add(office.name))
+
+
+# -- Missing taps ------------------------------------------------------------------------------------------------------
+
+
+@action
+def post_missing_taps(festival: Festival, step: Step) -> None:
+    festival.adjust("adjust missing-taps", plan_missing_taps)
+
+
+def decide_missing_taps(festival: Festival) -> None:
+    """Post the proven taps, and answer truthfully for each wristband that has taps in doubt."""
+    post_missing_taps(festival, Step(""))
+    in_doubt = {
+        one.draft.card for one in plan_missing_taps(festival.office).undecided if one.doubt is not Doubt.IN_SERVICE
+    }
+    for guest, band in festival.wristbands():
+        if festival.counters.cards[band] in in_doubt:
+            _decide(festival, guest, band)
+            Case(festival, guest, band).decide(CaseAction.CREDIT)
+
+
+def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
+    """One verdict, bar and kind of amount apply to the whole wristband. Single gaps can then be rejected."""
+    plan = partial(plan_missing_taps, wristband=festival.number(band))
+    office, taps = festival.venue.office.name, [deal for deal in guest.deals if deal.wristband is band]
+    doubted = [deal for deal in taps if not festival.truth.is_trusted(deal, office)]
+    doubted += (one for one in guest.thefts(band) if one.place in festival.truth.cutoffs and one not in doubted)
+    if any(deal.flow is Flow.FORGERY for deal in doubted):
+        festival.adjust(f"adjust missing-taps {band.name} reject", partial(plan, verdict=Verdict.REJECT))
+        for deal in doubted:
+            deal.is_guessed = True
+        return
+    real = [one for one in doubted if one.states and not one.is_cancelled and not festival.unprovable([one])]
+    if real and all(not one.by_owner and festival.venue.knowledge.knows(office, one.moment) for one in doubted):
+        festival.adjust(f"adjust missing-taps {band.name} reject", partial(plan, verdict=Verdict.REJECT))
+        return
+    places, flows = {deal.place for deal in real}, {deal.flow for deal in real}
+    bar = festival.venue.enrolled[min(places)].certificate if len(places) == 1 else None
+    count_as = CountAs.TICKET if Flow.TICKET in flows else CountAs.SALES if flows == {Flow.GOODS} else CountAs.CASH
+    told = f"adjust missing-taps {band.name} accept --bar {bar and bar.name} --count-as {count_as}"
+    signed = festival.adjust(told, partial(plan, verdict=Verdict.ACCEPT, bar=bar, count_as=count_as))
+    for adjustment in signed.adjustments if signed else ():
+        writes = _writes_of(adjustment, taps)
+        if adjustment.gap == UNFINISHED_TOP_UP:
+            festival.counters.credited.add(festival.counters.deals[adjustment.subject])
+        elif writes and all(deal.is_cancelled for deal in writes):
+            _cancel(festival, adjustment)
+        else:
+            for deal in writes:
+                deal.is_guessed |= deal.is_cancelled
+    if signed and count_as is CountAs.TICKET:
+        _check_ticket(festival, guest, band, real, signed)
+
+
+def _check_ticket(festival: Festival, guest: Guest, band: Wristband, real: list[Deal], signed: AdjustmentPlan) -> None:
+    """Reject a lost load if its ticket has been loaded again, or cancelled."""
+    office = festival.venue.office.name
+    in_service = {one.name for one in festival.venue.readers}
+    known = [
+        x for x in guest.of(Flow.TICKET) if x.place in in_service or festival.venue.knowledge.knows(office, x.moment)
+    ]
+    lost = [one for one in real if one.flow is Flow.TICKET and one not in known]
+    cents, left = sum(one.amount for one in lost), guest.credit - sum(one.amount for one in known) - guest.recovered
+    if left > 0:
+        guest.recovered += min(left, cents)
+    elif lost and lost == real:
+        plan = partial(plan_missing_taps, wristband=festival.number(band), verdict=Verdict.REJECT)
+        festival.adjust(f"adjust missing-taps {band.name} reject", plan)
+    elif lost:
+        for adjustment in (one for one in signed.adjustments if one.top_ups_minor > 0):
+            _cancel(festival, adjustment)
+    credits_ = [one for one in real if one.amount > 0 or one.flow is Flow.TICKET]
+    if lost and (0 < left < cents or any(one.flow is not Flow.TICKET or one.amount < 0 for one in credits_)):
+        for deal in credits_:
+            deal.is_guessed = True
+
+
+def _writes_of(adjustment: ManagerAdjustment, taps: list[Deal]) -> list[Deal]:
+    """Return the writes of the gap that an adjustment fills."""
+    written = {record_hash(one.states[-1].data[:RECORD_BYTES])[:HASH_PREFIX_BYTES]: one for one in taps if one.states}
+    deal, writes = written.get(adjustment.subject), []
+    while deal is not None and adjustment.gap is not None and deal.states[-1].writes >= adjustment.gap.first_seq:
+        writes.append(deal)
+        deal = deal.previous
+    return writes

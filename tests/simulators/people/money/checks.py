@@ -1,0 +1,234 @@
+"""The assertions, which compare what the product shows with the ground truth (docs/SIMULATOR.md)."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from functools import cache
+from typing import Final
+
+from click.testing import CliRunner
+
+from gateway.guest_page.statement import GuestLedger
+from gateway.office.commands.exposure import exposure
+from gateway.settlement.accounting.drawers import register_drawers
+from gateway.settlement.reports.summary import closing_summary
+from mesh.office.tickets.books import Fate, TicketBooks
+from mesh.office.tickets.exposure import ticket_exposure
+from mesh.office.traders.figures import amount_due
+from mesh.office.traders.statement import Contents
+from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.payable import Hold
+from mesh.payments.views.wristbands.cases import find_cases
+from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossReason
+from reader.tap.events import Balance, Red
+from reader.wristbands.authorisation import DeclineReason
+from tests.simulators.people.money import shop
+from tests.simulators.people.money.counter import Person
+from tests.simulators.people.money.festival import Assertion, Festival
+from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, euros, margin, total
+from tests.simulators.people.venue import PER_TAP_CAP, Layout
+
+_BLOCKED: Final = {DeclineReason.HELD, DeclineReason.COPY, DeclineReason.OLDER_STATE}
+_MUST_BE_ZERO: Final = (
+    "owed_minor",
+    "uncharged_credit_minor",
+    "suspense_minor",
+    "difference_minor",
+    "pending_minor",
+    "has_unattributed",
+)
+
+
+@cache
+def printed_exposure(layout: Layout, wristbands: int) -> int:
+    """Return what `tapmesh exposure` prints for so many copied wristbands, without reimbursements."""
+    options = f"--zone main={layout.tills + layout.bars} --tills {layout.tills} --wristbands {wristbands} --json"
+    limits = f"--per-tap-cap {PER_TAP_CAP // 100} --ceiling {layout.ceiling // 100}"
+    result = CliRunner().invoke(exposure, f"{options} {limits}", catch_exceptions=False)
+    return int(json.loads(result.stdout)["exposure_minor"])
+
+
+# -- At any time -------------------------------------------------------------------------------------------------------
+
+
+def check_readers(festival: Festival, person: Person) -> None:
+    """Compare the office with each connected reader, unless the wristband shows a tap that no device has read."""
+    venue = festival.venue
+    if not person.is_owner or not person.chips or (last := (chip := person.chips[-1]).last_deal) is None:
+        return
+    is_known = venue.knowledge.knows(venue.office.name, last.moment)
+    if not is_known and not any(venue.knowledge.knows(venue.office.name, moment) for moment in last.seen):
+        return
+    payable, on_chip = festival.payable(chip.wristband), decode_record(chip.state.data[:RECORD_BYTES]).balance
+    owed, writes = payable.amount_minor + payable.held_back_minor, [last]
+    while writes[-1].previous is not None:
+        writes.append(writes[-1].previous)
+    # A reader goes by the wristband and its offline limits where the office cannot count on a tap's entry.
+    taps = (one for one in person.guest.deals if one.wristband is chip.wristband and one.states)
+    doubted = [one for one in taps if one.is_cancelled or not festival.truth.is_trusted(one, venue.office.name)]
+    revoked = [
+        one for one in person.guest.deals if one.wristband is chip.wristband and one.place in festival.truth.cutoffs
+    ]
+    on_copies = sum(one.risk for one in {*doubted, *revoked} if one not in writes)
+    most = min(on_chip, owed + on_copies + sum(max(0, one.amount) for one in doubted if one in writes))
+    least = min(on_chip, owed + sum(min(0, one.amount) for one in doubted if one.is_cancelled or one in revoked))
+    if Hold.PAYOUT_IN_DOUBT in payable.holds:  # A revoked manager's word stops the office, but no reader.
+        most = on_chip
+    for reader in (one for one in venue.readers if not one.zone):
+        if isinstance(screen := reader.preview(chip), Balance):
+            shown, shortfall = screen.balance_minor, screen.account.shortfall_minor
+            holds = least <= shown <= most and shortfall in {0, owed - on_chip}
+            message = (
+                f"{reader.name} shows {euros(shown)} + {euros(shortfall)} for {chip.name}, the office {euros(owed)}"
+            )
+            festival.require(holds, Assertion.BALANCES_AGREE, message)
+
+
+def check_guest_page(festival: Festival) -> None:
+    if not festival.venue.has_uplink:
+        return
+    page = GuestLedger(festival.venue.ledger._rows, festival.venue.office.process.root)
+    for _, band in festival.wristbands():
+        if (statement := page.statement(festival.counters.cards[band])) is not None:
+            payable = festival.payable(band)
+            shown, owed = statement.balance_minor, payable.amount_minor + payable.held_back_minor
+            message = f"for {band.name}, the guest page shows {euros(shown)}, and the office {euros(owed)}"
+            festival.require(shown == owed, Assertion.BALANCES_AGREE, message)
+
+
+# -- Once the logs have met --------------------------------------------------------------------------------------------
+
+
+def check_wristbands(festival: Festival) -> None:
+    venue, trusted = festival.venue, {one.name for one in festival.venue.readers}
+    for guest, band in festival.wristbands():
+        if guest.has_two_histories(band, trusted):
+            sources = HeldCases(festival.office), venue.ledger.reports.cases()
+            has_case = all(any(one.card == festival.counters.cards[band] for one in find_cases(x)) for x in sources)
+            festival.require(has_case, Assertion.CASE_OPENED, f"{band.name} has two histories and no case")
+    for (index, role), person in festival.people.items():
+        check_readers(festival, person)
+        if not role and not festival.people[index, "thief"].chips and len(person.wristbands) == len(person.chips) == 1:
+            screen = venue.readers[-1].preview(person.chips[0])
+            is_blocked = isinstance(screen, Red) and screen.refusal.reason in _BLOCKED
+            festival.require(not is_blocked, Assertion.GUEST_SERVED, f"{person.name}'s only wristband is blocked")
+
+
+# -- At the end --------------------------------------------------------------------------------------------------------
+
+
+def check_books(festival: Festival, statements: Iterable[Contents]) -> None:
+    venue, books = festival.venue, shop.ticket_books(festival)
+    summary, losses = closing_summary(venue.ledger), venue.ledger.reports.losses()
+    reimbursements = venue.ledger.reports.borne_by_venue(limit=1000)
+    for name in _MUST_BE_ZERO:
+        festival.require(not getattr(summary, name), Assertion.BOOKS_CLOSED, f"{name} is {getattr(summary, name)}")
+    festival.require(not summary.finality.is_provisional, Assertion.BOOKS_CLOSED, "the summary is provisional")
+    is_explained = all(one.reason is not LossReason.UNEXPLAINED for one in losses)
+    festival.require(is_explained, Assertion.BOOKS_CLOSED, "a loss is unexplained")
+    all_expired, all_lost = 0, festival.truth.promised_to_traders.total()
+    for guest in festival.truth.guests:
+        cards = {festival.counters.cards[band] for band in guest.wristbands}
+        adjusted = [one.body for one in venue.office.cards.adjustments() if one.body.card in cards]
+        expired = -sum(one.wristband_minor for one in adjusted if one.reason is Reason.EXPIRY)
+        lost = sum(one.amount_minor for one in losses if one.card in cards and one.reason not in TOP_UP_REASONS)
+        lost += guest.borne_for_tills + sum(one.amount_minor for one in reimbursements if one.card in cards)
+        _check_guest(festival, guest, books, expired, lost)
+        charged = (one.venue_cost_minor for one in adjusted if one.reason is Reason.DUPLICATE_CREDIT)
+        _check_loss(festival, guest, forgiven=guest.borne_for_tills + sum(charged))
+        all_expired, all_lost = all_expired + expired, all_lost + lost
+    stated = summary.expired_minor, summary.lost_minor, summary.unloaded_credit_minor
+    items = all_expired, all_lost, books.total(Fate.NEVER_LOADED)
+    message = f"the summary has {stated} expired, lost and not loaded, and its items add up to {items}"
+    festival.require(stated == items, Assertion.DIFFERENCE_NAMED, message)
+    _check_traders(festival, statements)
+    for message in festival.bank.irregularities({guest.name for guest in festival.truth.guests}):
+        festival.require(False, Assertion.FILES_RIGHT, message)
+
+
+def _check_guest(festival: Festival, guest: Guest, books: TicketBooks, expired: int, lost: int) -> None:
+    """The venue has kept or lost exactly what the summary says, and has kept nothing that the guest should have."""
+    doubt = margin(festival.unprovable(guest.deals))
+    unloaded = shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=False) - guest.recovered
+    kept, named = total(guest.deals), f"{euros(expired)} expired, {euros(unloaded)} not loaded and {euros(lost)} lost"
+    message = f"the venue kept {euros(kept)} of {guest.name}'s money, and the summary has {named}; {doubt}"
+    festival.require(expired + unloaded - lost - kept in doubt, Assertion.DIFFERENCE_NAMED, message)
+    excused = guest.unreimbursed(festival.venue.layout.copy_cap) - doubt.low
+    excused += expired * (not guest.claims) + unloaded * any(one.is_till for one in festival.missing)
+    message = f"{guest.name} is still owed {euros(guest.owed)}, of which {euros(excused)} is excused; {named}"
+    festival.require(guest.owed <= excused, Assertion.GUEST_WHOLE, message)
+
+
+def _check_loss(festival: Festival, guest: Guest, forgiven: int) -> None:
+    """Each loss has a cause, and stays within the printed exposure. A manager has written off `forgiven`."""
+    layout, doubt = festival.venue.layout, margin(festival.unprovable(guest.deals)).high
+    loss, retracted = -total(guest.deals), guest.of(Flow.RETRACTION)
+    # The cap does not apply to a thief's taps at a device that is lost or revoked.
+    thefts = (one for one in guest.deals if not one.by_owner)
+    uncapped = -total(one for one in thefts if not festival.truth.is_trusted(one, festival.venue.office.name))
+    granted = guest.promised + guest.reimbursable(layout.copy_cap) + uncapped + doubt
+    # Others must not decline a copy on the word of a revoked device alone.
+    doubted = (one for one in guest.of(Flow.GOODS) if one.place in festival.truth.cutoffs)
+    blind = guest.unforeseeable(guest.deals) + sum(
+        one.risk for one in doubted if one.wristband and one.wristband.is_copied
+    )
+    told = f"the venue lost {euros(loss)} on {guest.name}'s money, and granted {euros(granted)}"
+    festival.require(loss <= granted + blind, Assertion.PAID_ONCE, f"{told}; {euros(blind)} was unforeseeable")
+    if loss > (granted := granted + guest.unforeseeable(retracted)):
+        bound = printed_exposure(layout, len({deal.wristband for deal in guest.deals if deal.wristband}))
+        bound += ticket_exposure(festival.office.views).per_ticket_minor
+        festival.require(loss <= granted + bound, Assertion.LOSS_BOUNDED, f"{told}; the exposure is {euros(bound)}")
+    loads, paid = guest.of(Flow.TICKET), sum(one.cents for one in guest.of(Flow.SHOP) if one.cents > 0)
+    loaded = sum(one.amount for one in loads) - guest.unforeseeable(loads, among=loads)
+    message = (
+        f"{guest.name} paid {euros(paid)}; tills knowingly loaded {euros(loaded)}, and the rest was not safe to refund"
+    )
+    festival.require(loaded + guest.refunded_as_safe <= paid + doubt, Assertion.PAID_ONCE, message)
+    if transfers := guest.of(Flow.BANK):
+        received, due = -total(transfers), max(_due(guest, one, forgiven) for one in transfers) + doubt
+        message = f"the bank paid {euros(received)} to {guest.name}, although the office knew of only {euros(due)}"
+        festival.require(received <= due, Assertion.PAID_ONCE, message)
+
+
+def _due(guest: Guest, transfer: Deal, forgiven: int) -> int:
+    """Return the most that the bank may have paid up to this transfer, given what its office had heard of."""
+    own = [one for one in guest.deals if one.by_owner and not one.is_cancelled and one.begun < transfer.begun]
+    known = [one for one in own if one.amount > 0 or one.moment in transfer.knew or one.flow is Flow.BY_HAND]
+    due = guest.promised + total(one for one in known if one.flow in {Flow.GOODS, Flow.MONEY, Flow.BY_HAND})
+    unnoticed = sum(one.risk for one in guest.of(Flow.RETRACTION) if one.moment not in transfer.knew)
+    loaded = sum(one.amount for one in known if one.flow is Flow.TICKET)
+    # A payout does not make up for a loss that was written off, or for the overdraft of a friend's wristband.
+    forgiven += guest.unforeseeable(own) * (sum(not band.is_replaced for band in guest.wristbands) > 1)
+    spent = sum(-one.cents for one in guest.of(Flow.GOODS, Flow.MONEY, Flow.BY_HAND) if one.cents < 0)
+    return due + min(loaded, guest.imported + unnoticed) + unnoticed + min(forgiven, spent)
+
+
+def _check_traders(festival: Festival, statements: Iterable[Contents]) -> None:
+    """Each reader has a trader of the same name, who keeps the cash and the card payments."""
+    truth, drawers = festival.truth, register_drawers(festival.venue.ledger.reports.takings())
+    for statement in statements:
+        deals, stated = truth.deals_at(statement.trader), amount_due(statement.amounts)
+        due = truth.promised_to_traders[statement.trader] - truth.paid_to_traders[statement.trader] - total(deals)
+        doubt = margin(festival.unprovable(deals)) + _mixed_up(festival, statement.trader)
+        message = f"{statement.trader} is due {euros(due)}, and its statement has {euros(stated)}; {doubt}"
+        festival.require(due - stated in doubt, Assertion.TRADER_PAID, message)
+        festival.require(not statement.is_provisional, Assertion.BOOKS_CLOSED, f"{statement.trader} is provisional")
+    expected = {till.name: till.box_minor for till, _ in drawers}
+    for name in (one.name for one in festival.venue.readers):
+        cash = sum(deal.cash for deal in truth.deals_at(name) if deal.moment)
+        message = f"{name} has rung up {euros(cash)} in cash, and its drawer should have {euros(expected.get(name, 0))}"
+        festival.require(cash == expected.get(name, 0), Assertion.TRADER_PAID, message)
+
+
+def _mixed_up(festival: Festival, device: str) -> Bounds:
+    """A wristband has one verdict and one bar for its missing taps, so several devices' cannot be told apart."""
+    cents, office = 0, festival.venue.office.name
+    for guest, band in festival.wristbands():
+        written = (one for one in guest.deals if one.wristband is band and one.states)
+        missing = [one for one in written if one.is_guessed or not festival.venue.knowledge.knows(office, one.moment)]
+        if {device} < {one.place for one in missing}:
+            cents += sum(abs(one.amount) for one in missing)
+    return Bounds(-cents, cents)

@@ -1,0 +1,119 @@
+"""The end of every history: the manager does what the office asks for, and no guest comes back to a reader."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from mesh.office.adjustments.expiry import plan_restoration
+from mesh.office.payouts.planning import ClaimHold, event_config, plan_run
+from mesh.office.payouts.selection import ClaimStatus, classify_claims
+from mesh.office.tickets.books import Fate
+from mesh.office.traders.accounts import Accounts
+from mesh.office.traders.bar_nights import BarNightReader
+from mesh.office.traders.book import TraderBook
+from mesh.office.traders.statement import Contents
+from mesh.payments.views.wristbands.number import wristband_number
+from tests.simulators.people.money import adjustments, cases, devices, payouts, shop
+from tests.simulators.people.money.counter import Person
+from tests.simulators.people.money.desk import Desk
+from tests.simulators.people.money.festival import Festival
+from tests.simulators.people.money.steps import Step
+from tests.simulators.people.truth import Flow, Wristband
+
+_NO_STEP: Final = Step("")
+_ROUNDS_MAX: Final = 4
+
+
+def gather(festival: Festival) -> None:
+    """Connect every device that is left, and end the event."""
+    venue = festival.venue
+    festival.story.append("-- The closing --")
+    venue.stations[:] = [venue.office, *venue.readers]
+    devices.connect_all(festival, _NO_STEP)
+    devices.unpack(festival, _NO_STEP)
+    for desk in festival.desks.values():
+        desk.is_connected = True
+        desk.interrupt(0, None)
+        desk.sync()
+    festival.counters.attend()
+    shop.import_list(festival, _NO_STEP)
+    devices.end_event(festival, _NO_STEP)
+    festival.counters.attend()
+
+
+def settle(festival: Festival) -> None:
+    """Decide what is open, pay the guests, refund the tickets, and let the rest expire."""
+    venue, desk = festival.venue, Desk(festival.venue.office, festival.venue)
+    venue.stations[:] = [venue.office]  # The readers are packed.
+    festival.bank.rejects_next = ""
+    adjustments.notice_mistakes(festival, _NO_STEP)
+    payouts.reconcile(festival, desk)
+    adjustments.decide_missing_taps(festival)
+    _correct_drawers(festival)
+    for _ in range(_ROUNDS_MAX):
+        cases.decide_open_cases(festival)
+        shop.charge_tickets(festival, _NO_STEP)
+        _follow_up_claims(festival)
+        before = len(festival.bank.transfers)
+        payouts.pay(festival, desk)
+        if not any(one.is_returned for one in festival.bank.transfers[before:]):
+            break
+        payouts.reconcile(festival, desk)
+    adjustments.expire(festival, _NO_STEP)
+    venue.sync()
+    shop.refund_cancelled(festival, _NO_STEP)
+    books = shop.ticket_books(festival)
+    for guest in festival.truth.guests:
+        guest.refunded_as_safe += (cents := shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=True))
+        shop.refund(festival, guest, cents)
+
+
+def _correct_drawers(festival: Festival) -> None:
+    """Correct the missing tills' mistyped top-ups, and their replacements, which were posted as top-ups."""
+    for deal in [deal for deal in festival.mistyped if not festival.unprovable([deal])]:
+        adjustments.correct_top_up(festival, deal)
+    for guest in festival.truth.guests:
+        for deal in guest.of(Flow.MOVE):
+            is_lost = not festival.venue.knowledge.knows(festival.venue.office.name, deal.moment)
+            if is_lost and deal.states and not deal.states[0].writes and not festival.unprovable([deal]):
+                replaced = [band for band in guest.wristbands if band is not deal.wristband]
+                adjustments.repay_till(festival, guest, deal.place, deal.amount, replaced)
+
+
+def _follow_up_claims(festival: Festival) -> None:
+    """Guests claim with each number that was not replaced, and again if the page asks them to."""
+    for held in plan_run(festival.office, festival.claims).held:
+        if ClaimHold.COMPETING in held.reasons or ClaimHold.REPLACED_WRISTBAND in held.reasons:
+            payouts.reject_claims(festival, held.wristband)
+    for person in (one for one in festival.people.values() if one.guest.claims):
+        for band in (band for band in person.wristbands if not band.is_replaced):
+            _claim(festival, person, band)
+    for held in plan_run(festival.office, festival.claims).held:
+        if ClaimHold.UNKNOWN_WRISTBAND in held.reasons:
+            _claim_previous_numbers(festival, held.wristband)
+    for held in plan_run(festival.office, festival.claims).held:
+        if ClaimHold.EXPIRED in held.reasons:
+            festival.adjust("adjust restore", partial(plan_restoration, wristband=wristband_number(held.wristband)))
+
+
+def _claim(festival: Festival, person: Person, band: Wristband) -> None:
+    own = [one for one in festival.claims if one.claim.wristband == festival.counters.cards[band]]
+    statuses = classify_claims(own, festival.payable(band).payouts).values()
+    if {ClaimStatus.ACTIVE, ClaimStatus.COMPETING}.isdisjoint(statuses):
+        payouts.file_claim(festival, band, person.guest.name)
+
+
+def _claim_previous_numbers(festival: Festival, unknown: bytes) -> None:
+    """The office asks about a number that it does not know. It may be a replacement from a lost till."""
+    for person in festival.people.values():
+        if any(festival.counters.cards[band] == unknown for band in person.wristbands):
+            for band in (band for band in person.wristbands if festival.payable(band).amount_minor):
+                _claim(festival, person, band)
+
+
+def trader_statements(festival: Festival) -> list[Contents]:
+    adjustments.assign_traders(festival)
+    office = festival.office
+    accounts = Accounts(BarNightReader(office, str), TraderBook.read(office))
+    return [accounts.contents(account, event_config(office.views)) for account in accounts.traders]

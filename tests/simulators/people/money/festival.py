@@ -1,0 +1,171 @@
+"""The state of one history: its devices, its people, the ground truth, and the register of actions."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from datetime import date
+from enum import IntEnum, auto
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
+
+from mesh.core.chain import KnownHead
+from mesh.core.kinds import Kind, Lane
+from mesh.errors import LocalError
+from mesh.office.adjustments.plan import AdjustmentPlan
+from mesh.office.payouts.planning import entry_reader
+from mesh.office.payouts.selection import StoredClaim
+from mesh.office.tickets.orders import ShopOrders
+from mesh.payments.views.payable import Payable, assess_payable
+from mesh.payments.views.wristbands.number import wristband_number
+from tests.simulators.people.bank import Bank
+from tests.simulators.people.money.counter import Counters, Person
+from tests.simulators.people.money.desk import Desk
+from tests.simulators.people.money.steps import GUESTS, Step
+from tests.simulators.people.money.ticket_till import acknowledge
+from tests.simulators.people.nights.bars import Bar
+from tests.simulators.people.truth import Deal, Guest, Truth, Violation, Wristband
+from tests.simulators.people.venue import Venue
+
+if TYPE_CHECKING:
+    from mesh.payments.views.night.holdings import Holdings
+
+Action: TypeAlias = Callable[["Festival", Step], object]
+_Action = TypeVar("_Action", bound=Action)
+
+STEP_S: Final = 60
+TODAY: Final = date(2031, 7, 14)
+ACTIONS: Final[dict[str, Action]] = {}
+
+
+def action(function: _Action) -> _Action:
+    """Let steps name this function. :mod:`tests.simulators.people.money.table` must then list it."""
+    ACTIONS[function.__name__] = function
+    return function
+
+
+class Assertion(IntEnum):
+    """docs/SIMULATOR.md defines each."""
+
+    GUEST_WHOLE = auto()
+    DIFFERENCE_NAMED = auto()
+    TRADER_PAID = auto()
+    PAID_ONCE = auto()
+    LOSS_BOUNDED = auto()
+    BALANCES_AGREE = auto()
+    BOOKS_CLOSED = auto()
+    CASE_OPENED = auto()
+    GUEST_SERVED = auto()
+    FILES_RIGHT = auto()
+
+    def __str__(self) -> str:
+        return self.name.lower().replace("_", "-")
+
+
+class Position(NamedTuple):
+    """A moment in a device's history, and its last money entry at that moment."""
+
+    moment: int
+    head: KnownHead | None
+
+
+class Release(NamedTuple):
+    """When an office released a payout run, and what it had heard of."""
+
+    moment: int
+    knew: frozenset[int]
+
+
+class Festival:
+    def __init__(self, venue: Venue, seed: int, directory: Path) -> None:
+        self.venue, self.directory, self.rng = venue, directory, random.Random(f"festival {seed}")
+        self.story, self.violations = list[str](), list[Violation]()
+        self.truth, self.bank = Truth(venue.knowledge, GUESTS), Bank()
+        self.counters = Counters(venue, self.truth, seed, self.story)
+        self.people = {
+            (index, role): Person(guest.name + f"'s {role}" * bool(role), guest, is_owner=role != "thief")
+            for index, guest in enumerate(self.truth.guests)
+            for role in ("", "friend", "thief")
+        }
+        self.devices = list(venue.readers)
+        self.positions: dict[Bar, list[Position]] = {}
+        self.resting: list[Bar] = []
+        self.missing: dict[Bar, Position | None] = {}
+        """Lost and stolen devices. A stolen one has the last position at which the manager believes it was safe."""
+        self.mistakes: list[Callable[[], object]] = []
+        """The corrections of the mistakes that nobody has noticed yet."""
+        self.mistyped: dict[Deal, frozenset[int]] = {}
+        self.orders, self.claims = ShopOrders(), list[StoredClaim]()
+        self.desks: dict[int, Desk] = {}
+        self.releases: dict[str, Release] = {}
+        self._note_positions()
+
+    def run(self, step: Step) -> None:
+        ACTIONS[step.action](self, step)
+        self.counters.attend()
+        for till in self.venue.readers:
+            if till.is_till and till.views.tickets.is_used:
+                acknowledge(till)
+        self.venue.sync()
+        self.venue.wait(STEP_S)
+        self._note_positions()
+
+    def _note_positions(self) -> None:
+        for reader in self.venue.readers:
+            earlier = self.positions.setdefault(reader, [Position(0, None)])
+            earlier.append(Position(self.venue.knowledge.now, reader.head(Lane.MONEY) or earlier[-1].head))
+
+    def require(self, holds: object, assertion: Assertion, message: str) -> None:
+        if not holds:
+            self.violations.append(Violation(assertion, message))
+
+    # -- Who and where -------------------------------------------------------------------------------------------------
+
+    def person(self, step: Step) -> Person:
+        return self.people[step.guest, step.role]
+
+    def reader(self, step: Step, *, is_till: bool = False) -> Bar:
+        """Return the step's device, or else the next suitable one."""
+        index = step.device % len(self.devices)
+        ring = (*self.devices[index:], *self.devices[:index])
+        return next(one for one in ring if one in self.venue.readers and (one.is_till or not is_till))
+
+    def till(self, step: Step) -> Bar:
+        return self.reader(step, is_till=True)
+
+    def wristbands(self) -> Iterator[tuple[Guest, Wristband]]:
+        return ((guest, band) for guest in self.truth.guests for band in list(guest.wristbands))
+
+    def number(self, band: Wristband) -> str:
+        return wristband_number(self.counters.cards[band])
+
+    def unprovable(self, deals: Iterable[Deal]) -> list[Deal]:
+        in_service = {one.name for one in self.devices if one not in self.missing}
+        return self.truth.unprovable(deals, self.venue.office.name, in_service)
+
+    # -- The office ----------------------------------------------------------------------------------------------------
+
+    @property
+    def office(self) -> Holdings:
+        return self.venue.office.as_holdings()
+
+    def payable(self, band: Wristband) -> Payable:
+        return assess_payable(self.office.views, self.counters.cards[band], entry_reader(self.office))
+
+    @contextmanager
+    def refusable(self, told: str) -> Iterator[None]:
+        """Enclose a command that the product may refuse."""
+        try:
+            yield
+        except LocalError as error:
+            self.story.append(f"  Refused: {told}: {error}")
+
+    def adjust(self, told: str, draft: Callable[[Holdings], AdjustmentPlan]) -> AdjustmentPlan | None:
+        """Sign a plan, unless the office refuses it. Return it if it has adjustments."""
+        with self.refusable(told):
+            if (plan := draft(self.office)).adjustments:
+                self.story.append(f"Office runs '{told}': posts {[one.amounts for one in plan.adjustments]}")
+                self.venue.publish(Kind.MANAGER_ADJUSTMENT, *(body for _, body in plan.entries))
+                return plan
+        return None

@@ -1,0 +1,111 @@
+"""Draw a history from a seed, run it, and shrink it if it violates an assertion."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from typing import Final
+
+from tests.simulators.people import runner
+from tests.simulators.people.money import checks, closing, coverage
+from tests.simulators.people.money.festival import Festival
+from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
+from tests.simulators.people.money.table import AFTER, DURING, WORDS
+from tests.simulators.people.runner import Outcome, noting_story, open_devices
+from tests.simulators.people.venue import TILL_CAP, Layout, Venue
+
+_AMOUNTS: Final = (2_00, 5_00, 10_00, 30_00, 50_00, 50_00)
+_LAYOUT: Final = Layout(tills=2, bars=1, ceiling=100_00, copy_cap=30_00)
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    steps: tuple[Step, ...]
+    layout: Layout = _LAYOUT
+
+    def __str__(self) -> str:
+        layout = (f" {name}:{value}" for name, value in asdict(self.layout).items() if value != getattr(_LAYOUT, name))
+        return " ".join(map(str, self.steps)) + "".join(layout)
+
+
+def parse_history(text: str) -> History:
+    """Parse steps, and words like `tills:1` that change the layout."""
+    layout = {name: int(value) for name, _, value in (word.partition(":") for word in text.split()) if value}
+    return History(tuple(parse_step(word) for word in text.split() if ":" not in word), replace(_LAYOUT, **layout))
+
+
+def draw_history(seed: int, themes: Sequence[str] = ()) -> History:
+    """Draw up to three nights, and perhaps what follows the end. By default, the themes are drawn too."""
+    rng = random.Random(f"money {seed}")
+    tills, bars = rng.choice(((1, 1), (2, 0), (2, 1), (2, 1), (1, 2), (3, 0)))
+    layout = Layout(tills, bars, rng.choice((50_00, 150_00, TILL_CAP)), rng.choice((30_00, 150_00)))
+    themes = themes or [name for name in DURING if rng.random() < 0.5] or ["guests"]
+    draw = partial(_draw_steps, rng, layout, rng.choice((0.0, 0.1, 0.3)))
+
+    def episode() -> str:
+        return rng.choice(WORDS) if rng.random() < 0.25 else rng.choice(DURING[rng.choice(themes)])
+
+    episodes = [f"{who}top_up={rng.choice((30, 100, 300))}" for who in ("", "Bob.") if rng.random() < 0.9]
+    steps = [parse_step(word, Step("", device=rng.randrange(tills))) for word in episodes]
+    if "tickets" in themes:
+        steps += map(parse_step, ("order_credit=50", "Bob.order_credit=30", "import_list"))
+    for night in range(rng.choice((1, 2, 2, 3))):
+        for one in ["next_night"] * bool(night) + [episode() for _ in range(rng.randint(1, 4))]:
+            steps += draw(one)
+    if rng.random() < 0.4:
+        after = (rng.choice(AFTER) if rng.random() < 0.75 else episode() for _ in range(rng.randint(1, 2)))
+        steps += (step for one in ("end_event claim Bob.claim", *after) for step in draw(one))
+    return History(tuple(steps), layout)
+
+
+def _draw_steps(rng: random.Random, layout: Layout, mishaps: float, episode: str) -> Iterator[Step]:
+    guest, count = rng.randrange(2), layout.tills + layout.bars
+    devices = rng.sample(range(max(2, layout.tills) if rng.random() < 0.6 else count), 2)
+    for word in episode.split():
+        chances = {rng.choice(("b", "d", "a", "")): 1.0, "c": 0.6, "r": 0.3, "x": 0.3}
+        mishap = "".join(key for key, one in chances.items() if rng.random() < one) * (rng.random() < mishaps)
+        drawn = Step("", guest, "", rng.randrange(count), rng.choice(_AMOUNTS), rng.randrange(36), Mishap(mishap))
+        step = parse_step(word, drawn)
+        if rng.random() < 0.95:
+            yield replace(step, device=devices[step.device]) if "@" in word else step
+
+
+def play(festival: Festival, history: History) -> Outcome:
+    """Play a history, up to the first violation. An exception carries the story so far as a note."""
+    festival.story.append(str(history))
+    with noting_story(festival.story):
+        for step in history.steps:
+            festival.run(step)
+            checks.check_readers(festival, festival.person(step))
+            if step.action in {"check_balance", "claim"}:
+                checks.check_guest_page(festival)
+            if festival.violations:
+                return Outcome(festival.story, festival.violations)
+        closing.gather(festival)
+        checks.check_wristbands(festival)
+        checks.check_guest_page(festival)
+        closing.settle(festival)
+        checks.check_books(festival, closing.trader_statements(festival))
+    unprovable = festival.unprovable(deal for guest in festival.truth.guests for deal in guest.deals)
+    features = coverage.reached(festival.venue.office) | ({"unprovable taps"} if unprovable else set())
+    return Outcome(festival.story, festival.violations, dict.fromkeys(features, 1))
+
+
+def run_history(history: History) -> Outcome:
+    with open_devices(Venue, history.layout, 0) as (venue, directory):
+        return play(Festival(venue, 0, directory), history)
+
+
+def _simpler_steps(step: Step) -> list[Step]:
+    plain = replace(step, mishap=NO_MISHAP, choice=0, amount=Step("").amount)
+    simpler = plain, replace(step, mishap=NO_MISHAP), replace(step, choice=0), replace(plain, device=0)
+    return [one for one in dict.fromkeys(simpler) if one != step]
+
+
+def _plain_layout(history: History) -> list[History]:
+    return [replace(history, layout=_LAYOUT)] * (history.layout != _LAYOUT)
+
+
+shrink = partial(runner.shrink, run=run_history, simplify_step=_simpler_steps, simplify_history=_plain_layout)

@@ -1,0 +1,114 @@
+"""The table from which seeds draw, in the notation of :mod:`tests.simulators.people.money.steps`.
+
+Every word is also drawn alone, at any device and at any time. The episodes only make rare combinations likely. Within
+one, the letters stand for different devices, and whatever a word leaves open is drawn.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+DURING: Final = {
+    "guests": (
+        "top_up buy",
+        "buy!ac buy pay_out",
+        "buy!ac buy!ac buy",
+        "top_up!ac buy",
+        "top_up@A void_top_up@A buy",
+        "buy@A void_sale@A",
+        "split_order",
+        "split_order!c check_balance ask_at_till",
+        "refund restart",
+        "never_claim",
+    ),
+    "mistakes": (
+        "mistype_top_up buy notice_mistakes",
+        "debit_wrong_guest partition@A buy@A notice_mistakes check_balance",
+        "give_to_guest buy",
+        "give_to_trader pay_trader",
+        "pay_by_hand buy",
+    ),
+    "clones": (
+        "copy thief.buy buy ask_at_till",
+        "copy partition@A buy@A thief.buy@B connect_all ask_at_office ask_at_till",
+        "copy partition@A buy@A thief.buy@B connect_all ask_at_till",
+        "copy buy!ac buy thief.buy",
+        "copy thief.buy!ac thief.buy buy",
+        "pay_out copy top_up@A!ac thief.buy@A buy",
+        "partition@A copy buy@B=0.1 buy@B=0.1 copy buy@B=0.1 buy@B=0.1 copy spree@A pay_out@B",
+        "pay_out@B!c partition@A copy thief.pay_out@A copy thief.pay_out@B",
+        "copy pay_out@A!x thief.pay_out@B",
+        "copy partition@A pay_out@B lose_wristband ask_at_till@A spree@A",
+        "top_up=300 copy partition@A thief.pay_out@B lose_wristband ask_at_till@A",
+        "partition@A copy thief.pay_out@B copy thief.buy@A lose@B revoke",
+        "pay_out copy top_up@A=30!ac thief.buy@A copy top_up@A=50!ac thief.buy@A buy@A=50",
+    ),
+    "replacements": (
+        "lose_wristband thief.buy ask_at_till ask_at_office",
+        "lose_wristband ask_at_till!ac lose_wristband ask_at_till spree",
+        "partition@A top_up@A lose_wristband ask_at_till@B",
+        "partition@A top_up@A lose_wristband ask_at_till@B thief.buy@A",
+        "partition@A buy@A lose_wristband ask_at_till@B",
+        "partition@A lose_wristband ask_at_till@B thief.buy@A connect_all write_off_cases",
+        "buy@A lose_wristband ask_at_till void_sale@A",
+        "partition@A lose_wristband ask_at_till@A buy@A replace_again@B",
+        "pay_out@A!x lose_wristband ask_at_till@B pay_out@B",
+    ),
+    "networks": ("partition", "connect", "connect_all", "courier", "toggle_uplink", "rest next_night", "unpack"),
+    "lost devices": (
+        "partition@A buy@A lose@A check_balance",
+        "partition@A buy@A buy@A lose@A buy write_off find",
+        "partition@A top_up@A buy@A lose@A check_balance write_off buy post_missing_taps",
+        "partition@A top_up@A!ac lose@A buy",
+        "partition@A pay_out@A lose@A check_balance",
+        "partition@A buy@A lose@A revoke buy find",
+        "partition@A buy@A lose@A revoke buy!acr find top_up",
+        "partition@A top_up@A lose@A revoke credit_top_ups",
+        "partition@A lose_wristband ask_at_till@A lose@A buy",
+        "top_up@A restart@A top_up@A steal@A revoke",
+        "steal forge buy revoke",
+    ),
+    "tickets": (
+        "order_credit import_list load buy load",
+        "load@A void_top_up@A load pay_out",
+        "load@A!ac load@B load@A",
+        "partition@A load@A friend.load@B friend.buy buy@A connect_all friend.pay_out pay_out",
+        "partition@A load@A load@B pay_out@A pay_out@B",
+        "partition@A load@A friend.load@B lose_wristband ask_at_till connect_all charge_tickets buy",
+        "partition@A cancel_credit import_list refund_safe load@A courier@A refund_safe",
+        "load buy cancel_credit refund_cancelled import_list",
+        "partition@A load@A lose@A buy@B write_off load@B",
+    ),
+}
+"""By theme. Each seed leaves some themes out."""
+
+AFTER: Final = (
+    "sign@A export@A export@B",
+    "crash@A sign@A crash@A export@A restore_desk@A sign@A export@A",
+    "overtake@A sign@A overtake@A export@A export@B",
+    "sign@A copy_desk@A overtake@A export@A",
+    "sign@A toggle_desk@B export@A cancel_payouts@B sign@B export@B toggle_desk@B export@B",
+    "toggle_desk@A sign@A export@A sign@B export@B toggle_desk@A export@A",
+    "sign@A export@A returned@A claim sign@A export@A",
+    "sign@A export@A revoke_manager sign@B export@B",
+    "bank_rejects sign@A export@A cancel_payouts@A export@A sign@A export@A",
+    "partition@A top_up@A sign export connect_all",
+    "partition@A buy@A sign@B connect_all export@B",
+    "partition@A sign@B export@B buy@A",
+    "partition@A sign@B export@B lose_wristband ask_at_till@A",
+    "sign@A export@A misstate_transfer claim sign@A export@A",
+    "sign@A export@A misstate_transfer notice_mistakes",
+    "restore_laptop",
+    "expire",
+)
+"""Episodes that need the event to have ended. The others follow the end too."""
+
+WORDS: Final = sorted(
+    {
+        word.partition("@")[0].partition("!")[0]
+        for theme in (*DURING.values(), AFTER)
+        for one in theme
+        for word in one.split()
+    }
+    | {"end_event"}
+)

@@ -1,1 +1,0 @@
-"""The check that follows people after the event, when offices pay their balances to bank accounts."""

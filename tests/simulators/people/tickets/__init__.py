@@ -1,1 +1,0 @@
-"""The check that follows credit from a ticket shop, until it is spent, paid out or refunded."""
