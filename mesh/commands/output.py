@@ -69,9 +69,18 @@ def echo_lines(lines: Iterable[str]) -> None:
         echo(line)
 
 
+def has_terminal() -> bool:
+    return all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout))
+
+
+def is_confirmed(question: str) -> bool:
+    """Ask on a terminal. A script confirms nothing."""
+    return has_terminal() and not is_declined(question)
+
+
 def is_declined(question: str, *, use_stderr: bool = False) -> bool:
     """Ask for confirmation on a terminal, where Ctrl-C and Ctrl-D decline too. Scripts are never asked."""
-    if not all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
+    if not has_terminal():
         return False
     with suppress(click.Abort):
         return not click.confirm(question, err=use_stderr)

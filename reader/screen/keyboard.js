@@ -22,16 +22,18 @@ export function watchKeyboard(app) {
   // Detect a barcode scanner: its keys follow without a pause, and are nothing that the keypad asks for.
   function isScan(text) {
     const digitsMax = !app.about.scans_tickets ? DIGITS_MAX : desk.isOpen ? PIN_DIGITS_MAX : TICKET_CHARS_MIN - 1;
-    return !(TYPABLE[desk.side?.is] ?? new RegExp(`^[0-9]{0,${digitsMax}}([.,][0-9.,]{0,5})?$`)).test(text);
+    return !(TYPABLE[desk.side?.is] ?? new RegExp(`^[0-9]{0,${digitsMax}}([.,]{1,2}[0-9]{0,5})?$`)).test(text);
   }
 
   // Return true if the key belongs to a scan. What the keypad took of it is deleted, and the reader gets all of it.
   function takeScan(event, key) {
     const finished = scan.add(event, key);
-    if (!isScan((finished ?? scan).text)) return false;
+    const { text, hasParts } = finished ?? scan;
+    if (!hasParts && !isScan(text)) return false;
     if (desk.typed && desk.isOpen) desk.showTop();
     else if (desk.typed) desk.clear();
-    if (finished) {
+    if (finished) scan.hasParts = true; // The code may have another line.
+    if (finished && text) {
       desk.close();
       app.scan(finished);
     }

@@ -1,6 +1,7 @@
 // Collects what a barcode scanner types, as text and as keys (reader/screen/ticket_scans.py).
 
 const PAUSE_MS = 1000; // Earlier keys were typed by hand.
+const BURST_MS = 30; // No person types the next key so soon.
 const CHARS_MAX = 512;
 
 // The labels of a US keyboard, without and with Shift. Letters follow from their codes.
@@ -31,22 +32,26 @@ export class Scan {
   text = "";
   keys = "";
   lastMs = 0;
+  hasParts = false; // True once a scanner has typed a space, a tab or a line break. Any part may look like an amount.
 
   clear() {
     this.text = this.keys = "";
+    this.hasParts = false;
   }
 
   // `key` is the event's character. Return the finished scan at Enter, and otherwise null.
   add(event, key) {
-    if (event.timeStamp - this.lastMs > PAUSE_MS) this.clear();
+    const gapMs = event.timeStamp - this.lastMs, isBurst = Math.abs(gapMs) < BURST_MS;
+    if (gapMs > PAUSE_MS || !(this.text || isBurst)) this.clear();
     this.lastMs = event.timeStamp;
-    const { text, keys } = this;
+    const { text, keys, hasParts } = this;
     const character = /^\S$/.test(key) ? key : "";
     const label = labelOf(event) ?? character;
     if (label && keys.length < CHARS_MAX) {
       this.text += /^[!-~]$/.test(character) ? character : "?";
       this.keys += /^[!-~]$/.test(label) ? label : "?";
-    } else if (!["Shift", "CapsLock", "AltGraph", " "].includes(key)) this.clear();
-    return key === "Enter" ? { text, keys } : null;
+    } else if (text && isBurst && [" ", "Tab"].includes(key)) this.hasParts = true;
+    else if (!["Shift", "CapsLock", "AltGraph", " "].includes(key)) this.clear();
+    return key === "Enter" ? { text, keys, hasParts } : null;
   }
 }

@@ -21,9 +21,10 @@ STATUSES = (
     ("", ("x", "2031-07-02", "30,00", "-")),
     ("yes", ("no", "")),
     ("0", ("1",)),
+    ("paid (cash)", ("paid (chargeback)", "paid (50%)", "paid by mistake")),
 )
 """How a shop marks a paid row, and how it marks the others."""
-PRODUCT_HEADINGS = ("Product", "Tarif", "Kategorie", "Description")
+PRODUCT_HEADINGS = ("Product", "Tarif", "Kategorie", "Description", "Ticket type")
 OTHER_COLUMNS = {
     "Name": ("Ann", "Bob", "Paid"),
     "Email": ("ann@example.org", ""),
@@ -42,12 +43,21 @@ def make_list(rng):
     telling = {"status": rng.choice(STATUS_HEADINGS), "shop product": rng.choice(PRODUCT_HEADINGS)}
     telling = {use: heading for use, heading in telling.items() if rng.random() < 0.7}
     extras = rng.sample(sorted(OTHER_COLUMNS), rng.randrange(4))
+    amount_heading = rng.choice(("credit", "Betrag"))
+    if "shop product" in telling and "Name" not in extras and rng.random() < 0.3:
+        telling["shop product"] = "Name"
+    # Under "credit", a column of names or of one ticket type cannot say that the amount is something else.
+    amount_heading = "Price" if telling.get("shop product") in {"Name", "Ticket type"} else amount_heading
+    if "status" in telling and "Quantity" not in extras and rng.random() < 0.2:
+        telling["status"], paid, others = "Quantity", "1", ("-1", "(1)", "0")
     rows, owed, paid_share = [], {}, rng.choice((0, 0.5, 0.99))
     for _ in range(rng.choice((1, 2, 5, 130))):
         code, euros = f"{rng.getrandbits(64):016x}7", rng.randrange(1, 100)
         is_paid = "status" not in telling or rng.random() < paid_share
-        is_credit = "shop product" not in telling or not rows or rng.random() < 0.7
-        cells = {"status": paid if is_paid else rng.choice(others), "shop product": "Credit" if is_credit else "Pass"}
+        is_credit = "shop product" not in telling or rng.random() < 0.7
+        cells = {"status": paid if is_paid else rng.choice(others), "shop product": "Pass"}
+        if is_credit:
+            cells["shop product"] = rng.choice(("Credit", "credit", "CREDIT"))
         rows.append([code, euros, *map(cells.get, telling), *(rng.choice(OTHER_COLUMNS[name]) for name in extras)])
         if is_paid and is_credit:
             owed[ticket_id(KEY, code)] = 100 * euros
@@ -58,11 +68,18 @@ def make_list(rng):
         and not any(row[2] for row in rows)
     ):
         return make_list(rng)  # A column with an unknown heading and no cells says nothing, like an unused "Comment".
-    header = [rng.choice(("ticket code", "Barcode")), rng.choice(("credit", "Betrag")), *telling.values(), *extras]
+    header = [rng.choice(("ticket code", "Barcode")), amount_heading, *telling.values(), *extras]
     order, file = rng.sample(range(len(header)), len(header)), io.StringIO()
     csv.writer(file, delimiter=rng.choice(",;\t")).writerows([row[index] for index in order] for row in (header, *rows))
     uses = {"ABCDEFGH"[order.index(index)]: use for index, use in enumerate(telling, 2)}
     return file.getvalue().encode(), owed, uses, paid
+
+
+def raised(views, shop):
+    """Import as an organiser who chooses the credit, if the list offers products."""
+    if shop.products and "credit" not in map(str.lower, shop.products):
+        return {}
+    return plan_import(views, shop, ShopOrders(), ["Credit"] if shop.products else []).raised
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(200)))
@@ -72,7 +89,7 @@ def test_only_paid_credit_raises_a_balance(seed):
         data, owed, uses, paid = make_list(rng)
         try:
             shop = read_shop_list(data, KEY)
-            assert plan_import(views, shop, ShopOrders(), ["Credit"]).raised.items() <= owed.items(), data
+            assert raised(views, shop).items() <= owed.items(), data
             columns, unasked = shop.columns, unasked + 1
         except BadShopList as refusal:
             columns = refusal.columns or shop.columns
@@ -84,5 +101,5 @@ def test_only_paid_credit_raises_a_balance(seed):
         shop = read_shop_list(data, KEY, choices.items())
         if "status" in choices.values():
             shop = shop.with_paid({paid} & shop.statuses.keys())
-        assert plan_import(views, shop, ShopOrders(), ["Credit"]).raised == owed, data
+        assert raised(views, shop) == owed, data
     assert unasked

@@ -10,7 +10,9 @@ import shlex
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from gateway.office.commands.tickets import tickets
 from mesh.core.kinds import Kind
 from mesh.payments.service.night import open_holdings
 from tests.support.browser.chromium import Chromium
@@ -295,6 +297,15 @@ def test_command_shows_the_columns_and_takes_the_choices_each_time(tmp_path, sta
     refused = run(TAPMESH, *command, "--amount-column=D")
     assert refused.returncode and "'Validé', 'Remboursé'" in refused.stderr and "--ignore-column" in refused.stderr
     assert "172754126" not in refused.stderr + json.dumps(result)
+
+
+def test_terminal_asks_about_an_unread_column_and_an_unknown_status(tmp_path, stack, monkeypatch):
+    office, _ = open_event(tmp_path, stack)
+    (path := tmp_path / "shop.csv").write_text("code,credit,status,Notes\nk7m2x9q4w8z3,50,ok,vegan", "ascii")
+    monkeypatch.setattr("mesh.commands.output.has_terminal", lambda: True)
+    command = ["import", str(path), "--venue", str(office), "--no-mdns", "--interface", HOST, "--dry-run"]
+    for answers, is_read in (("n\n", False), ("y\nn\n", False), ("y\ny\n", True)):
+        assert ("EUR 50.00" in CliRunner().invoke(tickets, command, input=answers).output) == is_read
 
 
 def test_office_page_asks_for_the_columns_and_values_of_a_foreign_list(tmp_path, stack):

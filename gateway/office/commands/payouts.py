@@ -25,7 +25,7 @@ from gateway.office.text.claims import fetched_text
 from mesh.commands.inspection import print_json
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
 from mesh.commands.options import FILE, decimal_comma_option, json_option, venue_option
-from mesh.commands.output import echo, echo_lines, is_declined
+from mesh.commands.output import echo, echo_lines, is_confirmed, is_declined
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
 from mesh.errors import LocalError
@@ -234,9 +234,14 @@ def list_command(name: str | None, venue: Path, *, as_json: bool) -> None:
 @click.argument("payment_ids", metavar="[PAYMENT_ID]...", nargs=-1)
 @venue_option
 @click.option("--from", "file", type=FILE, help="A camt statement, also zipped, or a list of payment ids.")
+@click.option(
+    "--all-returned", is_flag=True, help="State that every row in the list came back, if it does not show that."
+)
 @dry_run_option
 @network_options
-def returned(payment_ids: tuple[str, ...], venue: Path, file: Path | None, *, dry_run: bool, **network: Any) -> None:
+def returned(
+    payment_ids: tuple[str, ...], venue: Path, file: Path | None, *, all_returned: bool, dry_run: bool, **network: Any
+) -> None:
     """Record transfers that the bank has returned.
 
     Import your bank statement as camt.052, camt.053 or camt.054. Or, once it shows the money, give the transfer's
@@ -247,7 +252,10 @@ def returned(payment_ids: tuple[str, ...], venue: Path, file: Path | None, *, dr
     reported: Sequence[str | Return] = payment_ids
     if file is not None:
         data = read_list_file(file, csv_bytes_max=STATEMENT_BYTES_MAX, meaning="the statement or list of returns")
-        reported = read_returns(data, ImportDialogue().note)
+        question = "Unclear: {}.\nDoes your bank statement show that every row came back?"
+        reported = read_returns(
+            data, ImportDialogue().note, lambda doubts: all_returned or is_confirmed(question.format(doubts))
+        )
     is_reached = _fetch_entries(venue, network)
     office = _connect(venue, **network)
     returns = record_returns(office, reported, lambda one: _review(reports.returns_preview(one), dry_run))

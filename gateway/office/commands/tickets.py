@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -16,19 +16,26 @@ from gateway.office.text.adjustments import table_lines
 from mesh.commands.inspection import print_json
 from mesh.commands.list_import import NotConfirmed, read_list_file
 from mesh.commands.options import FILE, json_option, venue_option
-from mesh.commands.output import echo, echo_lines, is_declined
+from mesh.commands.output import echo, echo_lines, is_confirmed, is_declined
 from mesh.limits import TICKET_FILE_BYTES_MAX
+from mesh.office.spreadsheets.grid import quoted
 from mesh.office.tickets.books import TicketBooks, load_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import ImportPlan, import_credit
-from mesh.office.tickets.shop_columns import CODE, IGNORED
-from mesh.office.tickets.shop_list import BadShopList, ShopList, read_shop_list
+from mesh.office.tickets.shop_columns import CODE, IGNORED, UNCLEAR, mask_codes
+from mesh.office.tickets.shop_list import BadShopList, ShopList, Status, read_shop_list
 from mesh.office.venue import read_config
 from mesh.payments.formats.csv_export import encode_csv
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.files import write_new_file
 
-_COLUMN_OPTIONS: Final = {"code": CODE, "amount": "credit", "status": "status", "product": "shop product"}
+_COLUMN_OPTIONS: Final = {
+    "code": CODE,
+    "amount": "credit",
+    "status": "status",
+    "product": "shop product",
+    "blocked": "blocked",
+}
 
 
 @click.group()
@@ -52,6 +59,7 @@ def tickets() -> None:
 @click.option("--amount-column", metavar="COLUMN", help="The column with the credit.")
 @click.option("--status-column", metavar="COLUMN", help="The column that says whether a row is paid.")
 @click.option("--product-column", metavar="COLUMN", help="The column that says what was bought.")
+@click.option("--blocked-column", metavar="COLUMN", help="The column that says yes if a row is refunded or blocked.")
 @click.option("--ignore-column", metavar="COLUMN", multiple=True, help="A column that does not matter. Repeatable.")
 @click.option("--withdraw-absent", is_flag=True, help="Also withdraw the credit that FILE does not list.")
 @signing_options
@@ -74,12 +82,19 @@ def import_command(
     """
     choices = [(one, use) for name, use in _COLUMN_OPTIONS.items() if (one := options.pop(f"{name}_column"))]
     choices += [(one, IGNORED) for one in options.pop("ignore_column")]
-    shop = _read_list(file, venue, choices)
+    ask = (lambda _: False) if yes or as_json else is_confirmed
+    shop = _read_list(file, venue, choices, ask)
+    if not paid and (unknown := sorted(value for value, status in shop.statuses.items() if status is None)):
+        known = [value for value, status in shop.statuses.items() if status is Status.PAID]
+        if ask(f"Do all these statuses mean paid: {', '.join(quoted(mask_codes(one)) for one in unknown)}?"):
+            paid = *known, *unknown
     shop = shop.with_paid(paid) if paid else shop
 
     def report(plan: ImportPlan, *, is_signed: bool) -> None:
         if as_json:
-            columns = list(map(asdict, shop.columns))
+            columns = [
+                {key: getattr(one, key) for key in ("letters", "heading", "use", "samples")} for one in shop.columns
+            ]
             print_json({**text.plan_document(plan), "columns": columns, "is_signed": is_signed and plan.has_changes})
         else:
             echo(text.imported_text(plan) if is_signed else "Preview: nothing was signed.")
@@ -101,14 +116,19 @@ def import_command(
     decide_and_publish(venue, options, decide)
 
 
-def _read_list(file: Path, venue: Path, choices: list[tuple[str, str]]) -> ShopList:
+def _read_list(file: Path, venue: Path, choices: list[tuple[str, str]], ask: Callable[[str], bool]) -> ShopList:
     data = read_list_file(file, csv_bytes_max=TICKET_FILE_BYTES_MAX, meaning="the ticket shop's list")
     try:
         return read_shop_list(data, read_config(venue).card_id_key, choices)
     except BadShopList as error:
         for line in table_lines(text.column_tables(error.columns), ()):
             click.echo(line, err=True)
-        raise
+        unclear = [one.letters for one in error.columns if one.use == UNCLEAR]
+        question = "Can column {} be ignored, because it marks no refunds, quantities or other products?"
+        has_required = {one.use for one in error.columns} >= {CODE, "credit"}
+        if not (has_required and unclear and all(ask(question.format(one)) for one in unclear)):
+            raise
+    return _read_list(file, venue, [*choices, *((one, IGNORED) for one in unclear)], ask)
 
 
 def _read_books(venue: Path) -> TicketBooks:

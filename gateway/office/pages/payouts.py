@@ -157,7 +157,8 @@ def returned(form: Submission) -> Done:
     notes = list[str]()
     reported: Sequence[str | Return] = [form.text("payment")]
     if not form.flag("payment"):
-        reported = read_returns(form.upload("list", csv_bytes_max=STATEMENT_BYTES_MAX), notes.append)
+        data = form.upload("list", csv_bytes_max=STATEMENT_BYTES_MAX)
+        reported = read_returns(data, notes.append, lambda _: form.flag("all_returned"))
     returns = record_returns(_office(form), reported, review)
     closing = ["The guests of returned transfers can claim again."] if returns.payouts(Outcome.NEW) else notes
     return Done(*reports.return_lines(returns), *closing)

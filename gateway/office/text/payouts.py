@@ -97,16 +97,19 @@ _WHOLE_RUN_WARNING: Final = (
     "to claim again. If the money has not come back, these guests can be paid twice."
 )
 _BY_ID: Final = "If the transfer did come back, record it by its payment id."
+_REVERSED: Final = "If you recorded such a return, correct it to paid now, or the next run can pay the guest twice."
 _OUTCOMES: Final = {
     Outcome.NEW: ("returned", "Returned transfers", ""),
     Outcome.KNOWN: ("already recorded", "Already recorded", ""),
     Outcome.OTHER_AMOUNT: ("amount credited: {}", "Not recorded, because of a fee or another amount", _BY_ID),
+    Outcome.PENDING: ("pending", "Not recorded, because they are pending", "Import a later statement."),
+    Outcome.UNMARKED: ("other credit: {}", "Not marked as returns", "Ask your bank: the guest may have sent this."),
     Outcome.CORRECTED: ("corrected to paid", "Not recorded, because you corrected them to paid", _BY_ID),
     Outcome.CANCELLED: ("cancelled", "Already cancelled", "Check that the bank has paid no transfer of their file."),
-    Outcome.REVERSED: ("credit reversed", "Reversed by the bank", "If you recorded such a return, correct it to paid."),
+    Outcome.REVERSED: ("credit reversed", "Reversed by the bank", _REVERSED),
 }
 """The result in a row, the label of the count, and advice."""
-_NO_RETURNS: Final = "The statement has no returned transfers of this event."
+_NO_RETURNS: Final = "No credit in the statement names a transfer of this event."
 
 
 class Preview(NamedTuple):
@@ -259,7 +262,7 @@ def returns_preview(returns: Returns) -> Preview:
             returns.currency.format(payout.body.amount_minor),
             report.reason or "not stated",
             _OUTCOMES[outcome][0].format(
-                f"{report.currency} {report.amounts[0]}".strip() if report.amounts else "none"
+                f"{report.currency} {report.amounts[0]}".strip() if report.amounts else "not stated"
             ),
         )
         for payout, (outcome, report) in returns.matches.items()

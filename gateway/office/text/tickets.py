@@ -58,7 +58,7 @@ def plan_notes(plan: ImportPlan) -> Iterator[str]:
         amount = plan.currency.format(plan.restored.amount_minor)
         yield Caution(f"Warning: {amount} of the credit to add was withdrawn earlier. Is this the newest export?")
     if plan.cancelled:
-        yield Caution("Warning: credit that is already loaded stays on its wristband. Do not refund it in the shop.")
+        yield Caution("Warning: importing does not deduct credit that is already loaded. Do not refund it in the shop.")
 
 
 def absent_text(plan: ImportPlan) -> Iterator[str]:

@@ -18,7 +18,7 @@ from xml.parsers import expat
 from mesh.errors import LocalError
 from mesh.limits import STATEMENT_BYTES_MAX, STATEMENT_FILES_MAX, STATEMENT_TAGS_MAX
 from mesh.office.payouts.returns import Return
-from mesh.office.spreadsheets.grid import Note
+from mesh.office.spreadsheets.grid import Note, quoted
 
 RETURN_REASONS: Final = {
     "AC01": "wrong account number",
@@ -35,14 +35,16 @@ RETURN_REASONS: Final = {
     "RR04": "regulatory reason",
 }
 """The usual codes of ISO 20022 for a returned credit transfer."""
+PAYMENT_ID: Final = re.compile(r"(?<![0-9a-f])[0-9a-f]{32}(?![0-9a-f])", re.IGNORECASE)
 DOWNLOAD_CAMT: Final = "download the statement from your bank as camt.053 (XML)"
 _TOO_LARGE: Final = "the statement is too large: download a shorter period, without the day of the transfers"
 _XML: Final = re.compile(rb"[\xef\xbb\xbf\xfe\xff\x00\s]{0,64}<")
 _AMOUNT: Final = re.compile(r"\+?[0-9]{1,18}(?:\.[0-9]{0,18})?")
+_FREE_TEXT: Final = ("Ustrd", "AddtlInf", "AddtlTxInf", "AddtlNtryInf")
 _REASON_CHARS_MAX: Final = 105
 
 
-def find_documents(data: bytes) -> list[bytes] | None:
+def find_documents(data: bytes, note: Note) -> list[bytes] | None:
     """Return the XML documents of a file or zip archive, or None if it is a text file or a workbook."""
     if not data.startswith(b"PK"):
         return [data] if _XML.match(data) else None
@@ -52,47 +54,65 @@ def find_documents(data: bytes) -> list[bytes] | None:
         with zipfile.ZipFile(io.BytesIO(data)) as archive:
             if {"[content_types].xml", "mimetype"} & {name.lower() for name in archive.namelist()}:
                 return None
-            members = [one for one in archive.infolist() if re.search(r"(?i)(?:^|/)[^./][^/]*\.xml$", one.filename)]
+            files = [one for one in archive.infolist() if re.search(r"(?:^|/)[^./][^/]*$", one.filename)]
+            members = [one for one in files if one.filename.lower().endswith(".xml")]
             if sum(member.file_size for member in members) > STATEMENT_BYTES_MAX:
                 raise LocalError(_TOO_LARGE)
             if not members or any(one.compress_type > zipfile.ZIP_DEFLATED for one in members):  # Others are unbounded.
                 raise LocalError(f"the archive has no XML files that can be unpacked: unpack it, or {DOWNLOAD_CAMT}")
+            for name in (one.filename for one in files if one not in members):
+                if not name.lower().endswith(".pdf"):
+                    raise LocalError(f"{quoted(name)} may have returns too: unpack the archive, and import each file")
+                note(f"{quoted(name)} is not read.")
             return [archive.open(member).read(member.file_size + 1) for member in members]
     except (zipfile.BadZipFile, zlib.error, ArithmeticError, EOFError, RuntimeError, ValueError) as error:
         raise LocalError("the file is damaged, or protected by a password: unpack it, or get it again") from error
 
 
 def read_statements(documents: Sequence[bytes], note: Note) -> list[Return]:
-    """Return the booked credits that have an end-to-end id. Raises `LocalError`."""
+    """Return the credits, and the reversals of credits, that have a reference. Raises `LocalError`."""
     if sum(document.count(b"<") for document in documents) > STATEMENT_TAGS_MAX:
         raise LocalError(_TOO_LARGE)
-    credited, reversed_ids, without_id = list[Return](), set[str](), 0
+    reports, without_id = list[Return](), 0
     for entry in (entry for document in documents for entry in _parse(document).iter("Ntry")):
-        direction = _text(entry, "CdtDbtInd") if "BOOK" in {_text(entry, "Sts"), _text(entry, "Sts/Cd")} else ""
-        if direction == "CRDT":
-            credited += (found := list(_transactions(entry, direction)))
-            without_id += not found
-        elif direction == "DBIT" and _text(entry, "RvslInd") in {"true", "1"}:
-            reversed_ids.update(one.payment for one in _transactions(entry, direction))
+        direction = _text(entry, "CdtDbtInd")
+        if direction == "CRDT" or _text(entry, "RvslInd") in {"true", "1"}:
+            for found in _transactions(entry, direction):
+                reports += found
+                without_id += not found
     if without_id:
-        note(f"Credits without a reference are skipped: {without_id:,}. If they are batches, import their camt.054.")
-    return [one._replace(is_reversed=one.payment in reversed_ids) for one in credited]
+        advice = "If they are batches, import their camt.054. Record a return among them by its payment id"
+        note(f"Credits and reversals without a payment id are skipped: {without_id:,}. {advice}.")
+    return reports
 
 
-def _transactions(entry: Element, direction: str) -> Iterator[Return]:
-    """An entry's own amount is what reached the account, after any fee. A batch has only its details' amounts."""
-    details = entry.findall("NtryDtls/TxDtls") or entry.findall("TxDtls")  # The latter is version 1.
+def _transactions(entry: Element, direction: str) -> Iterator[list[Return]]:
+    """Yield a report for each payment id that a transaction names."""
+    details = entry.findall("NtryDtls/TxDtls") or entry.findall("TxDtls") or [entry]  # The second is version 1.
     is_batch = len(details) > 1 or _text(entry, "NtryDtls/Btch/NbOfTxs").lstrip("0") not in {"", "1"}
-    for detail in details:
-        if (payment := _text(detail, "Refs/EndToEndId")) and _text(detail, "CdtDbtInd") in {"", direction}:
-            stated = (
-                [*detail.findall("Amt"), *detail.findall("AmtDtls/TxAmt/Amt")] if is_batch else entry.findall("Amt")
-            )
-            currency, amount = (stated[0].get("Ccy", "?"), _text(stated[0], ".")) if stated else ("", "")
-            amounts = [Decimal(amount)] if _AMOUNT.fullmatch(amount) else []
-            code = _text(detail, "RtrInf/*/Cd") or _text(detail, "RtrInf/*/Prtry")
-            reason = f"{code} {RETURN_REASONS.get(code) or _text(detail, 'RtrInf/AddtlInf')}".strip()
-            yield Return(payment.lower(), amounts, _printable(currency), _printable(reason), in_statement=True)
+    is_booked = "BOOK" in {_text(entry, "Sts"), _text(entry, "Sts/Cd")}
+    # An entry's own amount is what reached the account. The instructed amounts did so only if no fee is missing.
+    paths, instructed = ["Amt", "AmtDtls/TxAmt/Amt"], "AmtDtls/InstdAmt/Amt"
+    if [sum(amount for one in details for amount in _amounts(one.find(instructed)))] == _amounts(entry.find("Amt")):
+        paths.append(instructed)
+    for detail in (one for one in details if _text(one, "CdtDbtInd") in {"", direction}):
+        source = detail if is_batch else entry
+        stated = next((one for path in paths for one in source.findall(path)), Element("Amt"))
+        code = _text(detail, "RtrInf/*/Cd") or _text(detail, "RtrInf/*/Prtry")
+        reason = f"{code} {RETURN_REASONS.get(code) or _text(detail, 'RtrInf/AddtlInf')}".strip()
+        report = Return("", _amounts(stated), _printable(stated.get("Ccy", "?")), _printable(reason), in_statement=True)
+        report = report._replace(is_reversal=direction != "CRDT", is_pending=not is_booked)
+        ids = set(PAYMENT_ID.findall(_text(detail, "Refs/EndToEndId").lower()))
+        text = " ".join(_text(one, ".") for one in source.iter() if one.tag in _FREE_TEXT)
+        quoted_ids = set(PAYMENT_ID.findall(text.lower())) - ids
+        is_marked = detail.find("RtrInf") is not None and len(ids or quoted_ids) == 1
+        yield [report._replace(payment=one, is_marked=is_marked) for one in ids] + [
+            report._replace(payment=one, is_marked=is_marked and not ids, is_quoted=True) for one in sorted(quoted_ids)
+        ]
+
+
+def _amounts(element: Element | None) -> list[Decimal]:
+    return [Decimal(text)] if element is not None and _AMOUNT.fullmatch(text := _text(element, ".")) else []
 
 
 def _parse(document: bytes) -> Element:

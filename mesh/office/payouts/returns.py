@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import PayoutRefused, select_by_id
 from mesh.payments.entries.bank_payout import PayoutMethod
-from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.currency import CURRENCY_SYMBOLS, Currency
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
@@ -28,8 +28,13 @@ class Return(NamedTuple):
     reason: str = ""
     in_statement: bool = False
     """A statement has other people's references too, and always needs an amount."""
-    is_reversed: bool = False
-    """True if the bank has taken the credit back."""
+    is_reversal: bool = False
+    """True for the debit with which the bank takes a credit back."""
+    is_pending: bool = False
+    is_marked: bool = True
+    """False if a statement does not say that the credit is a return."""
+    is_quoted: bool = False
+    """True if the id is only in free text, where anyone can write it."""
 
 
 class Outcome(IntEnum):
@@ -41,6 +46,8 @@ class Outcome(IntEnum):
     CORRECTED = auto()
     NEW = auto()
     OTHER_AMOUNT = auto()
+    PENDING = auto()
+    UNMARKED = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,12 +88,17 @@ def _select(known: Mapping[bytes, SignedPayout], text: str) -> SignedPayout:
 
 def _judge(payout: SignedPayout, report: Return, currency: Currency, *, is_typed: bool) -> Outcome:
     """Another amount may be due to a fee, but a guest can also send a cent with the reference."""
-    if report.is_reversed and (payout.state is PayoutState.RETURNED or not payout.correction):
+    if report.is_reversal and (payout.state is PayoutState.RETURNED or not payout.correction):
         return Outcome.REVERSED
     if payout.is_reversed:
         return Outcome.KNOWN if payout.state is PayoutState.RETURNED else Outcome.CANCELLED
     if payout.correction and not is_typed:
         return Outcome.CORRECTED
+    if report.is_pending:
+        return Outcome.PENDING
     amount = Decimal(payout.body.amount_minor).scaleb(-currency.exponent)
-    agrees = amount in report.amounts and report.currency in {"", currency.code}
+    names = {currency.code, *map(str.upper, CURRENCY_SYMBOLS.get(currency.code, ()))}
+    agrees = amount in report.amounts and names.issuperset(report.currency.split())
+    if not report.is_marked and (report.is_quoted or (report.amounts and not agrees)):
+        return Outcome.UNMARKED
     return Outcome.NEW if agrees or not (report.amounts or report.in_statement) else Outcome.OTHER_AMOUNT

@@ -147,7 +147,7 @@ def plan_import(
     absent = {ticket for ticket in published.keys() - codes.keys() if published[ticket].amount_minor}
     if absent and (new := plan.raised.keys() - published.keys()):
         at_risk = {ticket for ticket in absent if not withdraw_absent or views.tickets.credit(ticket).loaded_minor}
-        _refuse_untraced_splits(shop, orders, at_risk, new)
+        _refuse_untraced_splits(orders, at_risk, new)
         notes.append(_explain_unmatched(absent <= places.keys(), withdraw_absent=withdraw_absent))
     for ticket in absent:
         comparison.compare(published[ticket], ListedCredit(Place("", "")), has_statuses=True)
@@ -190,12 +190,11 @@ def _explain_unmatched(knows_orders: bool, *, withdraw_absent: bool) -> str:
     )
 
 
-def _refuse_untraced_splits(shop: ShopList, orders: ShopOrders, absent: set[bytes], new: set[bytes]) -> None:
-    """Stop if a ticket of unknown identity has left its order, and a new one has its number, as after a split."""
+def _refuse_untraced_splits(orders: ShopOrders, absent: set[bytes], new: set[bytes]) -> None:
+    """Stop if a ticket of unknown identity is absent, and a new one has its number, as after a split."""
     numbers = {orders.place_of(ticket).position for ticket in new & orders.identities.keys()}
-    listed = {row.place.order for row in shop.rows}
     places = map(orders.place_of, absent - orders.identities.keys())
-    if left := sorted("-".join(one) for one in places if all(one) and one.order in listed and one.position in numbers):
+    if left := sorted("-".join(one) for one in places if all(one) and one.position in numbers):
         raise BadShopList(
             f"{format_list(left, PROBLEMS_SHOWN_MAX)} may have been split off into another order, whose credit would "
             "then load again. First import an export that has the position, even as cancelled, with its "

@@ -7,7 +7,7 @@ A column that is not read may mark refunds or other products, so it needs a deci
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -30,10 +30,13 @@ _PRETIX: Final = (
     """secret du billet, prix, code de commande, id de la position, add-on à la position id, produit, id produit,
     statut, bloqué, id pseudonyme""",
 )
-"""The headings of `USES` in each language. The last may have been deleted with the personal data."""
-_DETAILS: Final = ("order detail", "first name", "last name", "email", "address")
+"""The headings of `USES` in each language."""
+_DISPENSABLE: Final = ("product id", "blocked", "pseudonym")
+_DETAILS: Final = ("order detail", "first name", "last name", "email", "address", "row number")
+_CREDIT_HEADING: Final = re.compile("credit|guthaben|top ?up|aufladung|recharge")
 _SAMPLES_MAX: Final = 3
-_POSSIBLE_CODE: Final = re.compile(rf"(?=\S*[0-9])\S{{{CODE_CHARS_MIN},}}|\S{{24,}}|\b[a-z]{{16,}}")
+DATE: Final = r"[0-9]{1,4}([-./])[0-9]{1,2}\1[0-9]{2,4}(?:T.+)?"
+POSSIBLE_CODE: Final = re.compile(rf"(?=\S*[0-9])\S{{{CODE_CHARS_MIN},}}|\S{{24,}}|\b[a-z]{{16,}}")
 
 
 @dataclass(slots=True)
@@ -44,6 +47,8 @@ class Column:
     """One of `USES`, `IGNORED` or `UNCLEAR`."""
     samples: list[str] = field(default_factory=list)
     """The first different cells."""
+    counts_rows: bool = True
+    """True while the cells are 1, 2, 3 and so on."""
 
 
 def mask_codes(text: str) -> str:
@@ -52,7 +57,7 @@ def mask_codes(text: str) -> str:
     >>> mask_codes("see k7m2x9q4w8z3")
     'see k7m...'
     """
-    return _POSSIBLE_CODE.sub(lambda code: f"{code[0][:3]}...", text)
+    return POSSIBLE_CODE.sub(lambda code: code[0] if re.fullmatch(DATE, code[0]) else f"{code[0][:3]}...", text)
 
 
 def match_pretix(names: Sequence[str]) -> dict[str, int]:
@@ -60,7 +65,7 @@ def match_pretix(names: Sequence[str]) -> dict[str, int]:
     for language in _PRETIX:
         headings = dict(zip(USES, map(str.strip, language.split(",")), strict=True))
         found = {use: names.index(heading) for use, heading in headings.items() if heading in names}
-        if found.keys() >= set(USES[:-1]):
+        if {*found, *_DISPENSABLE} >= set(USES):
             return found
     return {}
 
@@ -84,25 +89,31 @@ def propose_columns(headings: Sequence[str], choices: Iterable[tuple[str, str]])
     return columns
 
 
-def add_samples(columns: Iterable[Column], cells: Sequence[str]) -> None:
+def add_samples(columns: Iterable[Column], cells: Sequence[str], row_number: int) -> None:
     for index, column in enumerate(columns):
-        if len(column.samples) < _SAMPLES_MAX and (cell := cell_at(cells, index)) and cell not in column.samples:
+        cell = cell_at(cells, index)
+        column.counts_rows = column.counts_rows and cell == str(row_number)
+        if len(column.samples) < _SAMPLES_MAX and cell not in column.samples:
             column.samples.append(cell)
 
 
-def conclude_columns(columns: Sequence[Column], paid_words: Collection[str]) -> None:
+def conclude_columns(columns: Sequence[Column], is_paid: Callable[[str], bool]) -> None:
     """Once all rows are sampled, ignore the columns that cannot change the result, and mask the samples."""
-    # Beside a price, an "amount" may be a quantity.
-    has_credit = any(one.use == "credit" and words_of(one.heading) != "amount" for one in columns)
+    amount = next((words_of(one.heading) for one in columns if one.use == "credit"), "amount")
+    # Otherwise the amount may be the price of whatever another column names.
+    is_credit = bool(_CREDIT_HEADING.search(amount)) or any(one.use == "shop product" for one in columns)
     for column in columns:
-        values = set(map(words_of, column.samples))
+        values, is_complete = column.samples, len(column.samples) < _SAMPLES_MAX
         harmless_if = dict.fromkeys(_DETAILS, True) | {
-            "event detail": len(values) <= 1,
-            "number": values <= {"1"},
-            "status": 0 < len(column.samples) < _SAMPLES_MAX and values <= set(paid_words),
-            "ticket price": has_credit,
+            "any name": is_credit or not any(values),
+            "ticket type": (is_credit and len(values) == 1) or not any(values),
+            **dict.fromkeys(("event", "currency"), len(values) == 1),
+            "number": values in (["1"], [""]),
+            "status": is_complete and all(map(is_paid, values)),
+            "ticket price": amount != "amount",  # Beside a price, that may be a quantity.
         }
         kinds = match_columns([words_of(column.heading)], list(harmless_if))
-        if column.use == UNCLEAR and next(map(harmless_if.get, kinds), not values):
+        says_nothing = not any(values) or (column.counts_rows and not is_complete)
+        if column.use == UNCLEAR and next(map(harmless_if.get, kinds), says_nothing):
             column.use = IGNORED
-        column.samples = [f"{cell[:3]}..." if column.use == CODE else mask_codes(cell) for cell in column.samples]
+        column.samples = [f"{cell[:3]}..." if column.use == CODE else mask_codes(cell) for cell in values if cell]

@@ -14,17 +14,18 @@ from functools import cache, partial
 from sys import intern
 from typing import Final, NamedTuple
 
+from mesh.core.device_name import plain_name
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX
-from mesh.office.spreadsheets.columns import words_of
+from mesh.office.spreadsheets.columns import match_columns, words_of
 from mesh.office.spreadsheets.grid import BadSheet, Note, Row, cell_at, quoted
-from mesh.office.spreadsheets.sections import total_subject
+from mesh.office.spreadsheets.sections import lone_text, total_subject
 from mesh.office.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, format_problems, stream_table
 from mesh.office.spreadsheets.values import is_blank, is_shortened_number, parse_amount, parse_flag
 from mesh.office.tickets import shop_columns
-from mesh.office.tickets.shop_columns import OPTIONAL, REQUIRED, UNCLEAR, USES, Column, mask_codes
-from mesh.payments.formats.currency import Currency
+from mesh.office.tickets.shop_columns import DATE, OPTIONAL, POSSIBLE_CODE, REQUIRED, UNCLEAR, USES, Column, mask_codes
+from mesh.payments.formats.currency import CURRENCY_SYMBOLS, Currency
 from mesh.payments.formats.ticket_code import CODE_CHARS_MAX, CODE_CHARS_MIN, is_ticket_code, ticket_id
 from mesh.remedies import Caution, advise, option
 
@@ -32,12 +33,11 @@ _ESCAPED: Final = re.compile(r"'(?=[-+=@%|])")
 """The apostrophe with which exports keep a spreadsheet from evaluating a code."""
 _DIGIT: Final = re.compile("[0-9]")
 _GUESSABLE_CHARS: Final = 12
-_NO_CODE: Final = re.compile(
-    r"[^@]+@[^@]+\.[A-Za-z]+|[0-9]{1,4}([-./])[0-9]{1,2}\1[0-9]{2,4}(?:T.+)?|[0-9.,']+[.,][0-9]+"
-)
-"""An email address, a date or an amount."""
+_NO_CODE: Final = re.compile(rf"[^@]+@[^@]+\.[A-Za-z]+|{DATE}|[0-9.,']+[.,][0-9]+|\+[0-9 ()/-]+")
+"""An email address, a date, an amount or a telephone number."""
 _ROWS_PER_CODE_MAX: Final = 20
 _STATUSES_SHOWN_MAX: Final = 50
+_FILTERS: Final = {"status": "--status-column", "shop product": "--product-column", "blocked": "--blocked-column"}
 _HINT: Final = "From pretix, export 'Order data' as a workbook, or its 'Order positions' as CSV"
 
 
@@ -56,11 +56,14 @@ class Status(Enum):
     BLOCKED = auto()
     TEST = auto()
     OTHER = auto()
-    """Not chosen as paid, and of no known meaning. Its credit counts as absent."""
+    """Not chosen as paid, and of no known meaning. Its credit counts as cancelled."""
 
 
-_PAID: Final = frozenset({"paid in full", *"paid bezahlt paye payee completed complete".split()})
-"""Whole statuses, so that "paid back" is none of them."""
+_PAID: Final = re.compile(
+    r"(?:paid|bezahlt|payee?|completed?)(?: in full)?(?: (?:by|via|with|in|on|per|mit|am|par|en|le))?(?: \d+ \d+ \d+)?"
+    r"(?: (?:cash|(?:credit )?card|(?:bank )?transfer|paypal|online|bar|(?:kredit)?karte|uberweisung|especes|carte))?"
+)
+"""A whole status, which may say when or how. "Paid back" and "paid (chargeback)" do not match."""
 _STATUS_WORDS: Final = {
     **dict.fromkeys(
         "canceled cancelled refunded storniert erstattet annule annulee rembourse".split(), Status.CANCELLED
@@ -136,7 +139,7 @@ class ShopList:
 
     def with_paid(self, values: Collection[str]) -> ShopList:
         """Return a copy in which only these statuses are paid, or raise :class:`BadShopList`."""
-        paid = {value.casefold() for value in values}
+        paid = {plain_name(value).casefold() for value in values}
         if unknown := paid.difference(map(str.casefold, self.statuses)):
             raise BadShopList(f"no row has the status {quoted(min(unknown))}")
         others = {value: Status.OTHER if one in {None, Status.PAID} else one for value, one in self.statuses.items()}
@@ -152,10 +155,13 @@ class ShopList:
 
     def find_products(self, wanted: Collection[str]) -> set[str]:
         """Return the ids of the products with these names or ids, or raise :class:`BadShopList`."""
+        if wanted and not self.products:
+            advice = option(": choose it with --product-column, or leave out --product if every row is credit")
+            raise BadShopList("no column is read as the product", advice)
         found = set[str]()
         for text in wanted:
             keys = {key for key, name in self.products.items() if text == key or words_of(text) == words_of(name)}
-            if self.products and not keys:
+            if not keys:
                 raise BadShopList(f"the list has no product {quoted(text)}. It has {self.list_products()}")
             found |= keys
         return found
@@ -178,7 +184,7 @@ def read_shop_list(data: bytes, event_key: bytes, choices: Collection[tuple[str,
         rows = list(_skip_repeats(sheet, reader.read(records), notes))
     except BadSheet as error:
         raise BadShopList(str(error)) from error
-    shop_columns.conclude_columns(columns, _PAID)
+    shop_columns.conclude_columns(columns, lambda status: _read_status(status) is Status.PAID)
     _check_columns(columns, rows, reader.unlike_codes)
     if pretix:
         headings = ", ".join(quoted(sheet.headings[index]) for index in sorted(pretix.values()))
@@ -199,13 +205,15 @@ def _check_columns(columns: Sequence[Column], rows: Sequence[ShopRow], unlike_co
         raise BadShopList("the list has no tickets")
     codes = Counter(row.ticket for row in rows if row.ticket and columns)
     if columns and (2 * unlike_codes > len(rows) or codes.total() > _ROWS_PER_CODE_MAX * len(codes)):
-        cause = "these cannot be ticket codes: they repeat, or are email addresses, dates or amounts. Choose the codes"
+        cause = "these cannot be ticket codes: they repeat, or are contact details, dates or amounts. Choose the codes"
         raise BadShopList(cause, option(" with --code-column"), columns=columns)
     if unclear := [f"{one.letters} ({quoted(one.heading)})" for one in columns if one.use == UNCLEAR]:
         names = format_list(unclear, PROBLEMS_SHOWN_MAX)
         cause = f"a column that is not read may mark refunds or other products: {names}. Choose a use for each"
-        flags = option(" with --status-column or --product-column, or with --ignore-column if it does not matter")
-        raise BadShopList(cause, flags, columns=columns)
+        free = "".join(f"{flag}, " for use, flag in _FILTERS.items() if use not in uses)
+        flags = option(f": {free}--ignore-column if it does not matter")
+        rest = ". If no use fits, as for quantities, first edit the list so that each row states its paid credit"
+        raise BadShopList(cause, flags, rest, columns=columns)
 
 
 def _skip_repeats(sheet: Sheet, rows: Iterable[ShopRow], notes: list[str]) -> Iterator[ShopRow]:
@@ -231,21 +239,27 @@ class _RowReader:
         self.unlike_codes = 0
 
     def read(self, records: Iterable[Row]) -> Iterator[ShopRow]:
-        sheet, short = self._sheet, 0
+        sheet, short, count, section = self._sheet, 0, 0, 0
         indexes = [sheet.columns.get(use, len(sheet.names) + 1) for use in USES]
         marks_tests = {"order", "add-on to"} <= sheet.columns.keys()  # As pretix does, also without its other columns.
         for line, cells in records:
             code, *texts, pseudonym = (cell_at(cells, index) for index in indexes)
             amount, order, position, parent, name, product, status, blocked = map(intern, texts)
+            status = status if status.isascii() else intern(plain_name(status))
             code = code[1:] if _ESCAPED.match(code) else code
             if not _DIGIT.search(code) and total_subject(code or next(filter(str.strip, cells))) is not None:
                 self._notes.append(f"Skipped as a total: {sheet.place(line)}.")
                 continue
+            if not amount and (label := lone_text(cells)) and not POSSIBLE_CODE.fullmatch(label):
+                section = line
+            elif section and amount:
+                cause = "this text may say that the rows below it do not count. Delete it, and any such rows"
+                raise BadShopList(f"{sheet.place(section)}: {cause}")
             is_valid = is_ticket_code(code) and not is_shortened_number(code)
             is_valid = is_valid and not sheet.source.problem(line, cells, indexes[0])
             if problem := self._find_fault(cells, code * is_valid, f"{order} {position}", blocked):
                 raise BadShopList(f"{sheet.place(line)}: {problem}")
-            shop_columns.add_samples(self._columns, cells)
+            shop_columns.add_samples(self._columns, cells, count := count + 1)
             short += is_valid and len(code) < _GUESSABLE_CHARS
             self.unlike_codes += _NO_CODE.fullmatch(code) is not None
             if product := product or name:
@@ -269,11 +283,12 @@ class _RowReader:
 
 def _read_status(status: str) -> Status | None:
     words = words_of(status)
-    return Status.PAID if words in _PAID else _STATUS_WORDS.get(words.partition(" ")[0])
+    return Status.PAID if _PAID.fullmatch(words) else _STATUS_WORDS.get(words.partition(" ")[0])
 
 
 def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, note: Note) -> dict[bytes, ListedCredit]:
     """Return the credit of these products by the ticket that its guest shows, or raise :class:`BadShopList`."""
+    _check_currency(shop.columns, currency)
     positions = {row.place: row for row in shop.rows if row.place.position and not row.add_on_to}
     parse = cache(partial(_parse_credit, currency=currency))
     listed, problems = dict[bytes, ListedCredit](), list[str]()
@@ -292,11 +307,11 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
         status = Status.BLOCKED if status is Status.PAID and shop.status_of(holder) is Status.BLOCKED else status
         if status is not Status.PAID or not amount_minor:
             skipped[_SKIPPED[status]].append((row.line, amount_minor))
-        if status not in {Status.TEST, Status.OTHER}:
+        if status is not Status.TEST:
             credit = listed.setdefault(holder.ticket, ListedCredit(holder.place, holder.identity))
             credit.paid_minor += amount_minor * (status is Status.PAID)
             credit.unpaid_minor += amount_minor * (status is Status.UNPAID)
-            credit.cancelled_minor += amount_minor * (status in {Status.CANCELLED, Status.BLOCKED})
+            credit.cancelled_minor += amount_minor * (status not in {Status.PAID, Status.UNPAID})
             if credit.paid_minor > AMOUNT_MINOR_MAX:
                 problems.append(f"{shop.unit} {row.line}: the ticket's credit is too large")
     if problems:
@@ -306,6 +321,15 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
         total = currency.format(sum(minor for _, minor in amounts))
         note(f"Skipped {format_count(len(amounts), 'row')} with {total}, {reason}: {lines}.")
     return listed
+
+
+def _check_currency(columns: Sequence[Column], currency: Currency) -> None:
+    for column in columns:
+        named = CURRENCY_SYMBOLS.keys() & words_of(column.heading).upper().split() if column.use == "credit" else ()
+        for name in column.samples if match_columns([column.heading.lower()], ["currency"]) else named:
+            if _parse_credit(f"1 {name}", currency) is None:
+                cause = f"column {column.letters} says {quoted(name)}, but this event uses {currency.code}"
+                raise BadShopList(f"{cause}. Convert the amounts, and change that to {currency.code}")
 
 
 def _check_statuses(unknown: Collection[str]) -> None:

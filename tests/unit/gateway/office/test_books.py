@@ -307,7 +307,10 @@ def test_wrong_returns_and_cancellations_are_corrected_on_the_page(desk):
         assert "knows of 0 payments by hand" in page.text
         page = browser.confirm(page)
         payment, run = desk.claims()["3000"]["payment_ids"][0], desk.json("list")["runs"][0]["run"]
-        assert "no returned transfers" in browser.submit(page, "/payouts/returned", list=statement()).text
+        assert "No credit in the statement names" in browser.submit(page, "/payouts/returned", list=statement()).text
+        unsigned = f"EREF;Amount\n{payment};37.00".encode()
+        assert "tick 'Every row in the list came back'" in browser.submit(page, "/payouts/returned", list=unsigned).text
+        assert "Record as returned?" in browser.submit(page, "/payouts/returned", list=unsigned, all_returned="on").text
         archive = zipped({"1.xml": statement(single(payment, "37.00", "AC04"))})
         preview = browser.submit(page, "/payouts/returned", list=archive)
         assert f"{desk.number} EUR 37.00 AC04 account closed" in preview.text

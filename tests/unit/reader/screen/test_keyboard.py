@@ -98,11 +98,14 @@ def test_foreign_barcode_neither_reaches_a_keypad_nor_pays(browser, many):
         page, staff = still.page, Fingers(still.page)
         if many:
             staff.touch("Beer 0.4")
-        for code in ("A4C7-1", "47-1", "471X", "4006381333931"):
+        for code in ("A4C7-1", "47-1", "471X", "47.1.1", "4006381333931"):
             scan(page, code)
             assert still.said == [f"scan {code} {code}"]
         type_keys(page, [*"AB 471", "Enter"], pause_s=0)
         assert still.said == ["scan AB471 AB471"]
+        for keys, codes in (("1 47", ["147"]), (["S", "Tab", *"47"], ["S47"]), (["B", "Enter", *"47"], ["B", "47"])):
+            type_keys(page, ["Escape", *keys, "Enter"], pause_s=0)
+            assert still.said == [f"scan {code} {code}" for code in codes]
         staff.touch("More", "Cash drawer", "Cash in")
         type_keys(page, "4C71", pause_s=0)  # This scanner sends no Enter.
         assert staff.text(".typed") == ""

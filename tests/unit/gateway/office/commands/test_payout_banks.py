@@ -152,7 +152,7 @@ def test_returns_are_read_from_a_list_and_their_guests_are_to_be_contacted(desk,
     assert "this is every transfer of run" in desk.run("returned", "--from", path, "--dry-run")
     path.write_text(f"{ids[10_00]}\n{'0' * 32}", "ascii")
     assert "no payment has the id" in desk.run("returned", "--from", path, code=2)
-    path.write_text(f"EREF;Betrag\n{ids[10_00]};3,00", "ascii")
+    path.write_text(f"EREF;Betrag\n{ids[10_00]};+3,00", "ascii")
     assert "EUR 10.00 not stated amount credited: 3.00" in desk.run("returned", "--from", path)
     path.write_text(f"{ids[10_00]}\n{ids[20_00]}\n{ids[10_00]}", "ascii")
     assert "Returned transfers: 2, EUR 30.00" in desk.run("returned", "--from", path)
@@ -239,11 +239,50 @@ def test_a_statement_records_its_returns_once(desk, bands, sent, tmp_path):
 
 def test_credits_that_are_no_returns_restore_nothing(desk, sent, tmp_path):
     (path := tmp_path / "camt.xml").write_bytes(statement(single(sent[10][:8], "10.00")))
-    assert "no returned transfers" in import_again(desk, path)
+    assert "No credit in the statement names" in import_again(desk, path)
     undone = single(sent[30], "30.00"), single(sent[30], "30.00", direction="DBIT", is_reversal=True)
-    path.write_bytes(statement(single(sent[10], "0.01"), single(sent[20], "20.00", currency="CZK"), *undone))
+    path.write_bytes(statement(single(sent[10], "0.01"), single(sent[20], "20.00", "AC04", currency="CZK"), *undone))
     output = import_again(desk, path)
-    assert "another amount: 2, EUR 30.00" in output and "Reversed by the bank: 1, EUR 30.00" in output
+    assert "another amount: 1, EUR 20.00" in output and "Reversed by the bank: 1, EUR 30.00" in output
+    assert "Not marked as returns: 1, EUR 10.00" in output
+    path.write_text(f"EREF;Amount;Currency\n{sent[10]};+10.00;CZK\n{sent[20]};+20.00 CHF;", "ascii")
+    assert "another amount: 2" in import_again(desk, path)
+
+
+@pytest.mark.full
+def test_pending_return_and_later_reversal_are_reported_and_their_advice_works(desk, sent, tmp_path):
+    (path := tmp_path / "camt.xml").write_bytes(statement(single(sent[10], "10.00", "AC04", status="PDNG")))
+    assert "they are pending: 1" in import_again(desk, path)
+    path.write_bytes(statement(single(sent[10], "10.00", "AC04")))
+    desk.run("returned", "--from", path)
+    path.write_bytes(statement(single(sent[10], "10.00", direction="DBIT", is_reversal=True)))
+    assert "correct it to paid now" in import_again(desk, path) and states(desk)[0] == "returned"
+    desk.run("paid", sent[10])
+    assert "corrected them to paid" in import_again(desk, path) and states(desk)[0] == "released"
+
+
+@pytest.mark.full
+def test_id_in_free_text_counts_only_in_a_marked_return(desk, sent, tmp_path):
+    def quoting(euros, reason):
+        text = f"</Refs><RmtInf><Ustrd>EREF+{sent[euros]}</Ustrd></RmtInf>".encode()
+        return statement(single("NOTPROVIDED", f"{euros}.00", reason)).replace(b"</Refs>", text)
+
+    (path := tmp_path / "camt.zip").write_bytes(zipped({"1.xml": quoting(10, "AC04"), "2.xml": quoting(20, "")}))
+    assert "Not marked as returns: 1, EUR 20.00" in desk.run("returned", "--from", path)
+    assert states(desk) == ["returned", "released", "released"]
+
+
+@pytest.mark.full
+def test_unclear_list_needs_the_option_or_an_answer(desk, sent, tmp_path, monkeypatch):
+    (path := tmp_path / "list.csv").write_text(f"EREF;Amount\n{sent[10]};10.00 €", "utf-8")
+    assert "add --all-returned" in desk.run("returned", "--from", path, code=2)
+    desk.run("returned", "--from", path, "--all-returned")
+    path.write_text(f"EREF;Amount\n{sent[20]};20.00", "ascii")
+    monkeypatch.setattr("mesh.commands.output.has_terminal", lambda: True)
+    monkeypatch.setattr("click.confirm", Mock(side_effect=[False, True, True]))
+    desk.run("returned", "--from", path, code=2)
+    desk.run("returned", "--from", path)
+    assert states(desk) == ["returned", "returned", "released"]
 
 
 @pytest.mark.full

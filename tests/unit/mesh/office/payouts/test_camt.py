@@ -23,17 +23,20 @@ def in_utf16(data):
 
 
 @pytest.mark.parametrize("camt", FORMATS)
-def test_only_booked_credits_are_read_from_a_whole_statement(camt):
+def test_only_credits_and_reversals_are_read_from_a_whole_statement(camt):
     notes = []
     returns = read_returns(whole_statement(camt), notes.append)
-    assert [(one.payment[0], *one.amounts, one.currency, one.reason, one.is_reversed) for one in returns] == [
+    assert [(one.payment[0], *one.amounts, one.currency, one.reason, one.is_reversal) for one in returns] == [
         ("a", 10, "EUR", "AC04 account closed", False),
         ("b", 2, "EUR", "AC01 wrong account number", False),
         ("c", 3, "EUR", "XY99", False),
         ("d", 17, "EUR", "MS03 the bank gave no reason", False),
+        ("e", 20, "EUR", "AC04 account closed", False),
         ("f", 4, "EUR", "", False),
+        ("1", 7, "CHF", "", False),
         ("1", 7, "CHF", "", True),
     ]
+    assert [one.payment[0] for one in returns if one.is_pending] == ["e"]
     assert len(notes) == 1 and "import their camt.054" in notes[0]
 
 
@@ -60,9 +63,17 @@ def test_statements_are_read_as_banks_write_them(data):
     assert [(one.payment, one.amounts) for one in read(data)] == [(FIRST, [Decimal(20)])]
 
 
-def test_a_reversal_applies_to_all_statements_of_an_archive():
-    reversal = statement(single(FIRST, "20.00", direction="DBIT", is_reversal=True), camt="054.02")
-    assert [one.is_reversed for one in read(zipped({"1.xml": reversal, "2.xml": SAMPLE}))] == [True]
+@pytest.mark.parametrize(("total", "amounts"), [("5.00", [[2], [3]]), ("4.00", [[], []])])
+def test_instructed_amounts_count_if_they_add_up_to_the_batch(total, amounts):
+    data = statement(Entry(total, [Detail(FIRST, "2.00"), Detail(SECOND, "3.00")]), camt="053.02")
+    assert [one.amounts for one in read(data.replace(b"TxAmt", b"InstdAmt"))] == amounts
+
+
+def test_whatever_is_skipped_is_noted():
+    notes = []
+    archive = zipped({"1.xml": statement(single("NOTPROVIDED", "20.00", "AC04")), "1.pdf": b"%PDF"})
+    assert read_returns(archive, notes.append) == []
+    assert "'1.pdf' is not read" in notes[0] and "without a payment id are skipped: 1" in notes[1]
 
 
 REFUSED = {
@@ -77,6 +88,7 @@ REFUSED = {
     "many files": (lambda: zipped({f"{n}.xml": b"" for n in range(STATEMENT_FILES_MAX + 1)}), "more than 2,048"),
     "bzip2": (lambda: zipped({"1.xml": SAMPLE}, zipfile.ZIP_BZIP2), "unpack it"),
     "zipped list": (lambda: zipped({"1.csv": FIRST}), "no XML files"),
+    "inner zip": (lambda: zipped({"1.xml": SAMPLE, "2.zip": zipped({"2.xml": SAMPLE})}), "'2.zip' may have returns"),
     "truncated zip": (lambda: zipped({"1.xml": SAMPLE})[:-30], "damaged"),
     "MT940": (lambda: b":20:STARTUMS\r\n:25:12030000/202051\r\n:28C:1/1\r\n:60F:C310801EUR9,00\r\n", "MT940.*camt.053"),
 }

@@ -242,6 +242,24 @@ def test_split_of_a_ticket_without_an_identity_waits_for_an_export_that_gives_it
     assert shop.read(group("SPLIT")).changed == {SECOND}
 
 
+def test_split_is_suspected_even_if_the_rest_of_the_order_is_gone():
+    shop = Shop()
+    shop.read(group(has_pseudonyms=False))
+    shop.load(SECOND, shop.gates[0])
+    alone = b"\n".join(line for line in group("SPLIT").splitlines() if b"GROUP" not in line)
+    with pytest.raises(LocalError, match="GROUP-2 may have been split off"):
+        shop.read(alone, withdraw_absent=True)
+    shop.read(alone.replace(b"SPLIT", b"GROUP"))
+    assert not shop.read(alone).raised and shop.credit(SECOND).next_part() == range(0)
+
+
+def test_listed_ticket_whose_status_is_no_longer_the_chosen_one_is_withdrawn():
+    shop = Shop()
+    rows = f"code;credit;status\n{code_of('ANNAS')};50;Validé\n{code_of('BERTS')};30;Remboursée"
+    plan = plan_import(shop.holdings().views, read_shop_list(rows.encode(), KEY).with_paid(["Validé"]), shop.orders, ())
+    assert (plan.lowered, plan.absent) == ({BERT: 0}, Tally())
+
+
 def test_position_that_a_split_freed_is_another_ticket():
     shop = Shop()
     shop.read(group())

@@ -68,8 +68,8 @@ def test_question_named_like_a_column_does_not_hide_the_status():
     "text",
     [
         "ticket code,credit\nk7m2x9q4w8z3,12.50\nK7M2X9Q4W8Z3,20\nk7m2x9q4w8z3,5\nnocredit12345,\n",
-        "Guthaben 2031\n\nName;Code;Betrag\nJörg;k7m2x9q4w8z3;17,50 €\n\nZoé;K7M2X9Q4W8Z3;20\nSumme;;37,50\n",
-        "Billet\tCode-barres\tMontant\nPass\tk7m2x9q4w8z3\t17,5\nPass\tK7M2X9Q4W8Z3\t20,00\n",
+        "Guthaben 2031\n\nName;Code;Guthaben\nJörg;k7m2x9q4w8z3;17,50 €\n\nZoé;K7M2X9Q4W8Z3;20\nSumme;;37,50\n",
+        "Billet\tCode-barres\tCrédit\nPass\tk7m2x9q4w8z3\t17,5\nPass\tK7M2X9Q4W8Z3\t20,00\n",
     ],
 )
 def test_any_table_of_codes_and_amounts_is_read_and_case_matters(text):
@@ -94,13 +94,15 @@ def test_any_table_of_codes_and_amounts_is_read_and_case_matters(text):
         (b"k7m2x9q4w8z3,5\nk7m2x9q4w8z4,5\n", "missing column 'ticket code'"),
         (b"code,credit\nann@example.org,5\nbob@example.org,5\n", "cannot be ticket codes"),
         (b"code,credit\n2031-07-01,5\n02.07.2031,5\n", "cannot be ticket codes"),
+        (b"code,credit\n+491701234567,5\n+491701234568,5\n", "cannot be ticket codes"),
+        (b"code,credit,status\nk7m2x9q4w8z3,5,paid (chargeback)\n", "the status must be"),
         (b"ticket,price\n" + b"Weekend-Pass,89\n" * 21, "cannot be ticket codes"),
         (export(order("PLAIN", "40.00")[1:]), "export all products"),
     ],
 )
 def test_bad_list_is_refused_without_quoting_a_code(data, cause):
     with pytest.raises(BadShopList, match=cause) as raised:
-        read(data, CREDIT)
+        read(data, *[CREDIT] * (CREDIT.encode() in data))
     assert "k7m2" not in str(raised.value) and str(raised.value).endswith("Nothing was imported")
 
 
@@ -137,7 +139,7 @@ def test_foreign_list_stops_until_each_column_has_a_use(left_out):
     with pytest.raises(BadShopList) as refusal:
         read_shop_list(HELLOASSO, KEY, CHOICES[:left_out] + CHOICES[left_out + 1 :])
     columns = refusal.value.columns
-    assert [one.letters for one in columns if one.use == UNCLEAR] == ["FBEA"[left_out]]
+    assert [one.letters for one in columns if one.use == UNCLEAR] == [["F"], ["B"], ["C", "E"], ["A"]][left_out]
     assert (columns[1].samples, columns[3].samples) == (["Validé", "Remboursé", "En cours"], ["172..."] * 3)
 
 
@@ -174,6 +176,8 @@ def test_impossible_choice_is_refused(choices, cause):
     [
         ("Note", ("", ""), ("", "refunded")),
         ("Quantity", ("1", "1"), ("1", "2")),
+        ("Quantity", ("1", "1"), ("1", "-1")),
+        ("Quantity", ("1", "1"), ("1", "")),
         ("Ticket type", ("Credit", "Credit"), ("Credit", "Pass")),
         ("Payment status", ("paid", "Paid"), ("paid", "open")),
     ],
@@ -184,6 +188,74 @@ def test_unread_column_stops_the_import_only_if_it_could_matter(heading, harmles
     assert len(read(text.format(*harmless).encode())[0]) == 2
     with pytest.raises(BadShopList, match=rf"other products: H \('{heading}'\)"):
         read(text.format(*unclear).encode())
+
+
+A, B, C = "k7m2x9q4w8z3", "p3n8v5c2j6h1", "r4t9y2u7e5w6"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"Nr.,Vorname,Ticket-Code,Guthaben\n1,Eva,{A},50\n2,Jan,{B},",
+        f"Zähler,code,credit\n1,{A},50\n2,{B},\n3,{C},",
+        f"code,credit,status\n{A},30,paid (cash)\n{A},20,bezahlt per PayPal",
+        f"code,amount,currency\n{A},50,€\nPrinted on Monday,,€",
+        f"code,credit\n{B},\n{A},50\nPrinted on Monday,",
+    ],
+)
+def test_list_whose_unread_part_cannot_matter_needs_no_choice(text):
+    assert read(text.encode())[0] == hashed({A: 5000})
+
+
+def test_pretix_export_needs_no_optional_column():
+    header = "Order code,Position ID,Status,Product,Price,Tax rate,Ticket secret,Add-on to position ID"
+    assert read(f"{header}\nABCDE,1,paid,Credit,50.00,19.00,{A},".encode(), "Credit")[0] == hashed({A: 5000})
+
+
+TWO_FLAGS = f"code,credit,Payé,Remboursé\n{A},50,Oui,Non\n{B},30,Oui,Oui\n{C},20,Non,Non"
+NAMES = f"code,name,price\n{A},Pass,89\n{A},Credit,50"
+STATUS = {"choices": [("C", "status")], "paid": ["Oui"]}
+ADVICE = {
+    "--blocked-column": (
+        TWO_FLAGS,
+        (),
+        STATUS,
+        TWO_FLAGS,
+        (),
+        STATUS | {"choices": [("C", "status"), ("D", "blocked")]},
+    ),
+    "--product-column": (NAMES, (), {}, NAMES, ["Credit"], {"choices": [("B", "shop product")]}),
+    "leave out --product": (f"code,credit\n{A},50", ["Credit"], {}, f"code,credit\n{A},50", (), {}),
+    "for quantities": (
+        f"code,qty,credit\n{A},2,25",
+        (),
+        {},
+        f"code,qty,credit\n{A},2,50",
+        (),
+        {"choices": [("B", IGNORED)]},
+    ),
+    "Convert the amounts": (f"code,credit,currency\n{A},1250,CZK", (), {}, f"code,credit,currency\n{A},50,EUR", (), {}),
+    "change that to EUR": (f"code,credit (CZK)\n{A},1250", (), {}, f"code,credit (EUR)\n{A},50", (), {}),
+    "line 3: this text": (f"code,credit\n{A},50\nRefunded,\n{B},30", (), {}, f"code,credit\n{A},50", (), {}),
+}
+
+
+@pytest.mark.parametrize("advice", ADVICE)
+def test_following_the_advice_of_a_refusal_gives_the_paid_credit(advice):
+    text, products, options, new_text, new_products, new_options = ADVICE[advice]
+    with pytest.raises(BadShopList, match=advice) as refusal:
+        read(text.encode(), *products, **options)
+    assert not options or "--status-column" not in str(refusal.value)
+    assert read(new_text.encode(), *new_products, **new_options)[0] == hashed({A: 5000})
+
+
+@pytest.mark.parametrize(("cell", "chosen"), [("Valide\u0301", "Validé"), ("Validé", "Valide\u0301")])
+def test_status_matches_in_either_unicode_form(cell, chosen):
+    assert read(f"code,credit,status\n{A},50,{cell}".encode(), paid=[chosen])[0] == hashed({A: 5000})
+
+
+def test_dates_are_not_masked_as_codes():
+    assert read_shop_list(f"code,credit,date\n{A},5,2031-07-01".encode(), KEY).columns[2].samples == ["2031-07-01"]
 
 
 def test_question_of_pretix_is_never_the_amount():
