@@ -177,6 +177,10 @@ class ListAdjustments(Remedy):
     words, action = "adjust list", "see the adjustments"
 
 
+class CancelAdjustment(Remedy):
+    words, action = "adjust cancel", "cancel it under Adjustments"
+
+
 class CorrectAmount(Remedy):
     words, action = "adjust correct", "make a correction"
 

@@ -25,7 +25,15 @@ _ADVICE: Final[dict[str, str]] = {
     ClaimHold.INVALID_ACCOUNT: _("The account number is not valid. Check your bank details and claim again."),
 }
 _ABOUT_DETAILS: Final = frozenset({ClaimHold.NAME_NOT_LATIN, ClaimHold.INVALID_ACCOUNT})
-_BEYOND_BALANCE: Final = frozenset({ClaimHold.OVERCHARGED, ClaimHold.UNFINISHED_TOP_UP, ClaimHold.EXPIRED})
+_BEYOND_BALANCE: Final = frozenset(
+    {
+        ClaimHold.OVERCHARGED,
+        ClaimHold.NETTED_PURCHASES,
+        ClaimHold.TICKET_OVERCHARGED,
+        ClaimHold.UNFINISHED_TOP_UP,
+        ClaimHold.EXPIRED,
+    }
+)
 """These concern a further amount, and do not stop the balance from being paid."""
 _FROM_LEDGER: Final = frozenset(
     {Hold.BLOCKED, Hold.DOUBLE_REISSUE, Hold.MISSING_TAPS, ClaimHold.REPLACED_WRISTBAND, ClaimHold.UNDECIDED_CHARGE}

@@ -103,6 +103,7 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
     displaced = await devices_in_zones(venue, edit.zones_removed) if edit.zones_removed else []
     config = await edit_document(venue, edit)
     notes = [f"Devices without a zone of their own stay in {kept_zone}."] if kept_zone in config.zones else []
+    notes += [f"The event now uses accounting rules version {config.rules}."] * change.newest_rules
     notes += [
         f"{added} and {other} differ only in case, but are separate zones. If that is a mistake, remove one."
         for added in edit.zones_added

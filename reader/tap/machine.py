@@ -369,7 +369,7 @@ def _show_balance(state: TapState, read: WristbandRead, context: TapContext) -> 
         return state, (Show(_red(presented, None, refusal, context)),)
     if isinstance(presented.view, ValidWristband):
         record = presented.view.record
-        balance = events.Balance(presented.card, record.seq, presented.usable_minor, context.account_of(presented))
+        balance = events.Balance(presented.card, record.seq, presented.free_minor, context.account_of(presented))
         return state, (Show(balance),)
     return state, (Show(events.Balance(presented.card, 0, 0)),)
 

@@ -88,6 +88,11 @@ class PresentedWristband:
         """The record's balance, less what a manager has debited."""
         return self.view.record.balance - self.settlement.deducted_minor if isinstance(self.view, ValidWristband) else 0
 
+    @property
+    def free_minor(self) -> int:
+        """The usable balance, without ticket credit that was cancelled or loaded twice."""
+        return max(0, self.usable_minor - self.settlement.duplicate_minor)
+
 
 def authorise(
     tap: TapRequest,
@@ -278,7 +283,6 @@ def _check_duplicates(tap: TapRequest, presented: PresentedWristband, terms: Ven
     settlement, is_cash = presented.settlement, tap.operation is Operation.PAYOUT
     if tap.operation in CREDITS or tap.is_ticket_void:
         return None
-    free_minor = max(0, presented.usable_minor - settlement.duplicate_minor)
     if is_cash and not tap.is_top_up_void:
         if settlement.shares_credit():
             text = _("Do not pay out. Send the guest to the office: a ticket's credit was cancelled or loaded twice.")
@@ -287,9 +291,9 @@ def _check_duplicates(tap: TapRequest, presented: PresentedWristband, terms: Ven
             text = _("Do not pay out yet. Try again once the tills have synced: this may be ticket credit.")
             attendee = _("Your wristband cannot be checked right now. Please come back later, or ask at the office.")
             return TapRefusal(DeclineReason.TICKET_UNCONFIRMED, text, attendee, charge_status="")
-    elif settlement.duplicate_minor and tap.total_minor > free_minor:
+    elif settlement.duplicate_minor and tap.total_minor > presented.free_minor:
         text = _("Only {amount} is left: a ticket's credit was cancelled or loaded twice.").format(
-            amount=terms.currency.format(free_minor)
+            amount=terms.currency.format(presented.free_minor)
         )
         return TapRefusal(DeclineReason.DUPLICATE_CREDIT, text, sentences(text, _("Please ask at the office.")))
     return None

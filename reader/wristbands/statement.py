@@ -64,7 +64,7 @@ class MiniStatement:
     withheld_minor: int = 0
     """The part of `account_minor` that the wristband shows to be spent, although no valid entry does."""
     deducted_minor: int = 0
-    """The part of the wristband's balance that a manager has debited."""
+    """The part of the wristband's balance that a manager has debited, or that is held back as unpaid ticket credit."""
 
     @property
     def movable_minor(self) -> int:
@@ -110,7 +110,7 @@ def mini_statement(
         else 0,
         signed_record=view.sealed if isinstance(view, ValidWristband) else b"",
         withheld_minor=_withheld(presented, wristbands, account),
-        deducted_minor=presented.settlement.deducted_minor,
+        deducted_minor=presented.settlement.deducted_minor + presented.usable_minor - presented.free_minor,
     )
 
 

@@ -29,6 +29,9 @@ EPISODES = {
     "late_top_up_does_not_pay_for_a_finder": (
         "top_up=30 partition@B top_up@B=50 lose_wristband ask_at_till thief.buy@B=30"
     ),
+    "write_off_does_not_leave_the_guest_paying_for_a_finder": (
+        "top_up=30 partition@B top_up@B=50 lose_wristband ask_at_till thief.buy@B=30 connect_all write_off_cases"
+    ),
     "untrusted_top_up_is_credited": "top_up=20 top_up@B=50 steal@B#2 revoke credit_top_ups ask_at_till pay_out",
     "lost_top_up_is_credited": "top_up=20 partition@B top_up@B=50 lose@B revoke credit_top_ups",
     "torn_reissue_counts_as_paid": "top_up=500 lose_wristband ask_at_till@B!dc lose_wristband",
@@ -80,6 +83,8 @@ EPISODES = {
     ),
     "unwritten_load_is_no_duplicate_after_a_reissue": f"{TICKET} load@B!bc load lose_wristband ask_at_till",
     "cancelled_ticket_is_not_paid_by_bank": f"{TICKET} load cancel_credit refund_cancelled",
+    "charged_ticket_is_paid_again": f"{TICKET} load cancel_credit import_list charge_tickets pay_again",
+    "cancelled_credit_is_not_shown_as_a_balance": f"{TICKET} load top_up cancel_credit import_list check_balance",
     "dead_gate_loads_a_ticket_twice": f"{TICKET} partition load buy@C lose write_off load@B",
     "rejected_load_is_charged_to_the_replacement": f"{TICKET} partition load lose load@B lose_wristband ask_at_till@B",
     "spent_load_is_rejected": f"{TICKET} partition load load@B buy=30 lose pay_out@B",

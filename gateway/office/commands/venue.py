@@ -28,6 +28,8 @@ from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
+from mesh.office.manager import manager_holdings
+from mesh.office.rules_preview import preview_rules
 from mesh.office.settings import SettingsChange, change_settings, create_event
 from mesh.office.venue import accept_response, build_bootstrap, enrol, read_config, repeat_response
 from mesh.payments.formats.join import roles_problem
@@ -36,6 +38,7 @@ from mesh.payments.formatting.table import format_table
 from mesh.payments.service.notice_text import roles_text
 from mesh.payments.service.status_text import TEST_EVENT
 from mesh.payments.views.config.settings import CASH_ROUNDING, PER_TAP_CAP, settings_in
+from mesh.remedies import is_caution
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
 from mesh.shell.system.files import require_absent, write_new_file
@@ -253,6 +256,7 @@ def starter_command(venue: Path, out: Path) -> None:
     help="Switch an older event to this version's accounting rules. First update the settlement service and all "
     "gateways, readers and tills.",
 )
+@click.option("--yes", is_flag=True, help="Switch the rules even if a guest may be paid twice.")
 @setting_options(*settings_in("services"))
 @click.option(
     "--reissue-code/--no-reissue-code",
@@ -261,12 +265,17 @@ def starter_command(venue: Path, out: Path) -> None:
     "a manager can override that.",
 )
 @setting_options(*settings_in("seller"))
-def edit(venue: Path, **options: Any) -> None:
+def edit(venue: Path, *, yes: bool, **options: Any) -> None:
     """Change the venue configuration.
 
     Distribute the change with 'tapmesh venue publish', or by file with 'tapmesh venue starter'.
     """
     typed = {setting.key: options.pop(setting.key) for setting in settings_in()}
+    if options["newest_rules"]:
+        with manager_holdings(venue) as holdings:
+            echo_lines(preview := list(preview_rules(holdings)))
+        if not yes and any(map(is_caution, preview)):
+            raise LocalError("nothing was changed, because a guest may be paid twice. To switch anyway, add --yes")
     result = trio.run(change_settings, venue, SettingsChange(typed=typed, **options))
     echo_lines(configuration_lines(result.config))
     if result.notes:

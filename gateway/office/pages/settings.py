@@ -19,6 +19,7 @@ from mesh.limits import VELOCITY_WINDOW_S_MAX
 from mesh.office import key_rollout
 from mesh.office.exposure import venue_exposure
 from mesh.office.limits import LIMITS, LimitsChange, change_limits, parse_count
+from mesh.office.rules_preview import preview_rules
 from mesh.office.seller import vat_number_warning
 from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.state import load_office
@@ -42,6 +43,7 @@ routes = Routes()
 def settings(visit: Visit) -> Page:
     with visit.replica() as replica:
         config, tickets = replica.config, ticket_exposure(replica.holdings.views)
+        preview = list(preview_rules(replica.holdings))
     keys = KeySettings.of(config)
     return Page(
         "settings.html",
@@ -52,6 +54,7 @@ def settings(visit: Visit) -> Page:
         exposure=venue_exposure(visit.venue, config, tickets),
         warning=" ".join(chip_limit_lines(config)),
         newest_rules=RULES_LATEST,
+        rules_preview=preview,
         keys=keys,
         keys_text=describe_setting(keys),
     )

@@ -11,6 +11,7 @@ from gateway.office.text.charges import charge_lines, replacement_lines
 from mesh.core.kinds import Operation
 from mesh.office.cases import RecordedDecision, RecordedTopUpCredit
 from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_time, money_format, operation_label
 from mesh.payments.formatting.table import format_table
@@ -284,6 +285,8 @@ def top_up_credit_lines(recorded: RecordedTopUpCredit, *, is_informed: bool) -> 
         f"Balance: {money(recorded.balance_minor)}. If the top-up from {recorded.till} syncs later, it replaces the "
         "credit."
     )
+    for one in (one for one in account.carried if one.amount_minor < 0 and one.reissue.operation == MOVED_AWAY):
+        yield f"{money(-one.amount_minor)} has moved to its replacement, {wristband_number(one.other)}."
     if recorded.posted and credited_minor:
         yield (
             f"WARNING: the balance already includes {recorded.posted} of these top-ups. Unless the guest made another "

@@ -41,6 +41,7 @@ def replacement_fields(source: CaseSource, card: bytes) -> dict[str, Any] | None
         "maximum_minor": replaced.maximum_minor,
         "charged_minor": replaced.charged_minor,
         "held_back_minor": replaced.held_back_minor,
+        "netted_minor": replaced.undecided_netted_minor,
         "needs_decision": replaced.needs_decision,
     }
 
@@ -69,6 +70,9 @@ def replacement_lines(fields: dict[str, Any], money: Callable[[int], str]) -> It
     yield f"Suggested charge: {money(fields['suggested_minor'])}. Charged so far: {money(fields['charged_minor'])}."
     if fields["held_back_minor"]:
         yield f"{money(fields['held_back_minor'])} is held back from the replacement until a manager decides."
+    if fields["netted_minor"]:
+        yield f"The guest is {money(fields['netted_minor'])} short if a finder spent this: a late credit pays for it."
+        yield f"To credit a finder's purchases, see: tapmesh cases history {fields['wristband']}"
     yield f"To charge it, run at the office: tapmesh cases resolve {fields['wristband']} charge [--amount AMOUNT]"
 
 
@@ -82,6 +86,8 @@ def charge_lines(charge: ChargeDraft) -> Iterator[str]:
     if not charge.adjustments:
         yield "This charge was already in effect, so nothing changed."
     yield f"Charged to the guest's replacement: {money(charge.amount_minor)} in total."
+    if netted_minor := charge.replaced.netted_minor:
+        yield f"The guest pays for purchases of {money(netted_minor)} out of a late credit."
     for card, (before, after) in charge.balances.items():
         if before != after:
             yield f"The balance of wristband {wristband_number(card)} goes from {money(before)} to {money(after)}."

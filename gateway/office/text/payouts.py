@@ -32,6 +32,7 @@ from mesh.remedies import (
     ListCases,
     ListClaims,
     SettleMissingTaps,
+    ShowNight,
     advise,
     option,
 )
@@ -78,6 +79,11 @@ _REMEDIES: Final[dict[Reason, str]] = {
     ),
     ClaimHold.UNDECIDED_CHARGE: advise("Decide what to charge", _SEE_CHARGE),
     ClaimHold.OVERCHARGED: advise("Repeat the charge", _SEE_CHARGE, " The next run refunds the excess."),
+    ClaimHold.NETTED_PURCHASES: advise("Credit a finder's purchases, or charge the guest's own", _SEE_CHARGE),
+    ClaimHold.TICKET_OVERCHARGED: advise("To refund it, ", ChargeDuplicates(), "."),
+    **dict.fromkeys(
+        (ClaimHold.STALE_ADJUSTMENT, ClaimHold.REISSUED_AGAIN), advise("For the remedy, ", ShowNight(), ".")
+    ),
     ClaimHold.UNFINISHED_TOP_UP: advise("To accept or reject the top-up, ", SettleMissingTaps(), "."),
     ClaimHold.EXPIRED: advise(
         "To pay it, ", option("run 'tapmesh adjust restore NUMBER'.", "restore it under Adjustments.")

@@ -59,6 +59,7 @@ def plan_notes(plan: ImportPlan) -> Iterator[str]:
         yield Caution(f"Warning: {amount} of the credit to add was withdrawn earlier. Is this the newest export?")
     if plan.cancelled:
         yield Caution("Warning: importing does not deduct credit that is already loaded. Do not refund it in the shop.")
+        yield advise("From accounting rules version 6, it is held back. To deduct it, ", ChargeDuplicates(), ".")
 
 
 def absent_text(plan: ImportPlan) -> Iterator[str]:

@@ -6,6 +6,7 @@ The entries are folded into the same views as on a device, so that both use one 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import cached_property
 from typing import Final
 
@@ -13,14 +14,17 @@ from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rows import EntryRange, LedgerDamaged, LedgerRows
 from mesh.core.chain import EntryBatch, validate_batch
 from mesh.core.entry import decode_entry
-from mesh.core.kinds import SELLING, Lane
+from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.quota import Quotas
 from mesh.core.tables import Table, Tables
 from mesh.device.coverage import Coverage
 from mesh.errors import PeerError
-from mesh.limits import BATCH_ENTRIES_MAX
+from mesh.limits import BATCH_ENTRIES_MAX, ENTRY_SEQ_MAX
+from mesh.payments.entries.fields import BODY, KIND
+from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import OPENING_ENTRIES, fold_closes, is_bulk_log
+from mesh.payments.views.tickets.view import TicketsView
 
 _RECENT_TELEMETRY_ENTRIES: Final = 8
 """Enough to include a log's newest heartbeat among its latency reports."""
@@ -98,6 +102,19 @@ class LedgerHoldings:
                 last_seq = self.held_seq(log_id)
                 for batch in self.batches(log_id, max(1, last_seq - _RECENT_TELEMETRY_ENTRIES + 1), last_seq):
                     self.views.heartbeats.fold(batch)
+
+    def fold_tickets(self, tickets: TicketsView) -> set[bytes]:
+        """After :meth:`fold_closes`, add managers' entries and ticket loads. Return tap ids known to be committed."""
+        logs, written = self._logs.by_id.values(), set[bytes]()
+        for log in (log for log in logs if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles):
+            for batch in self.batches(log.log_id, 1, ENTRY_SEQ_MAX):
+                self.views.fold_control(batch, log.genesis)
+        tills = (log for log in logs if log.lane is Lane.MONEY and Role.TILL in log.certificate.roles)
+        for batch in (one for log in tills if tickets.is_used for one in self.batches(log.log_id, 1, ENTRY_SEQ_MAX)):
+            tickets.fold_loads(batch)
+            with suppress(PeerError):
+                written.update(decode_tap(one[BODY]).tap_id for one in batch.fields if one[KIND] == Kind.TAP)
+        return written
 
     def count_unfolded(self) -> int | None:
         """Return about how many entries the tables lack. None if they have one that the ledger lost in a restore."""

@@ -219,7 +219,7 @@ def compute_postings(
         aborts=Aborts(
             aborted.__contains__,
             lambda record: bool(aborted_by(record, logs, aborts)),
-            lambda tap_id: _is_tap_aborted(tap_id, logs, aborts),
+            lambda tap_id: is_tap_aborted(tap_id, logs, aborts),
         ),
         read=read,
         payouts=payouts,
@@ -294,7 +294,7 @@ def _history_has_gaps(
     )
 
 
-def _is_tap_aborted(tap_id: bytes, logs: Mapping[int, LogContext], aborts: AbortIndex) -> bool:
+def is_tap_aborted(tap_id: bytes, logs: Mapping[int, LogContext], aborts: AbortIndex) -> bool:
     return not all(logs[abort.log].is_contested(abort.seq, abort.entry_id) for abort in aborts.of_tap.get(tap_id, ()))
 
 

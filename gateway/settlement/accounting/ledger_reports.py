@@ -31,7 +31,8 @@ from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.tables import Tables
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.payments.entries.catalogue import Catalogue
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.monitoring.open_bars import OpenBar
@@ -270,12 +271,14 @@ class LedgerReports:
         """Return the logs as the input of the night report. `tables` may come from a checkpoint."""
         return LedgerHoldings(self._rows, self._logs, self._ingest.usage.quotas, tables)
 
-    def tickets(self) -> TicketsView:
-        """Return the ticket credit, from rules version 6. If any was imported, this folds every entry."""
-        holdings = self.holdings()
-        if self._logs.rules_version() >= RULES_GUEST_ACCOUNTS and any(self._logs.manager_entries({Kind.TICKET_LIST})):
-            holdings.fold_all()
-        return holdings.views.tickets
+    def tickets(self, holdings: LedgerHoldings) -> tuple[TicketsView, Callable[[TicketLoad], bool]]:
+        """Return the ticket credit with the ledger's own accounts, and a test for the loads that need none of them."""
+        tickets, irregular = (
+            TicketsView(self._accounts.wristbands(), holdings.views.tables),
+            self._rows.irregular_cards(),
+        )
+        written, doubtful = holdings.fold_tickets(tickets), set(irregular)
+        return tickets, lambda load: load.tap_id in written and load.card not in doubtful
 
     def cases(self) -> LedgerCases:
         """Return the ledger as a source of double-spend cases."""

@@ -70,3 +70,9 @@ class LedgerWristbands:
 
     def given_up_by(self, written: bytes) -> set[bytes]:
         return ledger.aborted_by(written, self._logs.contexts, self._ingest.aborts)
+
+    def is_tap_aborted(self, tap_id: bytes) -> bool:
+        return ledger.is_tap_aborted(tap_id, self._logs.contexts, self._ingest.aborts)
+
+    def log_id(self, txn: Transaction) -> bytes:
+        return next(log_id for log_id, log in self._logs.by_id.items() if log.number == txn.log)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import Any
 
+from gateway.settlement.accounting.holdings import LedgerHoldings
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.missing_taps import find_missing_taps
 from gateway.settlement.accounting.results import MissingTaps
@@ -16,15 +17,19 @@ from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import total_risk
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.stale_adjustments import StaleAdjustment, stale_adjustments
 from mesh.payments.views.night.wristbands import TapReader, WristbandFindings
 from mesh.payments.views.sales.takings import sum_takings
 from mesh.payments.views.tickets.duplicates import all_duplicates
 from mesh.payments.views.tickets.view import TicketsView
+from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.losses import LossAccount
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
@@ -45,6 +50,9 @@ class ClosingSummary:
     """True if credit that the shop cancelled after it was loaded counts as duplicate."""
     uncharged_credit_minor: int = 0
     """The duplicate or cancelled credit that still counts as paid in, because no manager has charged it."""
+    overcharged_credit_minor: int = 0
+    """Credit that a manager has charged, and that has become valid since. The guests are owed it too."""
+    stale_adjustments: tuple[StaleAdjustment, ...] = ()
     unloaded_credit_minor: int = 0
     """Credit that was paid in the ticket shop and never loaded. The shop refunds it, so it is in no total."""
     adjusted_top_ups_minor: int
@@ -127,10 +135,12 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     balances = [balance for balance in all_balances.values() if balance > 0]
     in_suspense = [loss.amount_minor for loss in reports.losses() if loss.account is LossAccount.SUSPENSE]
     missing_sales_minor = min(reports.missing_sales(), sum(balances))
+    holdings = reports.holdings()
+    holdings.fold_closes()
     return ClosingSummary(
         **_common_fields(config, reports.takings(), ledger.payouts.all()),
         **_unattributed_fields(reports.missing_taps(), [*in_suspense, accounts[Account.MOVED], untrusted_minor]),
-        **_ticket_fields(reports.tickets()),
+        **(_ticket_fields(holdings, *reports.tickets(holdings)) if config.rules >= RULES_GUEST_ACCOUNTS else {}),
         credited_top_ups_minor=reports.credited_top_ups(),
         untrusted_top_ups_minor=untrusted_minor,
         sold_minor=-accounts[Account.VENUE_SALES],
@@ -147,7 +157,7 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
         owed_wristbands=len(balances),
         at_risk_minor=risk.at_risk_minor,
         paid_before_reissue_minor=_paid_before_reissue(ledger, all_balances),
-        finality=reports.finality(),
+        finality=find_finality(holdings),
     )
 
 
@@ -162,10 +172,14 @@ def replica_summary(
     source, missing_sales_minor = TapReader(holdings).source, min(totals.missing_sales_minor, wristbands.balance_minor)
     missing = find_missing_taps({*wristbands.with_gaps, *wristbands.replaced}, lambda: source)
     in_suspense = [loss.amount_minor for _, loss, _ in wristbands.losses if loss.account is LossAccount.SUSPENSE]
+
+    def is_plain(load: TicketLoad) -> bool:
+        return load.card not in wristbands.irregular and holdings.views.cards.has_tap(load.card, load.tap_id)
+
     return ClosingSummary(
         **_common_fields(config, takings, holdings.views.cards.payouts.all()),
         **_unattributed_fields(missing, [*in_suspense, untrusted_minor, missing_sales_minor]),
-        **_ticket_fields(holdings.views.tickets),
+        **(_ticket_fields(holdings, holdings.views.tickets, is_plain) if config.rules >= RULES_GUEST_ACCOUNTS else {}),
         credited_top_ups_minor=totals.credited_top_ups_minor,
         untrusted_top_ups_minor=untrusted_minor,
         sold_minor=taken.sold_minor - taken.refunded_minor,
@@ -209,14 +223,17 @@ def _common_fields(config: VenueConfig, takings: TakingsReport, payouts: Iterabl
     }
 
 
-def _ticket_fields(tickets: TicketsView) -> dict[str, Any]:
-    if not tickets.holds_cancelled_credit:  # The summaries of events on earlier rules stay as they were printed.
-        return {}
+def _ticket_fields(
+    holdings: Holdings | LedgerHoldings, tickets: TicketsView, is_plain: Callable[[TicketLoad], bool]
+) -> dict[str, Any]:
+    """The summaries of events on earlier rules lack these, and so stay as they were printed."""
     duplicates = list(all_duplicates(tickets))
     return {
         "has_cancelled_credit": any(one.cancelled_minor for one in duplicates),
         "uncharged_credit_minor": sum(max(0, one.open_minor) for one in duplicates),
-        "unloaded_credit_minor": sum(one.unloaded_minor for one in tickets.all()),
+        "unloaded_credit_minor": tickets.unloaded_minor(is_plain),
+        "overcharged_credit_minor": sum(max(0, -one.open_minor) for one in duplicates),
+        "stale_adjustments": tuple(stale_adjustments(holdings.views, holdings.batches, tickets)),
     }
 
 
@@ -246,6 +263,7 @@ def summary_fields(summary: ClosingSummary) -> dict[str, object]:
         "paid_in_minor": summary.paid_in_minor,
         **amounts,
         "other_unposted_minor": summary.other_unposted_minor,
+        "stale_adjustments": [adjustment_id(one.body) for one in summary.stale_adjustments],
         "has_unattributed": summary.has_unattributed,
         "owed_wristbands": summary.owed_wristbands,
         "difference_minor": summary.difference_minor,

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 
 from gateway.settlement.reports.summary import ClosingSummary
+from mesh.messages import join
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.night.remedies import at_office
 from mesh.payments.views.register.sales import format_plain_amount
@@ -56,6 +57,7 @@ def information_rows(summary: ClosingSummary) -> dict[str, int]:
         "Reissued after a payout, counted as owed and lost": summary.paid_before_reissue_minor,
         "Ticket credit never loaded, to refund in the shop": summary.unloaded_credit_minor,
         "Ticket credit loaded twice or cancelled, not charged yet": summary.uncharged_credit_minor,
+        "Ticket credit charged but valid again, not counted as owed": summary.overcharged_credit_minor,
         "At risk in open cases": summary.at_risk_minor,
         "Debits not synced, still counted as owed": summary.unsynced_debits_minor - deducted_minor,
         "Credits not synced, not counted as owed": summary.unsynced_credits_minor - added_minor,
@@ -70,8 +72,12 @@ def verdict(summary: ClosingSummary) -> str:
     if summary.has_unattributed:
         advice = "Some money is not attributed: taps are missing or in suspense. If no device can still sync them, "
         return advise(advice, at_office(SettleMissingTaps()))
+    if summary.stale_adjustments:
+        return join(" ", (part for one in summary.stale_adjustments for part in (one.text, one.remedy)))
     if summary.uncharged_credit_minor:
         return advise("Nobody has paid for some of the ticket credit. To settle it, ", at_office(ChargeDuplicates()))
+    if summary.overcharged_credit_minor:
+        return advise("Some ticket credit was charged, but is valid. To refund it, ", at_office(ChargeDuplicates()))
     return "The totals agree so far." if summary.finality.is_provisional else "The totals agree."
 
 

@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import SELLING
-from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, adjustment_id, make_plan
+from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, make_plan
 from mesh.office.payouts.planning import entry_reader, event_config
 from mesh.office.sign_off import check_reason
 from mesh.office.traders.book import TraderBook
@@ -19,6 +19,8 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
+from mesh.payments.views.tickets.duplicates import holders_of
+from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.remedies import Caution, SettleMissingTaps, ShowCase, option
 
@@ -132,8 +134,13 @@ def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[s
     if not card:
         return []
     payable = assess_payable(holdings.views, card, entry_reader(holdings))
-    number, balance = wristband_number(card), event_config(holdings.views).currency.format(payable.amount_minor)
-    remarks = [HOLD_TEXTS[hold] for hold in payable.holds] + ["the wristband was replaced"] * payable.is_replaced
+    money = event_config(holdings.views).currency.format
+    number, balance = wristband_number(card), money(payable.amount_minor)
+    newest = wristband_number(holders_of(holdings.views.cards, card)[-1])
+    remarks = [HOLD_TEXTS[hold] for hold in payable.holds]
+    if (posted_minor := holdings.views.cards.account(card).balance_minor) < 0:
+        remarks.append(f"its account is overdrawn by {money(-posted_minor)}, which a credit pays first")
+    remarks += [f"the wristband was replaced by {newest}"] * payable.is_replaced
     if payable.amount_minor + change_minor < 0:
         raise CannotAdjust("; ".join([f"wristband {number} has only {balance}", *remarks]), ". Nothing was changed")
     return [f"Before this, wristband {number} has {balance}.", *(Caution(f"Warning: {remark}.") for remark in remarks)]

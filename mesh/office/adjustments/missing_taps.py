@@ -24,6 +24,7 @@ from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.unfinished_top_ups import listed_top_ups
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
+from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise, option
 
 _NAMED_MAX: Final = 20
@@ -89,6 +90,10 @@ def plan_missing_taps(
         _REPLACES: is_revision and any(one.number > 1 for one in drafts),
     }
     notes = [text for text, is_true in applies.items() if is_true]
+    if cards and not drafts and (previous := previous_wristbands(views.cards, cards[0])):
+        notes.append(
+            f"For the taps of a previous wristband, give its number: {', '.join(map(wristband_number, previous))}."
+        )
     return make_plan(views, (replace(draft, note=note) for draft in drafts), undecided, notes)
 
 

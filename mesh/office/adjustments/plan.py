@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from mesh.core.kinds import Kind
 from mesh.office.manager import append_entries, as_manager, manager_holdings
@@ -22,8 +21,6 @@ from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.wristbands.adjustments import superseding
 from mesh.payments.views.wristbands.resolution import require_decision_rules
 from mesh.remedies import Refusal
-
-_ID_CHARS: Final = 12
 
 
 class CannotAdjust(Refusal):
@@ -82,8 +79,3 @@ def list_adjustments(views: DeviceViews) -> AdjustmentPlan:
     """Return the adjustments in effect, without cancelled ones."""
     bodies = (signed.body for signed in views.cards.adjustments())
     return replace(make_plan(views, ()), adjustments=[one for one in bodies if one.posts_taps or any(one.amounts)])
-
-
-def adjustment_id(adjustment: ManagerAdjustment) -> str:
-    """Return a short id, which an adjustment shares with those that supersede it."""
-    return hashlib.sha256(bytes([adjustment.reason]) + adjustment.subject + adjustment.card).hexdigest()[:_ID_CHARS]

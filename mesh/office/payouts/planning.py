@@ -28,11 +28,13 @@ from mesh.payments.views.missing_taps import ReadEntry
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
 from mesh.payments.views.night.holdings import Holdings, has_ledger
 from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.stale_adjustments import stale_adjustments
 from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
+from mesh.payments.views.tickets.duplicates import all_duplicates, holders_of
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
-from mesh.payments.views.wristbands.replacements import overcharged_minor
+from mesh.payments.views.wristbands.replacements import paid_again, previous_wristbands
 from mesh.remedies import EndEvent, Enrol, Publish, ShowNight, UseNewestRules, advise
 
 _NAMES_SHOWN_MAX: Final = 10
@@ -46,6 +48,10 @@ class ClaimHold(StrEnum):
     REPLACED_WRISTBAND = "replaced_wristband"
     UNDECIDED_CHARGE = "undecided_charge"
     OVERCHARGED = "overcharged"
+    NETTED_PURCHASES = "netted_purchases"
+    TICKET_OVERCHARGED = "ticket_overcharged"
+    STALE_ADJUSTMENT = "stale_adjustment"
+    REISSUED_AGAIN = "reissued_again"
     UNFINISHED_TOP_UP = "unfinished_top_up"
     EXPIRED = "expired"
     NAME_NOT_LATIN = "name_not_latin"
@@ -63,6 +69,10 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
     ClaimHold.UNDECIDED_CHARGE: "this part of the balance was already spent with a previous wristband",
     ClaimHold.OVERCHARGED: "a charge for a previous wristband has become too high, so the guest may be owed this too",
+    ClaimHold.NETTED_PURCHASES: "a previous wristband's purchases may be a finder's, so the guest may be owed this too",
+    ClaimHold.TICKET_OVERCHARGED: "ticket credit that was charged has become valid, so the guest is owed this too",
+    ClaimHold.STALE_ADJUSTMENT: "later entries have put an adjustment of this balance in doubt",
+    ClaimHold.REISSUED_AGAIN: "an older till moved money here that the first replacement had already used",
     ClaimHold.UNFINISHED_TOP_UP: "a top-up or refund was interrupted, and the guest may be owed this amount too",
     ClaimHold.EXPIRED: "this amount expired before it was claimed",
     ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
@@ -112,6 +122,12 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     unfinished = Counter[bytes]()
     for top_up in unfinished_top_ups(views):
         unfinished[top_up.tap.card] += top_up.tap.amount_minor
+    stale, overcharged = (
+        {one.body.card for one in stale_adjustments(holdings.views, holdings.batches, views.tickets)},
+        Counter[bytes](),
+    )
+    for one in (one for one in all_duplicates(views.tickets) if one.open_minor < 0):
+        overcharged[holders_of(views.cards, one.load.body.card)[-1]] -= one.open_minor
     groups = by_wristband(claims)
     allowed = groups.keys() - _estimated(holdings, groups) if allow_missing_taps else set()
     for wristband, group in groups.items():
@@ -124,18 +140,24 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
         is_paid = any(payout.debit_minor for payout in payable.payouts)
         # Whoever found a lost wristband has its code, and must not get the money that reaches its account later.
         is_vouched_for = any(one.decision is Decision.CHOSEN for one in group if one.claim is claim)
+        previous = previous_wristbands(views.cards, wristband)
+        replaced = [] if payable.is_replaced else [one for _, one in previous.values()]
         applies: dict[Reason, bool] = {
             **{hold: not (wristband in allowed and hold is Hold.MISSING_TAPS) for hold in payable.holds},
             ClaimHold.COMPETING: statuses[claim.id] is ClaimStatus.COMPETING,
             ClaimHold.UNKNOWN_WRISTBAND: wristband not in known,
             ClaimHold.REPLACED_WRISTBAND: payable.is_replaced and not (payable.amount_minor and is_vouched_for),
+            ClaimHold.STALE_ADJUSTMENT: not stale.isdisjoint((wristband, *previous)),
+            ClaimHold.REISSUED_AGAIN: any(new in paid_again(views.cards, old) for old, (new, _) in previous.items()),
             **dict.fromkeys(payee_holds(claim), True),
         }
         reasons = tuple(reason for reason, is_true in applies.items() if is_true)
         accounts = inherited_accounts(views.cards, wristband)
         further = {
             ClaimHold.UNDECIDED_CHARGE: payable.held_back_minor,
-            ClaimHold.OVERCHARGED: 0 if payable.is_replaced else overcharged_minor(views.cards, wristband),
+            ClaimHold.OVERCHARGED: sum(one.overcharged_minor for one in replaced),
+            ClaimHold.NETTED_PURCHASES: sum(one.undecided_netted_minor for one in replaced),
+            ClaimHold.TICKET_OVERCHARGED: overcharged[wristband],
             ClaimHold.UNFINISHED_TOP_UP: unfinished[wristband],
             ClaimHold.EXPIRED: max(0, sum(expired_minor(one) + min(0, one.balance_minor) for one in accounts)),
         }

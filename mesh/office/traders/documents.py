@@ -80,6 +80,8 @@ def period_title(contents: Contents, night: int) -> str:
 def provisional_reasons(contents: Contents) -> list[str]:
     awaited = list(dict.fromkeys(bar.bar for bar in contents.bars if not bar.is_complete))
     reasons = [_("Not yet closed and settled: {bars}.").format(bars=", ".join(awaited))] if awaited else []
+    obsolete = _("The correction {id} counts twice, and must be cancelled.")
+    reasons += (obsolete.format(id=one) for bar in contents.bars for one in bar.obsolete_corrections)
     return [*reasons, *unposted_notes(contents), *([_("The event has not ended.")] if contents.is_event_open else [])]
 
 

@@ -19,7 +19,7 @@ from mesh.payments.formats.currency import CURRENCY_EXPONENT_MAX, Currency, is_c
 
 WHOLE_EVENT: Final = 0
 """The night of a statement for the whole event."""
-_OPTIONAL_KEYS: Final = frozenset({"adjustments", "unposted_minor", "corrections"})
+_OPTIONAL_KEYS: Final = frozenset({"adjustments", "unposted_minor", "corrections", "obsolete_corrections"})
 """These are left out while empty, so that such a statement has the same bytes and digest in every release."""
 _hints: Final = cache(get_type_hints)
 
@@ -78,6 +78,8 @@ class BarNight:
     """Their sales and top-ups are included in `figures`."""
     unposted_minor: int = 0
     """The register's taps that only wristbands show. Each night in which it may have made them has the whole amount."""
+    obsolete_corrections: tuple[str, ...] = ()
+    """The ids of its corrections that count a second time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +117,9 @@ class Contents:
 
     @property
     def is_provisional(self) -> bool:
-        return self.is_event_open or not all(bar.is_complete and not bar.unposted_minor for bar in self.bars)
+        return self.is_event_open or any(
+            not bar.is_complete or bar.unposted_minor or bar.obsolete_corrections for bar in self.bars
+        )
 
     @property
     def amounts(self) -> Amounts:

@@ -18,6 +18,7 @@ from mesh.payments.views.night.giveaways import giveaways_section
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.inferred import inferred_nights
 from mesh.payments.views.night.list_conflicts import list_conflict_problems
+from mesh.payments.views.night.losses import outdated_till_problems
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.phase import NightTiming
@@ -114,6 +115,7 @@ class NightReporter:
             *card_refund_problems(holdings.views, wording),
             *reissue_override_problems(holdings, nights, number, wording),
             *self._ticket_problems,
+            *outdated_till_problems(holdings.views),
             *large_giveaways,
             *list_conflict_problems(holdings.views),
             *self._backlog_problems,

@@ -6,17 +6,20 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.core.kinds import Role
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS, RULES_INITIAL
+from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.remedies import at_office
 from mesh.payments.views.night.report import Case, Loss, Problem, Severity
+from mesh.payments.views.night.undelivered import is_in_service
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.night.wristbands import AttributedLoss, TapReader
 from mesh.payments.views.register.voucher_number import group_digits
 from mesh.payments.views.unfinished_top_ups import listed_top_ups, unfinished_top_ups
 from mesh.payments.views.wristbands.losses import REASON_TEXTS, LossAccount, LossReason
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.payments.views.wristbands.replacements import assess_replaced, paid_again
 from mesh.payments.views.wristbands.statement import wristband_statement
 from mesh.remedies import CorrectAmount, ListAdjustments, ListCases, SettleMissingTaps, ShowCase, advise
 
@@ -147,22 +150,40 @@ def top_up_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
 def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Wording) -> Iterator[Problem]:
     """Yield a problem for each replaced wristband whose charge a manager must make or revise, or that has money."""
     for card in replaced:
+        for new, amount_minor in paid_again(holdings.views.cards, card).items():
+            number, amount = wristband_number(new), wording.money(amount_minor)
+            text = f"Wristband {wristband_number(card)} was replaced again, by {number}, which paid {amount} twice."
+            remedy = advise("Update that till. To credit the overdrawn first replacement, ", at_office(CorrectAmount()))
+            yield Problem("reissued_again", Severity.WARNING, number, text, remedy, amount_minor)
         if (one := assess_replaced(holdings.views.cards, card)) and one.needs_decision:
             number, suggested = wristband_number(card), wording.money(one.suggested_minor)
             text = f"Wristband {number} was replaced, and the guest may have received {suggested} twice."
             if one.overcharged_minor:
                 excess = wording.money(one.overcharged_minor)
                 text = f"Wristband {number} was replaced, and the guest may have been charged {excess} too much."
+            elif one.undecided_netted_minor:
+                netted = wording.money(one.undecided_netted_minor)
+                text = f"Wristband {number} was replaced, and a late credit pays for {netted} that may be a finder's."
             elif one.charged_minor or not one.suggested_minor:
                 text = f"The accounts of wristband {number} and its replacement have changed since the last decision."
             remedy = advise("Decide what to charge. For the times and amounts, ", at_office(ShowCase(number)))
-            amount_minor = one.overcharged_minor or one.suggested_minor
+            amount_minor = one.overcharged_minor or one.undecided_netted_minor or one.suggested_minor
             yield Problem("undecided_charge", Severity.WARNING, number, text, remedy, amount_minor)
         elif one and (left_minor := _left_behind_minor(holdings, card)):
             number, successors = wristband_number(card), " and ".join(map(wristband_number, one.kept))
             text = f"Wristband {number} was replaced by {successors}, but still has {wording.money(left_minor)}."
             remedy = advise(f"To move it, type 'reissue {number}' at a till, or ", at_office(CorrectAmount()))
             yield Problem("left_on_replaced", Severity.WARNING, number, text, remedy, left_minor)
+
+
+def outdated_till_problems(views: DeviceViews) -> Iterator[Problem]:
+    """Nothing can stop a till on older rules from moving a balance that has been carried over, so warn the staff."""
+    for till in (one for one in views.devices.all() if Role.TILL in one.roles and is_in_service(views, one)):
+        if RULES_INITIAL < views.rules.known(till.serial) < RULES_GUEST_ACCOUNTS <= views.money_rules():
+            text = f"{till.name} runs an older version, and pays twice if it replaces a wristband again."
+            yield Problem(
+                "outdated_till", Severity.WARNING, till.name, text, "Update it before it replaces wristbands."
+            )
 
 
 def _left_behind_minor(holdings: Holdings, card: bytes) -> int:

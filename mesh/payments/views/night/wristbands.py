@@ -41,6 +41,8 @@ class WristbandFindings:
     bank_payouts_minor: int
     donations_minor: int
     untrusted_top_ups_minor: int = 0
+    irregular: set[bytes] = field(default_factory=set)
+    """The wristbands that may have a tap which is not posted as it was signed."""
     not_emptied: set[bytes] = field(default_factory=set)
     """The wristbands that have a bank payout, in any state, and a positive posted balance."""
     replaced: list[bytes] = field(default_factory=list)
@@ -88,7 +90,7 @@ def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindin
     findings = WristbandFindings(
         overview.plain_minor, overview.plain_with_gaps, paid_out.total() - donations_minor, donations_minor
     )
-    findings.not_emptied = overview.plain_not_emptied
+    findings.not_emptied, findings.irregular = overview.plain_not_emptied, set(overview.others)
     for card in overview.others:
         account = views.cards.account(card)
         transactions = (*account.counted, *account.uncounted)

@@ -18,7 +18,7 @@ from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import replacements, with_predecessors, with_successors
 from mesh.payments.views.wristbands.top_up_voids import find_top_up_voids
-from mesh.payments.views.wristbands.view import WristbandsView
+from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
 class Duplicate(NamedTuple):
@@ -78,19 +78,19 @@ def shares_credit(tickets: TicketsView, card: bytes) -> bool:
     return any(duplicate.open_minor > 0 for ticket in repeated for duplicate in find_duplicates(tickets, ticket))
 
 
-def holders_of(cards: WristbandsView, card: bytes) -> list[bytes]:
+def holders_of(cards: Wristbands, card: bytes) -> list[bytes]:
     """Return a wristband and its replacements, oldest first."""
     return [card, *with_successors(cards, replacements(cards, card, outgoing_reissues(cards.account(card))), card)]
 
 
-def _charges(cards: WristbandsView, load: SignedLoad) -> Iterator[ManagerAdjustment]:
+def _charges(cards: Wristbands, load: SignedLoad) -> Iterator[ManagerAdjustment]:
     for holder in holders_of(cards, load.body.card):
         for body, *_ in cards.account(holder).adjustments:
             if body.reason is Reason.DUPLICATE_CREDIT and body.subject == load.entry_id and any(body.amounts):
                 yield body
 
 
-def _was_paid_in_cash(cards: WristbandsView, holders: Iterable[bytes]) -> bool:
+def _was_paid_in_cash(cards: Wristbands, holders: Iterable[bytes]) -> bool:
     for holder in holders:
         payouts = {tap for tap in cards.account(holder).counted if tap.operation == Operation.PAYOUT}
         if payouts and payouts - find_top_up_voids((tap, decode_record(one)) for tap, one in cards.taps(holder)):

@@ -32,7 +32,7 @@ from mesh.payments.entries.ticket import (
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.tickets.credit import SignedLoad, TicketCredit
-from mesh.payments.views.wristbands.view import WristbandsView
+from mesh.payments.views.wristbands.witnesses import Wristbands
 
 _LOAD: Final = int(Kind.TICKET_LOAD)
 _BODY_FIELDS: Final = len(TicketLoad._fields)
@@ -48,7 +48,7 @@ class PublishedList(NamedTuple):
 
 
 class TicketsView:
-    def __init__(self, cards: WristbandsView, tables: Tables) -> None:
+    def __init__(self, cards: Wristbands, tables: Tables) -> None:
         self.cards, self._trust = cards, cards.trust
         self._lists: Table[PublishedList] = tables.open("ticket lists", decode=PublishedList._make, cached=True)
         self._withdrawals: Table[list[bytes]] = tables.open("ticket withdrawals")
@@ -157,6 +157,16 @@ class TicketsView:
         known = {ticket: TicketCredit(ticket) for ticket in loaded} | {one.ticket: one for one in self.imported()}
         return (self._with_loads(known[ticket]) if ticket in loaded else known[ticket] for ticket in sorted(known))
 
+    def unloaded_minor(self, is_plain: Callable[[TicketLoad], bool]) -> int:
+        """Sum the credit that was never loaded. A load that `is_plain` is known to be posted, and needs no account."""
+        rows, total_minor = groupby(self._loads, itemgetter(0)), 0
+        loads = ((ticket, [TicketLoad(*row[:_BODY_FIELDS]) for row in group]) for ticket, group in rows)
+        loaded = {key: one.amount_minor if not more and is_plain(one) else -1 for key, (one, *more) in loads}
+        for credit in self.imported():
+            minor = loaded.get(credit.ticket, 0)
+            total_minor += self._with_loads(credit).unloaded_minor if minor < 0 else max(0, credit.amount_minor - minor)
+        return total_minor
+
     def tickets_of(self, card: bytes) -> list[bytes]:
         """Return the tickets that a till began to load onto this wristband."""
         return [ticket for _, ticket in self._by_card.find(card)]
@@ -242,7 +252,7 @@ class TicketsView:
         for tap in account.counted:
             if (tap.tap_id, tap.written, tap.delta_minor) == (body.tap_id, body.written, body.amount_minor):
                 # Otherwise, a stolen till could pass another till's cash top-up off as a duplicate.
-                return self._trust.author(cards.ref(body.card, tap).log_id) == self._trust.author(load.log_id)
+                return self._trust.author(cards.log_id(tap)) == self._trust.author(load.log_id)
         return any(_decides(one.body, body) and _accepts(one.body, body) for one in account.adjustments)
 
     def _may_be_written(self, load: SignedLoad) -> bool:

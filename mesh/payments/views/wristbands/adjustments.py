@@ -11,6 +11,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
@@ -119,3 +120,8 @@ def posted_top_ups_minor(account: WristbandAccount) -> int:
     lost = (one.top_ups_minor for one in bodies if one.reason is Reason.MISSING_TAPS)
     untrusted = (one.wristband_minor for one in bodies if one.reason is Reason.UNTRUSTED_TAP)
     return sum(max(0, amount_minor) for amount_minor in (*lost, *untrusted))
+
+
+def adjustment_id(adjustment: ManagerAdjustment) -> str:
+    """Return a short id, which an adjustment shares with those that supersede it."""
+    return hashlib.sha256(bytes([adjustment.reason]) + adjustment.subject + adjustment.card).digest()[:6].hex()

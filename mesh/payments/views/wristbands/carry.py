@@ -39,8 +39,13 @@ def has_reissue(transactions: Iterable[Transaction]) -> bool:
 def carry_over(cards: Wristbands, card: bytes) -> WristbandAccount:
     """Return a wristband's account with what its reissues carry in and out."""
     account = cards.own_account(card)
-    if cards.rules() < RULES_GUEST_ACCOUNTS or not has_reissue(account.counted):
-        return account
+    return (
+        apply_carry(cards, card) if cards.rules() >= RULES_GUEST_ACCOUNTS and has_reissue(account.counted) else account
+    )
+
+
+def apply_carry(cards: Wristbands, card: bytes) -> WristbandAccount:
+    """Like :func:`carry_over`, whatever the event's rules are."""
     accounts = {member: cards.own_account(member) for member in with_predecessors(cards, card)}
     routes = {old: route for old, own in accounts.items() if (route := _find_route(cards, old, own))}
     awaited = Counter(new for new, _ in routes.values())

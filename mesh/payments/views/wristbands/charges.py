@@ -59,7 +59,7 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
         )
     if amount_minor < replaced.minimum_minor:
         raise CannotResolve(f"at least {money(replaced.minimum_minor)} must be charged: the office has paid that out")
-    return _draft(source, replaced, config.currency, amount_minor, is_review=True)
+    return _draft(source, replaced, config.currency, amount_minor, replaced.netted_minor)
 
 
 def awaits_unblock(source: CaseSource, replaced: ReplacedAccount) -> bool:
@@ -78,16 +78,23 @@ def follow_decision(
     cards, action = source.wristband_source().cards, draft.decision.action
     if (replaced := assess_replaced(cards, case.card, draft.account)) is None:
         return None
+    if action is CaseAction.WRITE_OFF and case.is_use_after_reissue and replaced.undecided_netted_minor:
+        raise CannotResolve(
+            f"a write-off would leave the guest paying {config.currency.format(replaced.undecided_netted_minor)} out "
+            "of a late credit. Credit those purchases if they were a finder's, or else charge them"
+        )
     amount_minor = max(replaced.minimum_minor, min(replaced.charged_minor, replaced.suggested_minor))
     if action is CaseAction.UNBLOCK or (action is CaseAction.WRITE_OFF and case.is_use_after_reissue):
         amount_minor = min(replaced.maximum_minor, replaced.due_minor(with_purchases=False))
-    charge = _draft(source, replaced, config.currency, amount_minor, is_review=latest_review(draft.account) is not None)
+    accepted_minor = replaced.netted_minor - replaced.undecided_netted_minor if latest_review(draft.account) else None
+    charge = _draft(source, replaced, config.currency, amount_minor, accepted_minor)
     return charge if charge.adjustments else None
 
 
 def _draft(
-    source: CaseSource, replaced: ReplacedAccount, currency: Currency, amount_minor: int, *, is_review: bool
+    source: CaseSource, replaced: ReplacedAccount, currency: Currency, amount_minor: int, netted_minor: int | None
 ) -> ChargeDraft:
+    """`netted_minor` is what the guest is to pay out of a late credit, or None to record no review."""
     wristbands = source.wristband_source()
     cards, card, totals, left_minor = wristbands.cards, replaced.card, dict(replaced.rejected), amount_minor
     for new, limit_minor in replaced.kept.items():
@@ -96,7 +103,7 @@ def _draft(
     accounts = {card: replaced.account} | {one: cards.account(one) for one in with_successors(cards, totals, card)}
     earlier = {(one.card, one.subject): one for account in accounts.values() for one in charge_adjustments(account)}
     number = 1 + max((one.number for one in earlier.values()), default=0)
-    seen = max(0, amount_minor - replaced.own_shortfall_minor), replaced.shortfall_minor
+    seen = max(0, amount_minor - replaced.own_shortfall_minor) + (netted_minor or 0), replaced.shortfall_minor
     review = ManagerAdjustment(
         reason=Reason.OWN_PURCHASES, subject=REVIEW_SUBJECT.pack(*seen), number=number, card=card
     )
@@ -108,7 +115,7 @@ def _draft(
             if change_minor := signed_minor - earlier.get((one, old + new), review).wristband_minor:
                 changes[one] += change_minor
                 adjustments.append(replace(review, subject=old + new, card=one, wristband_minor=signed_minor))
-    if is_review and latest_review(replaced.account) != seen:
+    if netted_minor is not None and latest_review(replaced.account) != seen:
         adjustments.append(review)
     for one, account in accounts.items():
         unsigned = (SignedAdjustment(body, b"", 0, 0) for body in adjustments if body.card == one)

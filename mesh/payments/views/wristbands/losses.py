@@ -78,7 +78,7 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
     LossReason.REJECTED_TOP_UP: "a manager rejected an untrusted top-up",
     LossReason.CORRECTION: "a manager made a correction",
     LossReason.OWN_PURCHASES: "a manager charged the guest for purchases with a replaced wristband",
-    LossReason.DUPLICATE_CREDIT: "a ticket's credit was loaded twice, and the duplicate was spent or paid out",
+    LossReason.DUPLICATE_CREDIT: "a ticket's credit was loaded twice or cancelled, and was spent or paid out",
     LossReason.CARRIED_OVER: "a replacement spent a balance that the office had paid out or debited",
 }
 TOP_UP_REASONS: Final = frozenset({LossReason.MISSING_TOP_UP, LossReason.REJECTED_TOP_UP})

@@ -8,7 +8,7 @@ manager decides (:mod:`mesh.payments.views.wristbands.charges`). Clocks decide o
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -20,6 +20,7 @@ from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.decisions import is_decided
 from mesh.payments.views.wristbands.reissues import (
+    charge_adjustments,
     disposed_minor,
     latest_review,
     outgoing_reissues,
@@ -38,6 +39,8 @@ class LatePurchase(NamedTuple):
     amount_minor: int
     is_own: bool
     """False if it came after the replacement, or is disputed."""
+    is_in_doubt: bool = False
+    """True if it provably follows what the till knew, and nobody has said whose it was."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,10 +101,24 @@ class ReplacedAccount:
         return max(0, self.charged_minor - min(limit_minor, self.own_shortfall_minor + others_minor))
 
     @property
+    def netted_minor(self) -> int:
+        """The purchases in doubt that a late credit has paid for, so that they are in no overdraft."""
+        in_doubt_minor = sum(one.amount_minor for one in self.purchases if one.is_in_doubt)
+        return max(0, in_doubt_minor - self.shortfall_minor + self.due_minor(with_purchases=False))
+
+    @property
+    def undecided_netted_minor(self) -> int:
+        """The part of that amount which no charge has accepted. The guest is owed it if a finder spent it."""
+        charged_minor = sum(one.wristband_minor for one in charge_adjustments(self.account))
+        accepted_minor, _ = latest_review(self.account) or (0, 0)
+        return max(0, self.netted_minor - accepted_minor - max(0, charged_minor - self.shortfall_minor))
+
+    @property
     def needs_decision(self) -> bool:
         is_stranded = any(transferred_minor(self.account, new) != left for new, left in self.rejected.items())
         is_undercharged = self.charged_minor < self.minimum_minor
-        return bool(self.held_back_minor or self.overcharged_minor) or is_stranded or is_undercharged
+        amounts = self.held_back_minor, self.overcharged_minor, self.undecided_netted_minor
+        return any(amounts) or is_stranded or is_undercharged
 
     @property
     def own_shortfall_minor(self) -> int:
@@ -145,9 +162,8 @@ def _late_purchases(
     cards: Wristbands, card: bytes, account: WristbandAccount, reissue: Transaction
 ) -> Iterator[LatePurchase]:
     writers = {tap.written: tap for tap in (*account.uncounted, *account.history)}
-    known = {record := reissue.consumed}
-    while record in writers and (record := writers[record].consumed) not in known:
-        known.add(record)
+    known = _ancestry(reissue.consumed, writers)
+    decided = account.disputed.union(*(signed.body.own for signed in account.decisions if signed.body.kept))
     spending = [tap for tap in account.counted if tap.operation in SPENDING]
     sales = {(tap.author, tap.tap_id): tap.written for tap in spending}
     debits = {tap.written: -tap.delta_minor for tap in spending if not tap.voided}
@@ -160,7 +176,17 @@ def _late_purchases(
             tap = None if record in gaps else writers[record]
             time_ms = None if tap is None else cards.time_ms(card, tap)
             is_own = (time_ms or 0) < cards.time_ms(card, reissue) and record not in account.disputed
-            yield LatePurchase(tap, time_ms, amount_minor, is_own)
+            is_late = cards.rules() >= RULES_GUEST_ACCOUNTS and (
+                not is_own or reissue.consumed in _ancestry(record, writers)
+            )
+            yield LatePurchase(tap, time_ms, amount_minor, is_own, is_late and record not in decided)
+
+
+def _ancestry(record: bytes, writers: Mapping[bytes, Transaction]) -> set[bytes]:
+    records = {record}
+    while record in writers and (record := writers[record].consumed) not in records:
+        records.add(record)
+    return records
 
 
 def held_back_minor(cards: Wristbands, card: bytes) -> int:
@@ -171,9 +197,16 @@ def held_back_minor(cards: Wristbands, card: bytes) -> int:
     return held[card]
 
 
-def overcharged_minor(cards: Wristbands, card: bytes) -> int:
-    """Return what a manager may have to refund of the charges for the wristbands that this one replaced."""
-    return sum(replaced.overcharged_minor for _, replaced in previous_wristbands(cards, card).values())
+def paid_again(cards: Wristbands, card: bytes) -> dict[bytes, int]:
+    """Return the replacements to which a till on older rules moved money that was carried over and used already."""
+    virtual = set(map(cards.virtual_record, reissues := outgoing_reissues(cards.account(card))))
+    if cards.rules() < RULES_GUEST_ACCOUNTS or not (again := [one for one in reissues if one.consumed in virtual]):
+        return {}
+    first = with_successors(cards, replacements(cards, card, set(reissues).difference(again)), card)
+    short_minor = min(
+        sum(one.amount_minor for one in again), -sum(min(0, cards.account(one).balance_minor) for one in first)
+    )
+    return dict.fromkeys(replacements(cards, card, again), short_minor) if short_minor else {}
 
 
 def previous_wristbands(cards: Wristbands, card: bytes) -> dict[bytes, tuple[bytes, ReplacedAccount]]:

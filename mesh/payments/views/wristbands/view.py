@@ -463,10 +463,16 @@ class WristbandsView:
         taps = tuple(self.ref(card, txn) for txn in branches.facts)
         return Conflict(card, branches.consumed, taps, branches.at_risk_minor)
 
+    def log_id(self, txn: Transaction) -> bytes:
+        return self._logs.by_number[txn.log].log_id
+
+    def has_tap(self, card: bytes, tap_id: bytes) -> bool:
+        return tap_id in (self._state.packed.get(card) or b"")
+
     def ref(self, card: bytes, fact: Transaction) -> TapRef:
         """Convert a transaction into a reference that is meaningful outside this view."""
         return TapRef(
-            self._logs.by_number[fact.log].log_id,
+            self.log_id(fact),
             fact.seq,
             fact.tap_id,
             card,

@@ -8,7 +8,7 @@ from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_expiry, plan_restoration
 from mesh.office.adjustments.manual import Party, PartyType, plan_cancellation, plan_correction, plan_payment
 from mesh.office.adjustments.missing_taps import plan_missing_taps
-from mesh.office.adjustments.plan import AdjustmentPlan, adjustment_id
+from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import draft_assignment, draft_payment, name_trader
 from mesh.payments.entries.case_decision import CaseAction
@@ -16,6 +16,7 @@ from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerA
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
 from mesh.payments.views.adjusting import Doubt, Verdict
+from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
 from tests.simulators.people.money.cases import Case

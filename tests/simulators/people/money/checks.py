@@ -11,16 +11,21 @@ from click.testing import CliRunner
 
 from gateway.guest_page.statement import GuestLedger
 from gateway.office.commands.exposure import exposure
+from gateway.settlement.accounting.authorisation import decide_reissue
 from gateway.settlement.accounting.drawers import register_drawers
-from gateway.settlement.reports.summary import closing_summary
+from gateway.settlement.reports.summary import closing_summary, replica_summary
+from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.books import Fate, TicketBooks
 from mesh.office.tickets.exposure import ticket_exposure
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.statement import Contents
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.payable import Hold
+from mesh.payments.views.tickets.duplicates import held_duplicates
 from mesh.payments.views.wristbands.cases import find_cases
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossReason
 from reader.tap.events import Balance, Red
@@ -35,6 +40,8 @@ _BLOCKED: Final = {DeclineReason.HELD, DeclineReason.COPY, DeclineReason.OLDER_S
 _MUST_BE_ZERO: Final = (
     "owed_minor",
     "uncharged_credit_minor",
+    "overcharged_credit_minor",
+    "stale_adjustments",
     "suspense_minor",
     "difference_minor",
     "pending_minor",
@@ -80,7 +87,10 @@ def check_readers(festival: Festival, person: Person) -> None:
     for reader in (one for one in venue.readers if not one.zone):
         if isinstance(screen := reader.preview(chip), Balance):
             shown, shortfall = screen.balance_minor, screen.account.shortfall_minor
-            holds = least <= shown <= most and shortfall in {0, owed - on_chip}
+            unpaid = sum(
+                one.open_minor for one in held_duplicates(reader.views.tickets, festival.counters.cards[chip.wristband])
+            )
+            holds = max(0, least - unpaid) <= shown <= max(0, most - unpaid) and shortfall in {0, owed - on_chip}
             message = (
                 f"{reader.name} shows {euros(shown)} + {euros(shortfall)} for {chip.name}, the office {euros(owed)}"
             )
@@ -109,12 +119,31 @@ def check_wristbands(festival: Festival) -> None:
             sources = HeldCases(festival.office), venue.ledger.reports.cases()
             has_case = all(any(one.card == festival.counters.cards[band] for one in find_cases(x)) for x in sources)
             festival.require(has_case, Assertion.CASE_OPENED, f"{band.name} has two histories and no case")
+    _check_totals(festival)
     for (index, role), person in festival.people.items():
         check_readers(festival, person)
         if not role and not festival.people[index, "thief"].chips and len(person.wristbands) == len(person.chips) == 1:
             screen = venue.readers[-1].preview(person.chips[0])
             is_blocked = isinstance(screen, Red) and screen.refusal.reason in _BLOCKED
             festival.require(not is_blocked, Assertion.GUEST_SERVED, f"{person.name}'s only wristband is blocked")
+
+
+def _check_totals(festival: Festival) -> None:
+    """Compare the office's balances with the ledger's online approvals, the night's total and both summaries."""
+    ledger, office = festival.venue.ledger, festival.office
+    for _, band in festival.wristbands():
+        card, payable = festival.counters.cards[band], festival.payable(band)
+        if not payable.holds and not payable.is_replaced and card in office.views.cards.cards():
+            allowed = decide_reissue(ledger.reports.cases().account(card), 0).allowed_minor
+            owed = payable.amount_minor + payable.held_back_minor
+            message = f"for {band.name}, the ledger approves {euros(allowed)}, and the office has {euros(owed)}"
+            festival.require(allowed == owed, Assertion.BALANCES_AGREE, message)
+    summary, report = closing_summary(ledger), night_report(office, now_ms=0)
+    wristbands = examine_wristbands(office, TapReader(office))
+    replica = replica_summary(office, event_config(office.views), report, wristbands, ledger.reports.takings())
+    for name in ("owed_to_guests_minor", "unloaded_credit_minor", "uncharged_credit_minor", "overcharged_credit_minor"):
+        message = f"{name} is {getattr(summary, name)} at the ledger, and {getattr(replica, name)} at the office"
+        festival.require(getattr(summary, name) == getattr(replica, name), Assertion.BALANCES_AGREE, message)
 
 
 # -- At the end --------------------------------------------------------------------------------------------------------
@@ -129,6 +158,7 @@ def check_books(festival: Festival, statements: Iterable[Contents]) -> None:
     festival.require(not summary.finality.is_provisional, Assertion.BOOKS_CLOSED, "the summary is provisional")
     is_explained = all(one.reason is not LossReason.UNEXPLAINED for one in losses)
     festival.require(is_explained, Assertion.BOOKS_CLOSED, "a loss is unexplained")
+    _expect_finders_to_be_noticed(festival)
     all_expired, all_lost = 0, festival.truth.promised_to_traders.total()
     for guest in festival.truth.guests:
         cards = {festival.counters.cards[band] for band in guest.wristbands}
@@ -147,6 +177,15 @@ def check_books(festival: Festival, statements: Iterable[Contents]) -> None:
     _check_traders(festival, statements)
     for message in festival.bank.irregularities({guest.name for guest in festival.truth.guests}):
         festival.require(False, Assertion.FILES_RIGHT, message)
+
+
+def _expect_finders_to_be_noticed(festival: Festival) -> None:
+    """A guest need not report what a finder spent after the replacement: the office must ask."""
+    for guest, band in festival.wristbands():
+        replaced_at = max((one.begun for one in guest.of(Flow.MOVE)), default=0)
+        for deal in guest.thefts(band) if band.is_replaced and replaced_at else ():
+            is_known = festival.truth.is_trusted(deal, festival.venue.office.name)
+            deal.is_disputed |= is_known and deal.begun > replaced_at
 
 
 def _check_guest(festival: Festival, guest: Guest, books: TicketBooks, expired: int, lost: int) -> None:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from gateway.settlement.reports.summary import closing_summary
+from gateway.settlement.reports.summary_text import verdict
 from mesh.office.adjustments.expiry import plan_restoration
 from mesh.office.payouts.planning import ClaimHold, event_config, plan_run
 from mesh.office.payouts.selection import ClaimStatus, classify_claims
@@ -53,7 +56,9 @@ def settle(festival: Festival) -> None:
     _correct_drawers(festival)
     for _ in range(_ROUNDS_MAX):
         cases.decide_open_cases(festival)
-        shop.charge_tickets(festival, _NO_STEP)
+        venue.sync()
+        if "tickets charge" in verdict(replace(closing_summary(venue.ledger), has_unattributed=False)):
+            shop.charge_tickets(festival, _NO_STEP)
         _follow_up_claims(festival)
         before = len(festival.bank.transfers)
         payouts.pay(festival, desk)

@@ -61,6 +61,16 @@ def cancel_credit(festival: Festival, step: Step) -> None:
 
 
 @action
+def pay_again(festival: Festival, step: Step) -> None:
+    """The shop reinstates cancelled credit that the office has not called safe, and takes back any refund."""
+    guest = festival.person(step).guest
+    if not guest.refunded_as_safe and any(status == "canceled" for _, status in guest.add_ons):
+        guest.add_ons[:] = [(price, "paid" if status == "canceled" else status) for price, status in guest.add_ons]
+        festival.truth.add(guest, Flow.SHOP, SHOP, max(0, -cancelled_minor(guest)))
+        festival.story.append(f"{guest.name} pays for the cancelled credit again")
+
+
+@action
 def refund_cancelled(festival: Festival, step: Step) -> None:
     """The shop refunds without asking the office."""
     for guest in festival.truth.guests:

@@ -77,6 +77,7 @@ DURING: Final = {
         "partition@A load@A friend.load@B lose_wristband ask_at_till connect_all charge_tickets buy",
         "partition@A cancel_credit import_list refund_safe load@A courier@A refund_safe",
         "load buy cancel_credit refund_cancelled import_list",
+        "load cancel_credit import_list charge_tickets pay_again import_list",
         "partition@A load@A lose@A buy@B write_off load@B",
     ),
 }

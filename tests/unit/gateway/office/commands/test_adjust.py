@@ -7,9 +7,12 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.end import EndBody, UnfinishedTap
-from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_LATEST
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_LATEST, encode_rules
+from mesh.payments.entries.wristband_record import RECORD_BYTES
 from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night import assemble
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.reissues import record_after_reissue
 from mesh.shell.storage.store import REPLICA_FILE
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
@@ -266,6 +269,45 @@ def test_clones_posted_purchase_is_not_the_guests(event):
     assert "Signed 1" in event.command("night", "write-off", "Bar A")
     event.command("cases", "resolve", event.number, "credit", "--keep=Bar B")
     assert event.books() == (195_00, 0, 30_00)
+
+
+def replace_before_a_late_top_up(event):
+    (new := Wristband(event.venue, 7)).reissue(event.till.log, event.guest, 200_00)
+    replaced = event.guest.sealed[:RECORD_BYTES]
+    event.guest.top_up(event.till.log, 50_00)
+    return new, replaced
+
+
+def test_adopting_rules_6_lists_what_moves_and_stops_at_a_compensated_guest(tmp_path):
+    event = Mishap(tmp_path, RULES_ADJUSTMENTS)
+    number = wristband_number(replace_before_a_late_top_up(event)[0].card)
+    event.command("adjust", "correct", "50", f"--to=wristband:{number}", "--note=late top-up")
+    event.deliver()
+    text = unwrap(tapmesh("venue", "edit", "--newest-rules", "--venue", event.home, code=2))
+    assert f"moves EUR 50.00 from wristband {event.number} to {number}" in text
+    assert "already had a correction of EUR 50.00" in text and "adjust cancel" in text and "add --yes" in text
+
+
+def test_an_older_tills_second_reissue_is_named_and_held(event):
+    new, replaced = replace_before_a_late_top_up(event)
+    new.tap(event.till.log, Operation.PAYOUT, 200_00)
+    event.command("adjust", "paid", wristband_number(new.card), "50", "--note=cash")
+    again = Wristband(event.venue, 8)
+    again.tap(event.till.log, Operation.REISSUE, 50_00, about=record_after_reissue(replaced))
+    event.number = wristband_number(again.card)
+    event.deliver()
+    event.claim()
+    text = event.command("payouts", "run")
+    assert "older till moved money here" in text and "SEPA transfers" not in text
+    with open_holdings(event.home / "manager") as holdings:
+        holdings.views.rules.fold(event.till.log.device.certificate, encode_rules(RULES_ADJUSTMENTS))
+        assert {"reissued_again", "outdated_till"} <= {one.code for one in assemble.night_report(holdings, 0).problems}
+
+
+def test_a_refused_correction_names_the_replacement(event):
+    number = wristband_number(replace_before_a_late_top_up(event)[0].card)
+    text = event.command("adjust", "correct", "9", f"--from=wristband:{event.number}", "--note=typo", code=2)
+    assert f"was replaced by {number}" in text
 
 
 def test_earlier_rules_post_nothing(tmp_path):

@@ -14,6 +14,8 @@ from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.losses import LossReason, explain_losses
 from mesh.payments.views.wristbands.movements import account_history
+from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.payments.views.wristbands.resolution import CannotResolve
 from reader.wristbands.account_usage import deducted_minor
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.adjustments import adjust, fill
@@ -51,6 +53,29 @@ def test_a_finders_purchase_needs_a_decision_and_its_credit_follows(scene):
     assert (scene.balances(), scene.case().at_risk_minor) == ([0, 18000, 0], 2000)
     scene.resolve(CaseAction.CREDIT, scene.reissue)
     assert scene.balances() == [0, 20000, 0]
+
+
+@pytest.mark.parametrize("was_charged_first", [False, True])
+def test_a_charge_accepts_only_the_netted_purchases_that_the_manager_saw(scene, was_charged_first):
+    scene.old.sell(scene.bar_a, 2000)
+    if was_charged_first:
+        scene.charge()
+    scene.old.top_up(scene.till, 5000)
+    if not was_charged_first:
+        with pytest.raises(CannotResolve, match=r"guest paying EUR 20\.00 out of a late credit"):
+            scene.resolve(CaseAction.WRITE_OFF, scene.reissue)
+        scene.charge()
+    assert scene.balances() == [0, 18000, 0] and not scene.needs_decision()
+    scene.old.sell(scene.bar_b, 500)
+    assert scene.needs_decision()
+
+
+def test_a_late_credit_reopens_a_purchase_that_was_written_off(scene):
+    scene.old.sell(scene.bar_b, 2000)
+    scene.resolve(CaseAction.WRITE_OFF, scene.reissue)
+    assert not scene.needs_decision()
+    adjust(scene.office, Reason.CORRECTION, card=scene.old.card, wristband_minor=1200)
+    assert assess_replaced(scene.replica().views.cards, scene.old.card).undecided_netted_minor == 1200
 
 
 def test_money_that_was_held_back_follows_with_its_hold():

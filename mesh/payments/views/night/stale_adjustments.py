@@ -1,0 +1,78 @@
+"""Adjustments that later entries have put in doubt (accounting rules version 6, docs/spec/adjustments.md).
+
+They stay in effect until a manager acts. Until then the night report and the summary name them, and payouts wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from mesh.payments.entries.fields import TIME_MS
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.closes_only import BatchReader
+from mesh.payments.views.tickets.duplicates import holders_of
+from mesh.payments.views.tickets.view import TicketsView
+from mesh.payments.views.wristbands.adjustments import adjustment_id, latest_adjustments
+from mesh.payments.views.wristbands.claims import signed_adjustments
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.remedies import CancelAdjustment, SettleMissingTaps, advise
+
+
+class StaleAdjustment(NamedTuple):
+    body: ManagerAdjustment
+    text: str
+    remedy: str
+
+
+def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: TicketsView) -> Iterator[StaleAdjustment]:
+    """`views` need only the managers' logs. The accounts come from `tickets`."""
+    cards = tickets.cards
+    for signed in views.cards.adjustments() if cards.rules() >= RULES_GUEST_ACCOUNTS else ():
+        body, number = signed.body, wristband_number(signed.body.card)
+        if is_obsolete_correction(cards, body):
+            text = (
+                f"A correction debits wristband {number} for a replacement whose entry has arrived, so it counts twice."
+            )
+            yield StaleAdjustment(body, text, advise("To undo it, ", CancelAdjustment(adjustment_id(body)), "."))
+        elif _is_untied_load(tickets, body):
+            decided_ms = _time_ms(batches, views.cards.log_ids()[signed.log], signed.seq)
+            lists = (
+                key for key, one in tickets.lists().items() if _time_ms(batches, one.log_id, one.seq) >= decided_ms
+            )
+            if any(tickets.credit(one).withdrawn_minor for key in lists for one in tickets.withdrawn_by(key)):
+                text = f"Wristband {number} has credit from an unknown ticket, and the shop has cancelled credit since."
+                accept = SettleMissingTaps().phrase(
+                    wristband=number, decide="accept", note="NOTE", **{"count-as": "ticket"}
+                )
+                cancel = CancelAdjustment(adjustment_id(body))
+                remedy = advise(
+                    "If the guest's order was cancelled, ", cancel, ". Otherwise ", accept, " with a new note."
+                )
+                yield StaleAdjustment(body, text, remedy)
+
+
+def is_obsolete_correction(cards: Wristbands, body: ManagerAdjustment) -> bool:
+    """Return True if this stands in for a lost till's reissue, which was posted as a top-up and has now arrived."""
+    is_repayment = body.reason is Reason.CORRECTION and body.wristband_minor < 0 and body.top_ups_minor < 0
+    if not is_repayment or cards.rules() < RULES_GUEST_ACCOUNTS:
+        return False
+    accounts = map(cards.account, holders_of(cards, body.card)[1:])
+    signed = ((one, account) for account in accounts for one in latest_adjustments(signed_adjustments(account.claims)))
+    lapsed = (one.body for one, account in signed if one.entry_id not in {x.entry_id for x in account.adjustments})
+    return any(
+        one.gap and one.gap.first_seq == 1 and one.serial == body.serial and one.top_ups_minor > 0 for one in lapsed
+    )
+
+
+def _is_untied_load(tickets: TicketsView, body: ManagerAdjustment) -> bool:
+    """Return True if this posts a gap's credit as a ticket's. Only its lost TICKET_LOAD says which ticket that was."""
+    is_load = body.gap is not None and body.gap.first_seq > 0 and body.serial is None and body.top_ups_minor > 0
+    return is_load and any(one.body == body for one in tickets.cards.account(body.card).adjustments)
+
+
+def _time_ms(batches: BatchReader, log_id: bytes, seq: int) -> int:
+    return max((int(batch.fields[0][TIME_MS]) for batch in batches(log_id, seq, seq)), default=0)

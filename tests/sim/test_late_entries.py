@@ -1,0 +1,101 @@
+"""What the office says and holds back when later entries contradict an earlier decision."""
+
+from contextlib import contextmanager
+from functools import partial
+
+import pytest
+
+from gateway.settlement.reports.summary import closing_summary
+from gateway.settlement.reports.summary_text import verdict
+from mesh.office.adjustments.manual import plan_cancellation
+from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.payouts.planning import ClaimHold, plan_run
+from mesh.payments.views.adjusting import Verdict
+from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.wristbands.adjustments import adjustment_id
+from mesh.payments.views.wristbands.gap_split import CountAs
+from tests.simulators.people.money import adjustments, closing
+from tests.simulators.people.money.festival import Festival
+from tests.simulators.people.money.search import parse_history
+from tests.simulators.people.runner import open_devices
+from tests.simulators.people.venue import Venue
+
+pytestmark = pytest.mark.full
+TICKET = "order_credit=30 import_list"
+
+
+def play(festival, story):
+    for step in parse_history(story).steps:
+        festival.run(step)
+
+
+@contextmanager
+def after(story):
+    with open_devices(Venue, parse_history("").layout, 0) as (venue, directory):
+        play(festival := Festival(venue, 0, directory), story)
+        yield festival
+
+
+def held(festival):
+    return {
+        reason: one.amount_minor for one in plan_run(festival.office, festival.claims).held for reason in one.reasons
+    }
+
+
+def problems(festival):
+    return {one.code: one for one in night_report(festival.office, now_ms=0).problems}
+
+
+def summary_verdict(festival):
+    festival.venue.sync()
+    return verdict(closing_summary(festival.venue.ledger))
+
+
+@pytest.mark.parametrize("purchase", ["thief.buy@B=30 ask_at_till", "ask_at_till thief.buy@B=30"])
+def test_a_purchase_that_a_late_credit_pays_for_is_held_until_it_is_decided(purchase):
+    with after(
+        f"top_up=40 partition@B top_up@B=50 lose_wristband {purchase} connect_all write_off_cases claim"
+    ) as event:
+        assert held(event) == {ClaimHold.NETTED_PURCHASES: 3000}
+        assert "may be a finder's" in problems(event)["undecided_charge"].text
+        play(event, "ask_at_office")
+        assert not held(event) and plan_run(event.office, event.claims).payments[0].payable.amount_minor == 9000
+
+
+def test_a_charge_for_a_ticket_that_is_paid_again_is_named_and_held():
+    with after(f"{TICKET} load cancel_credit import_list charge_tickets pay_again import_list claim") as event:
+        assert held(event) == {ClaimHold.TICKET_OVERCHARGED: 3000}
+        assert "tickets charge" in summary_verdict(event)
+        play(event, "charge_tickets")
+        assert not held(event) and "agree" in summary_verdict(event)
+
+
+def test_a_correction_for_a_lost_tills_replacement_is_named_when_the_till_is_found():
+    with after("top_up=70 partition@B lose_wristband ask_at_till@B lose@B buy@C write_off") as event:
+        adjustments.decide_missing_taps(event)
+        guest = event.truth.guests[0]
+        adjustments.repay_till(event, guest, event.devices[1].name, 7000, guest.wristbands[:1])
+        assert "stale_adjustment" not in problems(event)
+        play(event, "find claim")
+        (stale,) = closing_summary(event.venue.ledger).stale_adjustments
+        command = f"adjust cancel {adjustment_id(stale.body)}"
+        assert command in summary_verdict(event) and command in problems(event)["stale_adjustment"].remedy
+        assert ClaimHold.STALE_ADJUSTMENT in held(event)
+        closing.gather(event)
+        assert [one.trader for one in closing.trader_statements(event) if one.is_provisional] == [event.devices[1].name]
+        event.adjust(command, partial(plan_cancellation, wanted_id=adjustment_id(stale.body)))
+        assert not held(event) and "agree" in summary_verdict(event)
+        assert not any(one.is_provisional for one in closing.trader_statements(event))
+
+
+def test_credit_from_an_unknown_ticket_is_held_after_a_cancellation():
+    with after(f"{TICKET} partition load lose buy@C write_off") as event:
+        adjustments.decide_missing_taps(event)
+        play(event, "claim")
+        assert not held(event)
+        play(event, "cancel_credit import_list")
+        assert held(event) == {ClaimHold.STALE_ADJUSTMENT: 2000} and "adjust cancel" in summary_verdict(event)
+        number = event.number(event.truth.guests[0].wristbands[0])
+        accept = partial(plan_missing_taps, verdict=Verdict.ACCEPT, wristband=number, count_as=CountAs.TICKET)
+        event.adjust("adjust missing-taps", partial(accept, note="the order is paid"))
+        assert not held(event)
