@@ -105,7 +105,7 @@ def conclude_columns(columns: Sequence[Column], is_paid: Callable[[str], bool]) 
     for column in columns:
         values, is_complete = column.samples, len(column.samples) < _SAMPLES_MAX
         harmless_if = dict.fromkeys(_DETAILS, True) | {
-            "any name": is_credit or not any(values),
+            "any name": is_credit or not (any(values) and match_columns([amount], ["ticket price"])),
             "ticket type": (is_credit and len(values) == 1) or not any(values),
             **dict.fromkeys(("event", "currency"), len(values) == 1),
             "number": values in (["1"], [""]),

@@ -69,6 +69,7 @@ def test_question_named_like_a_column_does_not_hide_the_status():
     [
         "ticket code,credit\nk7m2x9q4w8z3,12.50\nK7M2X9Q4W8Z3,20\nk7m2x9q4w8z3,5\nnocredit12345,\n",
         "Guthaben 2031\n\nName;Code;Guthaben\nJörg;k7m2x9q4w8z3;17,50 €\n\nZoé;K7M2X9Q4W8Z3;20\nSumme;;37,50\n",
+        "Name;Code;Betrag\nJörg;k7m2x9q4w8z3;17,50\nZoé;K7M2X9Q4W8Z3;20\n",
         "Billet\tCode-barres\tCrédit\nPass\tk7m2x9q4w8z3\t17,5\nPass\tK7M2X9Q4W8Z3\t20,00\n",
     ],
 )
@@ -139,7 +140,7 @@ def test_foreign_list_stops_until_each_column_has_a_use(left_out):
     with pytest.raises(BadShopList) as refusal:
         read_shop_list(HELLOASSO, KEY, CHOICES[:left_out] + CHOICES[left_out + 1 :])
     columns = refusal.value.columns
-    assert [one.letters for one in columns if one.use == UNCLEAR] == [["F"], ["B"], ["C", "E"], ["A"]][left_out]
+    assert [one.letters for one in columns if one.use == UNCLEAR] == [["F"], ["B"], ["E"], ["A"]][left_out]
     assert (columns[1].samples, columns[3].samples) == (["Validé", "Remboursé", "En cours"], ["172..."] * 3)
 
 
