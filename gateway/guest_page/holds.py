@@ -53,6 +53,8 @@ def find_holds(claims: WristbandClaims) -> dict[str, int]:
     }
     if statement.has_gaps and statement.balance_minor and (claims.open or claims.holds):
         holds[Hold.MISSING_TAPS] = statement.balance_minor
+    if statement.has_cancelled_credit and statement.balance_minor:
+        holds[Hold.DUPLICATE_CREDIT] = statement.balance_minor
     return holds
 
 

@@ -8,14 +8,17 @@ from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from mesh.core.certificate import VenueRoot
-from mesh.core.kinds import Lane, Operation
+from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.views.night.provisional import find_finality
+from mesh.payments.views.tickets.duplicates import held_duplicates
+from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.case_status import find_resolution
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.movements import NEARBY_ENTRIES, Movement, account_history
 from mesh.payments.views.wristbands.payouts import SignedPayout
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
+from mesh.payments.views.wristbands.replacements import with_predecessors
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +41,8 @@ class Statement:
     """Top-ups that the balance does not include, because only unproven records show them."""
     held_back_minor: int = 0
     """The part of the balance that waits for a decision about a previous wristband."""
+    has_cancelled_credit: bool = False
+    """True if the balance includes ticket credit that the shop has cancelled."""
 
     @property
     def may_be_owed(self) -> bool:
@@ -61,6 +66,9 @@ class GuestLedger(VenueLedger):
         self._cases = self.reports.cases()
         self._cases.devices = holdings.views.devices
         self._ingest.sightings.cards()  # Loaded here, so that no request waits for them.
+        self._holdings = holdings
+        for log, entry in self._logs.manager_entries({Kind.TICKET_LIST}):
+            holdings.views.tickets.fold_list(log.log_id, entry.seq, entry.id, log.certificate.roles, entry.body)
 
     def statement(self, wristband: bytes) -> Statement | None:
         """Return None if the wristband has no taps."""
@@ -80,7 +88,17 @@ class GuestLedger(VenueLedger):
             statement.movable_minor - statement.owed_minor,
             statement.unconfirmed_minor,
             statement.held_back_minor,
+            self._has_cancelled_credit(wristband),
         )
+
+    def _has_cancelled_credit(self, wristband: bytes) -> bool:
+        """Read only the loads just before this guest's top-ups. The office reports duplicates on other wristbands."""
+        tickets = TicketsView(cards := self._accounts.wristbands(), self._holdings.views.tables)
+        members = with_predecessors(cards, wristband) if tickets.is_used else ()
+        for tap in (tap for one in members for tap in cards.account(one).counted if tap.operation == Operation.TOP_UP):
+            for batch in self._holdings.batches(cards.log_id(tap), max(1, tap.seq - NEARBY_ENTRIES), tap.seq):
+                tickets.fold_loads(batch)
+        return tickets.is_used and any(one.cancelled_minor for one in held_duplicates(tickets, wristband))
 
     def _is_blocked(self, wristband: bytes, account: WristbandAccount) -> bool:
         if any(find_resolution(account, conflict)[0] is None for conflict in blocking_conflicts(account)):

@@ -5,6 +5,9 @@ from functools import partial
 
 import pytest
 
+from gateway.guest_page.claims import WristbandClaims
+from gateway.guest_page.holds import find_holds
+from gateway.guest_page.statement import GuestLedger
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.summary_text import verdict
 from mesh.office.adjustments.manual import plan_cancellation
@@ -12,6 +15,7 @@ from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.payouts.planning import ClaimHold, plan_run
 from mesh.payments.views.adjusting import Verdict
 from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.gap_split import CountAs
 from tests.simulators.people.money import adjustments, closing
@@ -99,3 +103,17 @@ def test_credit_from_an_unknown_ticket_is_held_after_a_cancellation():
         accept = partial(plan_missing_taps, verdict=Verdict.ACCEPT, wristband=number, count_as=CountAs.TICKET)
         event.adjust("adjust missing-taps", partial(accept, note="the order is paid"))
         assert not held(event)
+
+
+def test_the_guest_page_shows_a_hold_for_cancelled_credit_until_it_is_charged():
+    def holds():
+        page, band = GuestLedger(event.venue.ledger._rows, event.venue.office.process.root), guest.wristbands[-1]
+        return find_holds(WristbandClaims(page.statement(event.counters.cards[band]), [], b""))
+
+    with after(f"{TICKET} load top_up lose_wristband ask_at_till") as event:
+        guest = event.truth.guests[0]
+        assert not holds()
+        play(event, "cancel_credit import_list")
+        assert holds() == {Hold.DUPLICATE_CREDIT: 4000}
+        play(event, "charge_tickets")
+        assert not holds()
