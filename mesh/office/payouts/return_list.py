@@ -52,10 +52,15 @@ _RETURN_HEADING: Final = re.compile(rf"{_RETURN.pattern}(?: on| am| date)?")
 _STATUS_HEADING: Final = re.compile(
     rf"(\w+ )?(?:status|state|statut|etat|type?|direction|info)|{_RETURN_HEADING.pattern}"
 )
+_POSSIBLE_STATUS_HEADING: Final = re.compile(rf"{_STATUS_HEADING.pattern}|.*(?:status|statut|situation).*")
+"""Such a column can raise a doubt, even if its words do not count as evidence."""
 _NOTE_HEADING: Final = re.compile(
     r"(?P<reason>(?:return )?(?:reason|code)|(?:rue?ckgabe)?grund)|text|notes?|comments?|notiz|bemerkung|kommentar"
 )
-_DATE: Final = re.compile(r"[0-9]{1,4}(?:([-./])[0-9]{1,2}\1|\.? \w+\.? )[0-9]{1,4}[ T0-9:]*")
+_DATE: Final = re.compile(
+    r"(?!00|.*(?:000[01]|1899|19[07]0))[0-9]{1,4}(?:([-./])[0-9]{1,2}\1|\.? \w+\.? )[0-9]{1,4}[ T0-9:]*"
+)
+"""Not the dates that databases and spreadsheets show for an empty cell, such as 00.01.1900."""
 _NEUTRAL_CELL: Final = re.compile(rf"[0.,]+|{_DATE.pattern}|[A-Z]{{2}}[0-9]{{2}}[A-Z0-9 ]{{11,38}}")
 """Zero, a date or an IBAN."""
 _BOOKED: Final = ("booked", "gebucht", "umsatz gebucht")
@@ -162,7 +167,7 @@ def _read_row(payment: str, cells: list[str], columns: Sequence[tuple[str, Colle
     report = Return(payment, sorted(amounts, reverse=True), " ".join(sorted(currencies)), reason)
     for heading, cell, is_uniform in unread:
         note = _NOTE_HEADING.fullmatch(heading)
-        if _STATUS_HEADING.fullmatch(heading):
+        if _POSSIBLE_STATUS_HEADING.fullmatch(heading):
             is_harmless = (is_credit or is_named) and words_of(cell) in _BOOKED
         elif is_credit or (is_named and cell and ((note and note["reason"]) or match_columns([heading], _COLUMNS))):
             is_harmless = bool(amounts) or not _AMOUNT.fullmatch(cell)  # Another number may be what went out.
@@ -189,10 +194,11 @@ def _names_return(heading: str, cell: str, *, has_id: bool) -> bool:
 
 def _is_neutral(heading: str, cell: str, values: Collection[str]) -> bool:
     """A gap in a column is not neutral: an organiser may have filled in only the rows that came back."""
-    if _NEUTRAL_HEADING.fullmatch(heading) or match_columns([heading], _GUEST_COLUMNS):
+    is_status = _POSSIBLE_STATUS_HEADING.fullmatch(heading)
+    if not is_status and (_NEUTRAL_HEADING.fullmatch(heading) or match_columns([heading], _GUEST_COLUMNS)):
         return True
     is_blank = not any(values) and not _RETURN_HEADING.fullmatch(heading)
-    return is_blank or bool(_NEUTRAL_CELL.fullmatch(cell) and not _STATUS_HEADING.fullmatch(heading))
+    return is_blank or bool(_NEUTRAL_CELL.fullmatch(cell) and not is_status)
 
 
 def _read_amount(cell: str) -> tuple[Decimal, bool]:

@@ -144,11 +144,14 @@ def plan_import(
         if ticket in published and views.tickets.code_of(ticket) != code:
             plan.codes[ticket] = code
             plan.moved.add(amount_minor)
-    absent = {ticket for ticket in published.keys() - codes.keys() if published[ticket].amount_minor}
-    if absent and (new := plan.raised.keys() - published.keys()):
-        at_risk = {ticket for ticket in absent if not withdraw_absent or views.tickets.credit(ticket).loaded_minor}
+    unlisted = published.keys() - codes.keys()
+    absent = {ticket for ticket in unlisted if published[ticket].amount_minor}
+    if new := plan.raised.keys() - published.keys():
+        loaded = {ticket for ticket in unlisted if views.tickets.credit(ticket).loaded_minor}  # Even if withdrawn.
+        at_risk = loaded if withdraw_absent else loaded | absent
         _refuse_untraced_splits(orders, at_risk, new)
-        notes.append(_explain_unmatched(absent <= places.keys(), withdraw_absent=withdraw_absent))
+        if absent:
+            notes.append(_explain_unmatched(absent <= places.keys(), withdraw_absent=withdraw_absent))
     for ticket in absent:
         comparison.compare(published[ticket], ListedCredit(Place("", "")), has_statuses=True)
     if any(views.tickets.ticket_of(code) == ticket for ticket, code in plan.codes.items()):

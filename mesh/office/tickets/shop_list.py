@@ -35,6 +35,8 @@ _DIGIT: Final = re.compile("[0-9]")
 _GUESSABLE_CHARS: Final = 12
 _NO_CODE: Final = re.compile(rf"[^@]+@[^@]+\.[A-Za-z]+|{DATE}|[0-9.,']+[.,][0-9]+|\+[0-9 ()/-]+")
 """An email address, a date, an amount or a telephone number."""
+_CURRENCY_NAMES: Final = sorted({*CURRENCY_SYMBOLS}.union(*CURRENCY_SYMBOLS.values()), reverse=True)
+_CURRENCY_NAME: Final = re.compile(rf"(?i)(?<![^\W_])(?:{'|'.join(map(re.escape, _CURRENCY_NAMES))})(?![^\W_])")
 _ROWS_PER_CODE_MAX: Final = 20
 _STATUSES_SHOWN_MAX: Final = 50
 _FILTERS: Final = {"status": "--status-column", "shop product": "--product-column", "blocked": "--blocked-column"}
@@ -64,6 +66,8 @@ _PAID: Final = re.compile(
     r"(?: (?:cash|(?:credit )?card|(?:bank )?transfer|paypal|online|bar|(?:kredit)?karte|uberweisung|especes|carte))?"
 )
 """A whole status, which may say when or how. "Paid back" and "paid (chargeback)" do not match."""
+_OTHER_SIGN: Final = re.compile(r"[^\w\s().,:!/'\u2019\u2013✓✔✅\ufe0f-]")
+"""A sign such as "?" or a cross may reverse the word beside it."""
 _STATUS_WORDS: Final = {
     **dict.fromkeys(
         "canceled cancelled refunded storniert erstattet annule annulee rembourse".split(), Status.CANCELLED
@@ -283,7 +287,8 @@ class _RowReader:
 
 def _read_status(status: str) -> Status | None:
     words = words_of(status)
-    return Status.PAID if _PAID.fullmatch(words) else _STATUS_WORDS.get(words.partition(" ")[0])
+    is_paid = _PAID.fullmatch(words) and not _OTHER_SIGN.search(status)
+    return Status.PAID if is_paid else _STATUS_WORDS.get(words.partition(" ")[0])
 
 
 def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, note: Note) -> dict[bytes, ListedCredit]:
@@ -325,7 +330,7 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
 
 def _check_currency(columns: Sequence[Column], currency: Currency) -> None:
     for column in columns:
-        named = CURRENCY_SYMBOLS.keys() & words_of(column.heading).upper().split() if column.use == "credit" else ()
+        named = _CURRENCY_NAME.findall(column.heading) if column.use == "credit" else []
         for name in column.samples if match_columns([column.heading.lower()], ["currency"]) else named:
             if _parse_credit(f"1 {name}", currency) is None:
                 cause = f"column {column.letters} says {quoted(name)}, but this event uses {currency.code}"

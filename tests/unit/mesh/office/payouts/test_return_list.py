@@ -39,6 +39,7 @@ def read(text, encoding="utf-8", *, is_confirmed=False):
         (f"payment id,note\n{FIRST},account closed\n{SECOND},AC01", "utf-8"),
         (f"payment id,returned on\n{FIRST},3 July 2031\n{SECOND},4.7.31", "utf-8"),
         (f"EREF,Counterparty name,Amount,Memo\n{FIRST},Erika,+20.00,x\n{SECOND},Ann,+1.00,", "utf-8"),
+        (f"EREF;Buchungsstatus;Haben\n{FIRST};gebucht;20\n{SECOND};gebucht;1", "utf-8"),
         (f"EREF;Bank Code;Money in\n{FIRST};COBADEFF;20\n{SECOND};COBADEFF;1", "utf-8"),
         (f"EREF;Text;Amount\n{FIRST};Fest;+20.00\n{SECOND};Fest;1.00 CR", "utf-8"),
         (f"EREF;Buchungstext;Name;Betrag\n{FIRST};RUECKUEBERWEISUNG;Sollberger;20\n{SECOND};Retoure;Deb;1", "utf-8"),
@@ -64,6 +65,14 @@ def test_ordinary_lists(text, encoding):
         *((f"EREF;Type;Amount\n{FIRST};{cell};12", NO_CREDIT) for cell in ("Virement émis", "Sent", "Abbuchung", "-")),
         *((f"EREF;Amount\n{FIRST};{cell}", NO_CREDIT) for cell in ("12.00 Dr", "12,00 Soll", "-000000000012.00")),
         (f"EREF;Amount;Status\n{FIRST};20.00;Returned\n{SECOND};20.00;Executed", "^line 3: 'Executed' under 'status'"),
+        *(
+            (f"EREF;Amount;{heading}\n{FIRST};+20.00;vorgemerkt", NO_CREDIT)
+            for heading in ("Buchungsstatus", "Status of payment", "Status code", "Situation", "SWIFT status")
+        ),
+        *(
+            (f"EREF;Returned on\n{FIRST};3.8.31\n{SECOND};{cell}", f"^line 3: {NO_CREDIT}")
+            for cell in ("00.00.0000", "00.01.00", "1/0/1900", "30.12.1899", "0001-01-01", "1970-01-01 00:00")
+        ),
         (f"Date;EREF;Credit\n1.8.31;{FIRST};", NO_CREDIT),
         (f"EREF;Status\n{FIRST};Executed", NO_CREDIT),
         (f"EREF;Text;Umsatz;Soll/Haben\n{FIRST};Retoure AC04;20,00;S", NO_CREDIT),

@@ -253,6 +253,17 @@ def test_split_is_suspected_even_if_the_rest_of_the_order_is_gone():
     assert not shop.read(alone).raised and shop.credit(SECOND).next_part() == range(0)
 
 
+def test_split_is_suspected_even_if_an_earlier_import_withdrew_the_loaded_ticket():
+    shop = Shop()
+    shop.read(group(has_pseudonyms=False))
+    shop.load(SECOND, shop.gates[0])
+    shop.read(export(order("ANNAS", "50.00")), withdraw_absent=True)
+    with pytest.raises(LocalError, match="GROUP-2 may have been split off"):
+        shop.read(group("SPLIT"))
+    shop.read(group())
+    assert not shop.read(group("SPLIT")).raised and shop.credit(SECOND).next_part() == range(0)
+
+
 def test_listed_ticket_whose_status_is_no_longer_the_chosen_one_is_withdrawn():
     shop = Shop()
     rows = f"code;credit;status\n{code_of('ANNAS')};50;Validé\n{code_of('BERTS')};30;Remboursée"

@@ -97,6 +97,8 @@ def test_any_table_of_codes_and_amounts_is_read_and_case_matters(text):
         (b"code,credit\n2031-07-01,5\n02.07.2031,5\n", "cannot be ticket codes"),
         (b"code,credit\n+491701234567,5\n+491701234568,5\n", "cannot be ticket codes"),
         (b"code,credit,status\nk7m2x9q4w8z3,5,paid (chargeback)\n", "the status must be"),
+        *((f"code,credit,status\nk7m2x9q4w8z3,5,Paid{sign}".encode(), "the status must be") for sign in "?✗❌"),
+        *((f"code,credit ({sign})\nk7m2x9q4w8z3,5".encode(), "event uses EUR") for sign in ("£", "$", "Kč", "kr")),
         (b"ticket,price\n" + b"Weekend-Pass,89\n" * 21, "cannot be ticket codes"),
         (export(order("PLAIN", "40.00")[1:]), "export all products"),
     ],
@@ -201,6 +203,7 @@ A, B, C = "k7m2x9q4w8z3", "p3n8v5c2j6h1", "r4t9y2u7e5w6"
         f"Zähler,code,credit\n1,{A},50\n2,{B},\n3,{C},",
         f"code,credit,status\n{A},30,paid (cash)\n{A},20,bezahlt per PayPal",
         f"code,amount,currency\n{A},50,€\nPrinted on Monday,,€",
+        f"code,credit (€),status\n{A},50,Paid ✓",
         f"code,credit\n{B},\n{A},50\nPrinted on Monday,",
     ],
 )
