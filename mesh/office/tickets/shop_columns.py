@@ -34,6 +34,7 @@ _PRETIX: Final = (
 _DISPENSABLE: Final = ("product id", "blocked", "pseudonym")
 _DETAILS: Final = ("order detail", "first name", "last name", "email", "address", "row number")
 _CREDIT_HEADING: Final = re.compile("credit|guthaben|top ?up|aufladung|recharge")
+_NEGATIVE: Final = re.compile(r"^\D*[-\u2212\u2013(]\D*[0-9]|[.,][0-9]+-")
 _SAMPLES_MAX: Final = 3
 DATE: Final = r"[0-9]{1,4}([-./])[0-9]{1,2}\1[0-9]{2,4}(?:T.+)?"
 POSSIBLE_CODE: Final = re.compile(rf"(?=\S*[0-9])\S{{{CODE_CHARS_MIN},}}|\S{{24,}}|\b[a-z]{{16,}}")
@@ -49,6 +50,7 @@ class Column:
     """The first different cells."""
     counts_rows: bool = True
     """True while the cells are 1, 2, 3 and so on."""
+    has_negative: bool = False
 
 
 def mask_codes(text: str) -> str:
@@ -93,6 +95,7 @@ def add_samples(columns: Iterable[Column], cells: Sequence[str], row_number: int
     for index, column in enumerate(columns):
         cell = cell_at(cells, index)
         column.counts_rows = column.counts_rows and cell == str(row_number)
+        column.has_negative = column.has_negative or _NEGATIVE.search(cell) is not None
         if len(column.samples) < _SAMPLES_MAX and cell not in column.samples:
             column.samples.append(cell)
 
@@ -110,7 +113,8 @@ def conclude_columns(columns: Sequence[Column], is_paid: Callable[[str], bool]) 
             **dict.fromkeys(("event", "currency"), len(values) == 1),
             "number": values in (["1"], [""]),
             "status": is_complete and all(map(is_paid, values)),
-            "ticket price": amount != "amount",  # Beside a price, that may be a quantity.
+            # Beside a price, an amount may be a quantity. A negative price is a refund.
+            "ticket price": amount != "amount" and not column.has_negative,
         }
         kinds = match_columns([words_of(column.heading)], list(harmless_if))
         says_nothing = not any(values) or (column.counts_rows and not is_complete)

@@ -181,6 +181,7 @@ def test_impossible_choice_is_refused(choices, cause):
         ("Quantity", ("1", "1"), ("1", "2")),
         ("Quantity", ("1", "1"), ("1", "-1")),
         ("Quantity", ("1", "1"), ("1", "")),
+        *(("Price", ("30", "20.-"), ("30", cell)) for cell in ("-30", "EUR -30", "(30.00)", "30.00-")),
         ("Ticket type", ("Credit", "Credit"), ("Credit", "Pass")),
         ("Payment status", ("paid", "Paid"), ("paid", "open")),
     ],
