@@ -111,7 +111,7 @@ def conclude_columns(columns: Sequence[Column], is_paid: Callable[[str], bool]) 
             "any name": is_credit or not (any(values) and match_columns([amount], ["ticket price"])),
             "ticket type": (is_credit and len(values) == 1) or not any(values),
             **dict.fromkeys(("event", "currency"), len(values) == 1),
-            "number": values in (["1"], [""]),
+            "number": len(values) == 1 and bool(re.fullmatch("(?:1(?:[.,]00?)?)?", values[0])),
             "status": is_complete and all(map(is_paid, values)),
             # Beside a price, an amount may be a quantity. A negative price is a refund.
             "ticket price": amount != "amount" and not column.has_negative,

@@ -243,7 +243,7 @@ class _RowReader:
         self.unlike_codes = 0
 
     def read(self, records: Iterable[Row]) -> Iterator[ShopRow]:
-        sheet, short, count, section = self._sheet, 0, 0, 0
+        sheet, short, count, section, previous = self._sheet, 0, 0, 0, ""
         indexes = [sheet.columns.get(use, len(sheet.names) + 1) for use in USES]
         marks_tests = {"order", "add-on to"} <= sheet.columns.keys()  # As pretix does, also without its other columns.
         for line, cells in records:
@@ -254,12 +254,12 @@ class _RowReader:
             if not _DIGIT.search(code) and total_subject(code or next(filter(str.strip, cells))) is not None:
                 self._notes.append(f"Skipped as a total: {sheet.place(line)}.")
                 continue
-            if not amount and (label := lone_text(cells)) and not POSSIBLE_CODE.fullmatch(label):
+            if not amount and (label := lone_text(cells)) and not _may_be_code(label, previous):
                 section = line
             elif section and amount:
                 cause = "this text may say that the rows below it do not count. Delete it, and any such rows"
                 raise BadShopList(f"{sheet.place(section)}: {cause}")
-            is_valid = is_ticket_code(code) and not is_shortened_number(code)
+            previous, is_valid = code, is_ticket_code(code) and not is_shortened_number(code)
             is_valid = is_valid and not sheet.source.problem(line, cells, indexes[0])
             if problem := self._find_fault(cells, code * is_valid, f"{order} {position}", blocked):
                 raise BadShopList(f"{sheet.place(line)}: {problem}")
@@ -283,6 +283,12 @@ class _RowReader:
         if not is_blank(blocked) and parse_flag(blocked) is None:
             return "'blocked' must be yes, no or empty"
         return self._sheet.misfit(cells) if len(cells) > len(self._sheet.names) else None
+
+
+def _may_be_code(text: str, previous_code: str) -> bool:
+    """A random code may lack digits. Unlike a label such as "Cancellations", it then resembles the one before."""
+    is_alike = len(text) == len(previous_code) >= _GUESSABLE_CHARS and not previous_code.isdigit()
+    return bool(POSSIBLE_CODE.fullmatch(text)) or (is_alike and text.isalpha() and not text.istitle())
 
 
 def _read_status(status: str) -> Status | None:

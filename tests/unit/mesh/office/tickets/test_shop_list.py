@@ -70,6 +70,8 @@ def test_question_named_like_a_column_does_not_hide_the_status():
         "ticket code,credit\nk7m2x9q4w8z3,12.50\nK7M2X9Q4W8Z3,20\nk7m2x9q4w8z3,5\nnocredit12345,\n",
         "Guthaben 2031\n\nName;Code;Guthaben\nJörg;k7m2x9q4w8z3;17,50 €\n\nZoé;K7M2X9Q4W8Z3;20\nSumme;;37,50\n",
         "Name;Code;Betrag\nJörg;k7m2x9q4w8z3;17,50\nZoé;K7M2X9Q4W8Z3;20\n",
+        "code,credit\nk7m2x9q4w8z3,17.50\nQWERTZUIOPAS,\nK7M2X9Q4W8Z3,20\n",
+        "code,credit,quantity\nk7m2x9q4w8z3,17.50,1.0\nK7M2X9Q4W8Z3,20,1.0\n",
         "Billet\tCode-barres\tCrédit\nPass\tk7m2x9q4w8z3\t17,5\nPass\tK7M2X9Q4W8Z3\t20,00\n",
     ],
 )
@@ -82,6 +84,7 @@ def test_any_table_of_codes_and_amounts_is_read_and_case_matters(text):
     [
         (b"order code,total\nAAAAA,5\n", "missing column 'ticket code'"),
         (b"code,credit\n", "no tickets"),
+        (b"code,credit\nk7m2x9q4w8z3a,5\nCancellations,\nk7m2x9q4w8z3b,5\n", "line 3: this text may say"),
         (b"code,credit\nk7m2,5\n", "line 2: expected a ticket code"),
         (b"code;credit\n4,01234E+17;5\n", "original file"),
         (b"code,credit\n,5\n", "line 2: expected a ticket code"),
