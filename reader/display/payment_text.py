@@ -73,7 +73,7 @@ def notice_text(screen: Amber, currency: Currency, abilities: Abilities) -> str:
     if notice is TapNotice.STILL_TO_PAY and screen.operation not in PAYS_GUEST:
         text = sentences(text, _("'cancel' refunds what was paid."))
     if notice is TapNotice.CARD_NOT_CHARGED and screen.operation is Operation.SALE:
-        needs_float = not (abilities.has_open_drawer or abilities.can_tap(Operation.SALE))
+        needs_float = abilities.takes_cash and not (abilities.has_open_drawer or abilities.can_tap(Operation.SALE))
         text = sentences(text, prompts.OPEN_DRAWER if needs_float else "")
     if notice is TapNotice.PART_CREDITED:
         return sentences(text, hand_back_text(order, currency))

@@ -18,7 +18,7 @@ from reader.messages import type_or_touch
 from reader.orders.intent import Basket
 from reader.orders.operations import PAYS_GUEST
 from reader.payments.abilities import Abilities
-from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND, offered_payments
+from reader.payments.table import HANDLERS, HANDLERS_BY_COMMAND, offered_payments, takes_cards
 from reader.payments.top_ups import is_cash_top_up
 from reader.wristbands.order_checks import next_tap
 
@@ -43,6 +43,7 @@ def armed_prompt(order: str, operation: Operation, abilities: Abilities) -> str:
     else:
         text = _("{order}: refund the guest and {choose}, or cancel.")
     choose, drawer = _other_ways(operation, abilities)
+    text = text if choose else _("{order}: cancel, and send the guest to another register.")
     return sentences(text.format(order=order, choose=choose), cannot_charge(operation, abilities), drawer)
 
 
@@ -50,9 +51,11 @@ def rest_prompt(operation: Operation, abilities: Abilities) -> str:
     """Return the instruction for an amount whose method staff may choose, such as the rest of a split payment."""
     choose, drawer = _other_ways(operation, abilities)
     if abilities.can_tap(operation):
-        if drawer and operation not in PAYS_GUEST:
+        if not choose or (drawer and operation not in PAYS_GUEST):
             return _("Tap a wristband.")
         text = _("Tap a wristband, or {choose}.")
+    elif not choose:
+        text = _("Cancel, and send the guest to another register.")
     elif operation not in PAYS_GUEST:
         text = _("Take the payment and {choose}.")
     elif abilities.has_antenna:
@@ -86,16 +89,16 @@ def top_up_method(basket: Basket, abilities: Abilities) -> str:
     if not is_cash_top_up(basket):
         return ""
     by_card = _("For a card, {choose} first.").format(choose=type_or_touch("type 'card'", _("Card")))
-    return sentences(_("Take cash."), by_card if abilities.has_card_terminal else "")
+    return sentences(_("Take cash."), by_card if takes_cards(abilities) else "")
 
 
 def method_prompt(instruction: str, method: PaymentMethod, amount: str, abilities: Abilities) -> str:
     """Return the `instruction` for a refund that is due to `method`, or the reason why that cannot be done now."""
-    handler = HANDLERS[method]
+    handler, abilities = HANDLERS[method], abilities.for_refund()
     obstacle = abilities.tap_obstacle(Operation.VOID) if handler.uses_antenna else handler.obstacle(abilities)
     if not obstacle:
         return instruction
-    if handler.opens_drawer:
+    if handler.opens_drawer and abilities.takes_cash:
         return sentences(instruction, OPEN_DRAWER)
     text = _("{payment} cannot be refunded now.").format(payment=handler.amount_text.format(amount=amount))
     return sentences(text, capitalise(with_full_stop(obstacle)))
@@ -123,15 +126,19 @@ def cannot_charge(operation: Operation, abilities: Abilities) -> str:
 
 def drawer_hint(operation: Operation | None, abilities: Abilities) -> str:
     """Complete "take another payment" for a sale, if cash from a closed drawer is the only other way."""
-    return OPEN_DRAWER if operation is Operation.SALE and not offered_payments(abilities) else ""
+    return (
+        OPEN_DRAWER if operation is Operation.SALE and abilities.takes_cash and not offered_payments(abilities) else ""
+    )
 
 
 def _other_ways(operation: Operation, abilities: Abilities) -> tuple[str, str]:
-    """Return how to choose a method other than a wristband, and the sentence about the drawer if one is needed."""
+    """Return how to choose a method other than a wristband, and the sentence about the drawer; each may be empty."""
     commands = offered_payments(abilities)
-    needs_float = _CASH not in commands and (not commands or operation in PAYS_GUEST)
+    needs_float = abilities.takes_cash and _CASH not in commands and (not commands or operation in PAYS_GUEST)
     if needs_float:
         commands = (_CASH, *commands)
+    elif not commands:
+        return "", ""
     typed = "type " + " or ".join(f"'{command}'" for command in commands)
     buttons = join_with_word(_("or"), (HANDLERS_BY_COMMAND[command].label for command in commands))
     return type_or_touch(typed, buttons), OPEN_DRAWER if needs_float else ""

@@ -8,9 +8,11 @@ from typing import Final
 
 from mesh.core.kinds import Operation, Role
 from mesh.messages import _
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.tap_validation import REQUIRED_ROLE
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
+from mesh.payments.views.config.bars import ALL_METHODS
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals
 from reader.orders.intent import Basket
 from reader.orders.operations import BALANCE_SYNC
@@ -36,6 +38,17 @@ class Abilities:
     terms: VenueTerms | None = field(default=None, repr=False)
     till_totals: Callable[[], Mapping[int, TillTotals]] = field(default=dict, compare=False, repr=False)
     """Looks up this device's top-up and payout totals by venue period."""
+    methods: frozenset[PaymentMethod] = ALL_METHODS
+    """Those that the register's bar takes."""
+
+    @property
+    def takes_cash(self) -> bool:
+        return PaymentMethod.CASH in self.methods
+
+    def for_refund(self) -> Abilities:
+        """Allow a refund in the way that it was paid, even if the bar has stopped taking that. Cash needs a drawer."""
+        methods = ALL_METHODS if self.has_open_drawer else ALL_METHODS - {PaymentMethod.CASH}
+        return replace(self, methods=self.methods | methods)
 
     def can_tap(self, operation: Operation) -> bool:
         """Return False if this register would decline the operation on every wristband."""

@@ -33,6 +33,8 @@ class BankCardHandler(handler.PaymentHandler):
     )
 
     def obstacle(self, abilities: Abilities) -> str:
+        if self.method not in abilities.methods:
+            return _("this bar takes no bank cards")
         text = _("no card terminal is set up here: set card_terminal in device.toml, or use --card-terminal").vary(
             on_page="no card terminal is set up here: ask a manager"
         )

@@ -16,6 +16,7 @@ from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import handler
 from reader.payments.abilities import Abilities
 
+NO_CASH: Final = _("this bar takes no cash")
 BELOW_SMALLEST_COIN: Final = handler.PaymentNotice(
     "below_smallest_coin",
     _("TRY AGAIN"),
@@ -49,6 +50,8 @@ class CashHandler(handler.PaymentHandler):
     opens_drawer = True
 
     def obstacle(self, abilities: Abilities) -> str:
+        if not abilities.takes_cash:
+            return NO_CASH
         text = _("open the drawer before you take cash: enter the float, like 'float 100'").vary(
             on_page="open the drawer first: touch More, Cash drawer, Open drawer"
         )

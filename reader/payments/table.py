@@ -32,6 +32,10 @@ def offered_payments(abilities: Abilities) -> tuple[str, ...]:
     return tuple(handler.command for handler in direct if not handler.obstacle(abilities))
 
 
+def takes_cards(abilities: Abilities) -> bool:
+    return not HANDLERS[PaymentMethod.CARD].obstacle(abilities)
+
+
 def payment_choices(basket: Basket, abilities: Abilities, *, is_armed: bool = True) -> tuple[str, ...]:
     """Return the commands that can settle `basket` here. A basket that is not armed needs one for a tap too."""
     order, operation = basket.order, basket.operation
@@ -39,10 +43,10 @@ def payment_choices(basket: Basket, abilities: Abilities, *, is_armed: bool = Tr
     can_arm = not is_armed and required in {None, PaymentMethod.WRISTBAND} and abilities.can_tap(operation)
     arm = (WristbandHandler.command,) if can_arm else ()
     if order is None or (order.top_up is not None and not order.is_card_refund):
-        by_card = is_cash_top_up(basket) and abilities.has_card_terminal and abilities.can_tap(operation)
+        by_card = is_cash_top_up(basket) and takes_cards(abilities) and abilities.can_tap(operation)
         return (BankCardHandler.command, *arm) if by_card else arm
     if required is not None:
-        return arm if HANDLERS[required].uses_antenna else _direct_choices([HANDLERS[required]], abilities)
+        return arm if HANDLERS[required].uses_antenna else _direct_choices([HANDLERS[required]], abilities.for_refund())
     handlers = HANDLERS_BY_COMMAND.values()
     prompts = [
         handler.prompt
@@ -54,7 +58,9 @@ def payment_choices(basket: Basket, abilities: Abilities, *, is_armed: bool = Tr
 
 def _direct_choices(handlers: list[PaymentHandler], abilities: Abilities) -> tuple[str, ...]:
     choices = (
-        (FLOAT if handler.opens_drawer else "") if handler.obstacle(abilities) else handler.command
+        (FLOAT if handler.opens_drawer and abilities.takes_cash else "")
+        if handler.obstacle(abilities)
+        else handler.command
         for handler in handlers
     )
     return tuple(filter(None, choices))

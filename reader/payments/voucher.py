@@ -114,8 +114,11 @@ class VoucherHandler(handler.PaymentHandler):
     is_token = True
     return_token_text = _("Return the voucher.")
 
+    def obstacle(self, abilities: Abilities) -> str:
+        return "" if self.method in abilities.methods else _("this bar takes no vouchers")
+
     def can_settle(self, operation: Operation, abilities: Abilities) -> bool:
-        return abilities.has_voucher_key
+        return abilities.has_voucher_key and not self.obstacle(abilities)
 
     def payable_minor(self, order: CheckoutOrder) -> int:
         return min(order.remaining_minor, order.goods_minor - _redeemed_minor(order))

@@ -61,6 +61,7 @@ class Equipment:
             cash_increment=NO_ROUNDING if terms is None else terms.cash_rounding_minor,
             terms=terms,
             till_totals=venue.till_totals,
+            methods=self.register.payment_methods(),
         )
 
 

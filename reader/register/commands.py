@@ -25,6 +25,7 @@ from typing import Final, TypeAlias
 
 from mesh.limits import TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
 from mesh.messages import _
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import NONCE_BYTES
 from mesh.payments.entries.till import TillAction
 from mesh.payments.formats.currency import Currency
@@ -34,6 +35,8 @@ from mesh.shell.system.output import Json
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
 from reader.display.translation import ENGLISH, Translator
+from reader.payments.cash import NO_CASH
+from reader.register.bar import own_methods
 from reader.register.cashiers import Cashiers
 from reader.register.clock import RegisterClock
 from reader.register.drawer import Drawer, RegisterError
@@ -95,6 +98,10 @@ class Register:
         """Return the cash that should be in the drawer now, in minor units."""
         return (await self.drawer.day()).expected_minor
 
+    def payment_methods(self) -> frozenset[PaymentMethod]:
+        """Return the methods that this register's bar takes."""
+        return own_methods(self._device)
+
     def handles(self, line: str) -> bool:
         return _REGISTER_COMMAND.match(line) is not None
 
@@ -104,6 +111,7 @@ class Register:
         Raise `LocalError`, with nothing changed, if the command fails.
         """
         await self.drawer.follow_history()
+        self._check_cash_command(line.partition(" ")[0])
         match line.split():
             case ["sign", "in", *pin] | ["signin", *pin]:
                 cashier = await self.cashiers.sign_in(screen, "".join(pin))
@@ -129,6 +137,12 @@ class Register:
                 return await self._reports.close_day(minor, self.cashiers.at(screen), screen)
             case _:
                 return await self._look_up(line, screen)
+
+    def _check_cash_command(self, verb: str) -> None:
+        """Refuse cash at a bar that takes none. A drawer that is still open can be emptied and counted."""
+        is_cash = verb in {"float", "put"} or (verb in {"take", "count"} and not self.drawer.state.is_open)
+        if is_cash and PaymentMethod.CASH not in self.payment_methods():
+            raise RegisterError(_("{reason}. Nothing was changed").format(reason=NO_CASH))
 
     async def _look_up(self, line: str, screen: str) -> RegisterResult | None:
         """Execute a command about reports or earlier sales."""

@@ -30,10 +30,12 @@ def register_help(abilities: Abilities, *, has_prices: bool, has_staff: bool, ha
     payments = [
         handler.example or handler.command
         for handler in HANDLERS_BY_COMMAND.values()
-        if handler.opens_drawer or handler.can_settle(Operation.SALE, abilities)
+        if (handler.opens_drawer and abilities.takes_cash) or handler.can_settle(Operation.SALE, abilities)
     ]
     receipts = ["receipt", "receipt topup"] if abilities.can_tap(Operation.TOP_UP) else ["receipt"]
     drawer = ["float 100.00", "put in 20", "take out 50 safe", "report", "count 82.50"]
+    if not abilities.takes_cash:
+        drawer = drawer[2:] if abilities.has_open_drawer else ["report"]
     return _rows(
         [*orders, *payments],
         ["sign in 4711", "sign out", "approve 8264", *drawer] if has_staff else drawer,

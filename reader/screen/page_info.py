@@ -29,6 +29,7 @@ from reader.orders.local_time import format_local_time
 from reader.orders.order_id import id_in_nonce
 from reader.payments.abilities import Abilities
 from reader.payments.table import offered_payments
+from reader.register.bar import own_names
 from reader.register.commands import Register
 from reader.register.own_sales import read_log_sales, scan_own_entries, stored_predecessors
 from reader.screen.outcomes import PAID_ORDERS_MAX
@@ -99,6 +100,9 @@ class PageInfo:
             reissue_needs_code=config is not None and config.reissue_needs_code,
             scans_tickets=Role.TILL in abilities.roles or self._device.views.tickets.is_used,
             large_top_up_minor=None if config is None else config.large_top_up_minor,
+            bar=own_names(self._device)[-1],
+            takes_cash=abilities.takes_cash,
+            has_open_drawer=abilities.has_open_drawer,
         )
 
     async def run(self) -> None:

@@ -228,6 +228,11 @@ class RegisterInfo:
     """True while the reader's clock is evidently wrong. An order without a minute then gets the usual prices."""
     large_top_up_minor: int | None = None
     """The amount above which staff confirm a top-up. None without a venue configuration."""
+    bar: str = ""
+    """The name of the register's bar, or else its own. The page reloads prices when it changes."""
+    takes_cash: bool = True
+    """False at a bar without cash. `takes` has `cash` only while the drawer is open too."""
+    has_open_drawer: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,7 +45,7 @@ from reader.screen.ticket_scans import find_ticket, find_voucher, scanned_words
 from reader.secret_input import safe_error
 from reader.tap.commands import Barrier, Command, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.events import Cancel, InvalidCommand
-from reader.tap.payment_flow import cash_due_minor
+from reader.tap.payment_flow import cash_due_minor, required_method
 from reader.tap.phases import Armed, Idle
 
 SAME_AGAIN: Final = "same"
@@ -129,6 +129,8 @@ class StaffInput:
         if isinstance(result, RegisterReply):
             return result
         command = result or await self._parse(line, origin.screen, ticket)
+        if isinstance(command, Pay) and command.method not in self._abilities().methods:
+            await self._until_processed()  # It may complete a refund that was just entered.
         if self._device.is_revoked and starts_payment(command, self._live.machine):
             raise RegisterError(REVOKED)
         if (obstacle := self._quota_obstacle(command) or self._obstacle(command)) is not None:
@@ -289,6 +291,7 @@ class StaffInput:
             case NewOrder(operation=Operation.SALE) if (closed := self._fiscal.obstacle()) is not None:
                 return closed
             case Pay(method=method):
-                return HANDLERS[method].obstacle(self._abilities()) or None
+                abilities, is_refund = self._abilities(), required_method(self._live.machine) is method
+                return HANDLERS[method].obstacle(abilities.for_refund() if is_refund else abilities) or None
             case _:
                 return None

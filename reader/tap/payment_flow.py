@@ -94,6 +94,12 @@ def cash_due_minor(state: TapState) -> int | None:
     return order.cash_due_minor if order.required_method in {None, PaymentMethod.CASH} else None
 
 
+def required_method(state: TapState) -> PaymentMethod | None:
+    """Return the method by which the open order must be refunded next, if any."""
+    basket = _payable_basket(state) if isinstance(state.phase, Armed | Idle) else None
+    return None if basket is None or basket.order is None else basket.order.required_method
+
+
 def _pay(state: TapState, request: Pay, context: TapContext) -> Transition:
     basket = _payable_basket(state)
     if basket is None:

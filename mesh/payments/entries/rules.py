@@ -36,6 +36,8 @@ RULES_GUEST_ACCOUNTS: Final = 6
 """Keeps one account per guest: across replacements, and with the ticket credit that the shop has cancelled."""
 RULES_PAYOUT_CORRECTIONS: Final = 6
 """Adds the corrections of :mod:`mesh.payments.views.wristbands.payouts`."""
+RULES_BARS: Final = 6
+"""A device that reports this version follows :mod:`mesh.payments.views.config.bars`."""
 RULES_LATEST: Final = 6
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 

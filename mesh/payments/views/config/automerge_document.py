@@ -3,7 +3,7 @@
 The document has scalar fields (`_FIELDS`) and a map `zones`. Its keys are normalised names (:mod:`mesh.core.zone`),
 which is all that older releases read. Each value is the zone's display name, or true if that equals the key.
 A zone's courier interval is a further scalar, whose key is `_COURIER_PREFIX` and the normalised name. So is a device's
-zone, under `_DEVICE_ZONE_PREFIX` and the device's name.
+zone, under `_DEVICE_ZONE_PREFIX` and the device's name. :mod:`mesh.payments.views.config.bars` has the fields of bars.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
 from mesh.payments.formats.currency import CURRENCY_EXPONENT_MAX, is_currency_code
 from mesh.payments.formats.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
+from mesh.payments.views.config.bars import KEY_PREFIXES, decode_bars
 from mesh.payments.views.config.setting_types import Setting, ValueType, binary, integer
 from mesh.payments.views.config.settings import DECLARATIONS, PER_TAP_CAP, SELLER_TEXT, SETTINGS, OptionalFields
 
@@ -173,6 +174,8 @@ def read_fields(document: Document) -> ConfigFields:
     values["fiscal"] = next((country for country in FiscalCountry if country.value == values.get("fiscal")), None)
     limits = ConfiguredLimits(**{key: values.pop(key) for key in BOUNDS if key in values})
     values["device_zones"] = _guarded(lambda: _read_device_zones(document, zones))
+    bar_keys = _guarded(lambda: sorted(key for key in document.keys(ROOT) if key.startswith(KEY_PREFIXES)))
+    values["bars"] = decode_bars(_guarded(partial(_read_scalar, document, key)) for key in bar_keys)
     return ConfigFields(zones=zones, limits=limits, courier_zones=_read_courier_zones(document, zones), **values)
 
 
@@ -309,6 +312,8 @@ def _apply(transaction: Transaction, edit: ConfigEdit) -> None:
         transaction.put(ROOT, _COURIER_PREFIX + plain_zone(zone), ScalarType.Int, minutes)
     for name, zone in edit.device_zones:
         transaction.put(ROOT, _DEVICE_ZONE_PREFIX + name, ScalarType.Str, zone and plain_zone(zone))
+    for key, encoded in edit.bars.encode():
+        transaction.put(ROOT, key, ScalarType.Bytes, encoded)
     item = transaction.get(ROOT, "zones")
     if not edit.zones_added and not edit.zones_removed:
         return

@@ -33,6 +33,7 @@ from mesh.payments.views.config.automerge_document import (
     load,
     read_fields,
 )
+from mesh.payments.views.config.bars import NO_BARS, Bars
 from mesh.payments.views.config.causal_closure import CausalClosure, ExclusionReason, causal_closure
 from mesh.payments.views.config.settings import OptionalFields
 from mesh.replication.trust import TrustView
@@ -161,6 +162,10 @@ class VenueConfigView:
     def document(self) -> VenueConfig | None:
         """Return the configuration, or None if there is no valid one. :meth:`problem` gives the reason."""
         return self._current().document
+
+    def bars(self) -> Bars:
+        """Return the bars, or none if there is no valid configuration."""
+        return NO_BARS if (config := self.document()) is None else config.bars
 
     def problem(self) -> str | None:
         """Return a message that explains why there is no configuration, or None if there is one."""

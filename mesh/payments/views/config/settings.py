@@ -15,6 +15,7 @@ from mesh.payments.formats.cash_rounding import INCREMENT_MINOR_MAX, NO_ROUNDING
 from mesh.payments.formats.chip_keys import FIRST_GENERATION, KEY_NUMBERS, LAST_GENERATION
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.ledger_address import is_ledger_address, parse_ledger_address
+from mesh.payments.views.config.bars import NO_BARS, Bars
 from mesh.payments.views.config.override_pin import STORED_PIN_BYTES
 from mesh.payments.views.config.setting_types import (
     AMOUNT,
@@ -196,6 +197,7 @@ class OptionalFields:
             row="Ticket credit loads only at: {value}",
         ),
     ] = None
+    bars: Bars = NO_BARS
 
 
 DECLARATIONS: Final[dict[str, Setting | ValueType]] = {
