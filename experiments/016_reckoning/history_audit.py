@@ -8,7 +8,7 @@ from hashlib import sha256
 from math import inf
 from typing import NamedTuple
 
-from signed_logs import ISSUE, REISSUE, SALE, TOP_UP, VOID, Record, Tap
+from signed_logs import DEPOSIT_RETURN, ISSUE, REISSUE, SALE, TOP_UP, VOID, Record, Tap
 
 BLANK = bytes(16)
 
@@ -196,7 +196,7 @@ def find_uncorroborated(
             taps = [history.taps[step] for step in branch if not step.is_link]
             is_corroborated = any(tap.log.device.serial not in revoked or tap.operation == REISSUE for tap in taps)
             is_renewed = len({tap.written.number(25, 29) for tap in taps}) > 1
-            is_at_till = any(tap.operation not in (SALE, VOID) for tap in taps)
+            is_at_till = any(tap.operation not in (SALE, VOID, DEPOSIT_RETURN) for tap in taps)
             if not (is_corroborated or is_renewed or is_at_till or branch & guests):
                 invalid |= {tap.entry.id for tap in taps}
     return invalid

@@ -42,6 +42,7 @@ from history_audit import Decision, History, Reimbursement, TopUpCredit
 from signed_logs import (
     AMOUNT,
     CONTROL,
+    DEPOSIT_RETURN,
     MONEY,
     REFUND,
     REISSUE,
@@ -70,7 +71,7 @@ CATALOGUE, TAP, ABORT, REIMBURSEMENT = 9, 16, 17, 21
 SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT = 23, 24, 26, 30, 38, 39
 ADJUSTMENT = 35
 LATEST_RULES = 6
-VENUE_ACCOUNT = ("top_up_cash", "top_up_cash", "venue_sales", "venue_sales", "venue_sales", "top_up_cash", "moved")
+VENUE_ACCOUNT = (*["top_up_cash"] * 2, *["venue_sales"] * 3, "top_up_cash", "moved", "venue_sales")
 
 # Schemas of entry bodies, in the notation of `signed_logs.py`.
 ABORT_BODY = (16, 32)
@@ -179,6 +180,10 @@ def parse_root(root: bytes) -> bytes:
     return public_key.public_bytes_raw()
 
 
+def in_force(taps: list[Tap], rules: int) -> list[Tap]:
+    return [tap for tap in taps if rules >= 6 or tap.operation != DEPOSIT_RETURN]
+
+
 def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withheld: Iterable[Entry] = ()) -> Ledger:
     """Compute the accounts from a root certificate (PEM), raw entries and the venue's version of the money rules.
 
@@ -197,7 +202,7 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
         entries=signed,
         missing=sum(1 + log.entries[0].seq - len({entry.seq for entry in log.entries}) for log in logs.values()),
     )
-    unaborted = [tap for tap in taps if not aborts.is_aborted(tap.entry, tap.log, tap.id)]
+    unaborted = [tap for tap in in_force(taps, rules) if not aborts.is_aborted(tap.entry, tap.log, tap.id)]
     valid_taps = Deduplicator().admit([tap for tap in unaborted if tap.entry.id in trusted])
     claims = read_claims(logs, trusted, aborts, rules)
     if rules >= 4:
@@ -218,7 +223,7 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
             ledger.accounts["suspense"] -= change
             ledger.in_suspense[wristband, tap.written.hash[:16]] += change
     # A shift reports a tap that a later shift aborts, so the registers also need the aborted taps and their aborts.
-    payments = {tap.entry.id for tap in taps if tap.operation in (SALE, VOID, REFUND)}
+    payments = {tap.entry.id for tap in in_force(taps, rules) if tap.operation in (SALE, VOID, REFUND, DEPOSIT_RETURN)}
     aborted = payments - {tap.entry.id for tap in unaborted}
     ledger.registers = read_registers(logs, ledger.posted_taps | aborted | aborts.entry_ids)
     taps_of = group_taps(taps)

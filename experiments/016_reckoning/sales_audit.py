@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 METHODS = ("wristband", "card", "cash", "voucher", "given", "ticket")
 METHOD_ACCOUNTS = dict(zip(METHODS, ("wristbands", "cards", "drawer", "vouchers", "given", "tickets"), strict=True))
 LINE_ACCOUNTS = ("goods", "deposits_charged", "deposits_returned", "tips")
-ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE = range(7)
+ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE, DEPOSIT_RETURN = range(8)
 SIGN_IN, FLOAT, PUT_IN, TAKE_OUT, COUNT = range(5)
 
 
@@ -117,7 +117,7 @@ class TapState:
         charged = 0 if tap is None else tap.amount if tap.operation == SALE else -tap.amount
         if self.tendered is not None:
             return "unposted", charged - self.tendered
-        return "credits" if tap and tap.operation == REFUND else "unitemised", charged
+        return "credits" if tap and tap.operation in (REFUND, DEPOSIT_RETURN) else "unitemised", charged
 
 
 class Register:
@@ -145,7 +145,7 @@ class Register:
             case Sale():
                 self._nonces.add(body.nonce)
                 self._read_sale(body, tags)
-            case Tap(operation=operation) if operation in (SALE, VOID, REFUND):
+            case Tap(operation=operation) if operation in (SALE, VOID, REFUND, DEPOSIT_RETURN):
                 self._taps[body.id].tap, self._changed_taps[body.id] = body, tags
             case Tap(operation=operation) if operation in (ISSUE, TOP_UP):
                 self._transfer(tags, METHODS[supplement.method], "top_ups", body.amount)

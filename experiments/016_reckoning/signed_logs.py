@@ -18,7 +18,7 @@ from nacl.signing import VerifyKey
 BINDING = x509.ObjectIdentifier("2.25.135659146443093880262595286185255167780")
 GENESIS, FORK_PROOF, REVOCATION = 0, 1, 2
 CONTROL, MONEY, TELEMETRY = range(3)
-ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE = range(7)
+ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE, DEPOSIT_RETURN = range(8)
 
 # Schemas of CBOR values. A range matches an integer in it, a number matches a byte string of that length, and a slice
 # matches one within those inclusive lengths. A tuple matches a fixed array, and a list an array of any length. A
@@ -27,7 +27,7 @@ SEQ, AMOUNT = range(2**32), range(2**31)
 POSITION = (16, SEQ, 32)
 PAYLOAD = (range(1, 2), slice(0, 16), SEQ, 32, range(2**53 + 1), range(2**16), slice(0, 32768))
 GENESIS_BODY = (slice(1, 4096), 16, range(3), [POSITION])
-TAP_BODY = (16, range(7), AMOUNT, slice(0, 128), slice(1, 128), 32)
+TAP_BODY = (16, range(8), AMOUNT, slice(0, 128), slice(1, 128), 32)
 STATEMENT = (range(1, 2), slice(1, 20), range(1, 2**32), [POSITION], 64)
 FORK = (slice(65, 33024),) * 3
 
@@ -280,7 +280,7 @@ def parse_tap(entry: Entry, log: Log) -> Tap:
     """Decode a tap and check rules 1 to 5 of tap.md."""
     tap_id, operation, amount, read, written, _, *references = parse(entry.body, TAP_BODY, (*TAP_BODY, slice(16, 42)))
     require([len(reference) for reference in references] == {VOID: [16], REISSUE: [42]}.get(operation, []))
-    require(("reader" if operation in (SALE, VOID) else "till") in log.device.roles)
+    require(("reader" if operation in (SALE, VOID, DEPOSIT_RETURN) else "till") in log.device.roles)
     old, new = parse_record(read[:42]) if read else None, parse_record(written[:42])
     replaces = parse_record(references[0]) if operation == REISSUE else None
     balance, seq, parent = (old.number(17, 21), old.number(13, 17), old.hash) if old else (0, 0, bytes(8))

@@ -26,6 +26,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MS_MAX: Final = int((datetime(9999, 12, 31, tzinfo=UTC) - _EPOCH).total_seconds()) * 1000
 _TYPES: Final = {
     **{int(operation): operation.name.lower() for operation in Operation},
+    Operation.DEPOSIT_RETURN: "refund",
     MOVED_AWAY: "reissue",
     CORRECTED: "reissue",
     LOSS: "loss",

@@ -144,6 +144,7 @@ def _unknown_lines(recovery: RecoveryReport, money: Callable[[int], str]) -> lis
         bound = "There is no upper limit, because the device could top up wristbands"
     else:
         bound = f"Such sales total at most {money(recovery.unseen_sales_minor_max)}, the sum of all last known balances"
+        bound += ", plus any deposits that it returned"
     lines.append("If the device's disk is still readable, 'tapmesh device load' recovers its entries.")
     lines.append(f"Otherwise, unsynced taps CANNOT BE RECOVERED unless the wristband is used again. {bound}.")
     return lines

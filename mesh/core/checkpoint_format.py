@@ -8,5 +8,5 @@ the logs, and sells nothing meanwhile. So the format must change whenever the ta
 
 from typing import Final
 
-CHECKPOINT_FORMAT: Final = "12-bca124784e30"
+CHECKPOINT_FORMAT: Final = "13-6d94aeae02e9"
 """The format number, and a digest of its reference tables. That keeps two formats apart even if they share a number."""

@@ -179,3 +179,4 @@ class Operation(IntEnum):
     REFUND = 4
     PAYOUT = 5
     REISSUE = 6
+    DEPOSIT_RETURN = 7

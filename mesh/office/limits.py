@@ -101,6 +101,12 @@ LIMITS: Final = (
         "Till payouts per period",
         "Maximum total of payouts per till and period (day).",
     ),
+    _cap(
+        "bar_returns",
+        "--bar-returns",
+        "Deposit returns per reader and night",
+        "Maximum total of deposits that one reader credits to wristbands per night.",
+    ),
     _cap("copy", "--copy-cap", "Reimbursement per cloned wristband", "Maximum reimbursement for a cloned wristband."),
 )
 LIMIT_NAMES: Final = {limit.key: option(limit.option, f"'{limit.label}'") for limit in LIMITS} | {

@@ -78,7 +78,7 @@ _EXAMPLES: Final[Mapping[str, str]] = {
 
 def order_choices(abilities: Abilities) -> tuple[Choice, ...]:
     """Return the orders that staff may start at this register."""
-    taps = tuple(choice for choice, operation in _OPERATION_BY_CHOICE.items() if abilities.can_tap(operation))
+    taps = tuple(choice for choice, operation in _OPERATION_BY_CHOICE.items() if abilities.can_start(operation))
     return (Choice.SALE, *taps) if Role.READER in abilities.roles else taps
 
 

@@ -273,8 +273,8 @@ def _green(screen: Green, currency: Currency, cash_increment: int) -> Panel:
             staff = sentences(staff, _("Hand over the cash if you have not already."))
     elif intent.is_paid_by_card:
         staff = _("Paid by card: take no cash.")
-    elif (items := products_of(intent)) and (is_served(intent) or payment_text.has_goods(intent.order)):
-        staff = _("Serve {items}.").format(items=items)
+    elif intent.order is not None and (is_served(intent) or payment_text.has_goods(intent.order)):
+        staff = payment_text.serve_text(intent.order)
     if intent.cash_minor is not None and intent.operation is Operation.PAYOUT:
         amount = intent.cash_minor
     elif not result:
@@ -291,8 +291,8 @@ def _red(screen: Red, currency: Currency, abilities: Abilities) -> Panel:
     basket, staff = screen.basket, decline_text(screen, abilities)
     attendee = in_context(screen.refusal.attendee, basket, abilities)
     title, amount = (_("DECLINED"), _amount(basket.amount_minor, currency)) if basket else (_("NOT ACCEPTED"), "")
-    if staff == attendee:  # Show a shared message only once.
-        staff = _("Do not serve.") if basket and basket.operation is Operation.SALE and not basket.is_refund else ""
+    if staff == attendee and basket and basket.operation is Operation.SALE and not basket.is_refund:
+        staff = sentences(_("Do not serve."), staff)
     is_barred = screen.refusal.reason is DeclineReason.NOT_THIS_DEVICES_ROLE
     if is_barred and basket and basket.order and not basket.is_paid_by_card:
         attendee = _("Your wristband was not changed. One moment, please.")

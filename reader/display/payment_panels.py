@@ -11,7 +11,14 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.formats.currency import Currency
 from reader.display import prompts
 from reader.display.panel_parts import Choice, Light, Panel
-from reader.display.payment_text import cash_text, hand_over_text, has_goods, payments_text, payments_total_text
+from reader.display.payment_text import (
+    cash_text,
+    hand_over_text,
+    has_goods,
+    payments_text,
+    payments_total_text,
+    serve_text,
+)
 from reader.messages import NOT_CHARGED
 from reader.orders.intent import Basket
 from reader.orders.operations import OPERATIONS, PAYS_GUEST, TOP_UPS
@@ -91,8 +98,7 @@ def with_cash_text(staff: str, basket: Basket, currency: Currency) -> str:
 
 
 def settled_panel(screen: OrderSettled, currency: Currency) -> Panel:
-    order, payments = screen.order, _brief_payments(screen.order, currency)
-    serve = _("Serve {items}.").format(items=order.summary) if order.summary else _("Serve.")
+    order, payments, serve = screen.order, _brief_payments(screen.order, currency), serve_text(screen.order)
     if order.total_minor < 0:
         title, attendee = _("REFUNDED"), payments
         staff = sentences(_give_back_text(order, currency), serve if has_goods(order) else "")
@@ -135,8 +141,7 @@ def unseen_sale_panel(order: CheckoutOrder, currency: Currency) -> Panel:
     if order.about:
         staff = sentences(paid if payments else "", _("Nothing to hand over."))
         return Panel(Light.AMBER, _("ALREADY DONE"), total, _("Already completed."), staff, choices)
-    serve = _("Serve {items} if you have not already.") if order.summary else _("Serve it if you have not already.")
-    staff = sentences(paid, serve.format(items=order.summary))
+    staff = sentences(paid, serve_text(order, may_be_served=True))
     return Panel(Light.AMBER, _("PAID: SERVE"), total, _("Already paid."), staff, choices)
 
 

@@ -120,8 +120,18 @@ def hand_over_text(order: CheckoutOrder, currency: Currency) -> str:
     """Tell staff what to hand over for a settled refund whose last payment was not displayed."""
     cash_minor = OrderSettled(order).change_minor
     hand_out = _("Hand over {amount} in cash if you have not already.").format(amount=currency.format(cash_minor))
-    serve = _("Serve {items} if you have not already.").format(items=order.summary)
-    return sentences(hand_out if cash_minor else _("Do not refund it again."), serve if has_goods(order) else "")
+    serve = serve_text(order, may_be_served=True) if has_goods(order) else ""
+    return sentences(hand_out if cash_minor else _("Do not refund it again."), serve)
+
+
+def serve_text(order: CheckoutOrder, *, may_be_served: bool = False) -> str:
+    """Tell staff what to serve. `may_be_served` is True if they may have done so before a restart."""
+    items = order.items_to_serve
+    if may_be_served:
+        text = _("Serve {items} if you have not already.") if items else _("Serve it if you have not already.")
+    else:
+        text = _("Serve {items}.") if items else _("Serve.")
+    return text.format(items=items)
 
 
 def refund_prompt(order: CheckoutOrder, currency: Currency, abilities: Abilities) -> str:

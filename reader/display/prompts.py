@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Operation, Role
 from mesh.messages import _, capitalise, join_with_word, sentences, with_console_text, with_full_stop
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.formats.currency import Currency
@@ -69,7 +69,7 @@ def over_limit(basket: Basket | None, abilities: Abilities) -> str:
     """Return the instruction for an amount that a limit keeps off wristbands, or an empty string."""
     if basket is None or not (obstacle := abilities.limit_obstacle(basket)):
         return ""
-    if basket.order is not None and basket.operation in PAYS_GUEST:
+    if basket.order is not None and basket.operation in PAYS_GUEST and Role.TILL in abilities.roles:
         return _("Refund in cash: this is above the till's top-up limit.")
     return obstacle
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Operation, Role
 from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
 from mesh.payments.entries.adjustment import Adjustment, CreditReason, decode_adjustment
@@ -35,6 +35,7 @@ from reader.orders.operations import (
     WITHOUT_RECEIPT,
     OperationInfo,
     operation_info,
+    signed_operation,
 )
 from reader.orders.order import CheckoutOrder, OrderPayment, decode_checkout_order, order_for_amount
 from reader.orders.pricing import PricedOrder
@@ -270,9 +271,11 @@ class Intent:
         after = self.order_after
         return after is not None and not after.is_settled
 
-    def tap_body(self) -> bytes:
+    def tap_body(self, roles: Collection[Role]) -> bytes:
+        """Encode the TAP entry's body for a device whose certificate has these roles."""
+        operation = signed_operation(self.operation, roles)
         return TapBody(
-            self.tap_id, self.operation, self.amount_minor, self.witness, self.written, self.document, self.about
+            self.tap_id, operation, self.amount_minor, self.witness, self.written, self.document, self.about
         ).encode()
 
     def ticket_load(self) -> TicketLoad | None:

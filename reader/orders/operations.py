@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from enum import Enum
 from typing import Final, NamedTuple
 
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Operation, Role
 from mesh.messages import Message, _
 
 
@@ -54,6 +55,9 @@ OPERATIONS: Final = {
         _("Refunded to the wristband."),
     ),
     Operation.REFUND: OperationInfo("refund", _("refund of {amount}"), Handover.NOTHING, _("REFUND"), _("REFUNDED")),
+    Operation.DEPOSIT_RETURN: OperationInfo(
+        "deposit return", _("refund of {amount}"), Handover.NOTHING, _("REFUND"), _("REFUNDED")
+    ),
     Operation.PAYOUT: OperationInfo(
         "payout",
         _("payout of {amount}"),
@@ -94,6 +98,11 @@ CREDIT: Final = OperationInfo(
     _("CREDITED"),
     _("Credit without receipt"),
 )
+
+
+def signed_operation(operation: Operation, roles: Collection[Role]) -> Operation:
+    """Return the operation of the TAP entry. A register that is no till can refund nothing but returned deposits."""
+    return Operation.DEPOSIT_RETURN if operation is Operation.REFUND and Role.TILL not in roles else operation
 
 
 def operation_info(operation: Operation, *, is_refund: bool) -> OperationInfo:

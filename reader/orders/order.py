@@ -79,6 +79,12 @@ class CheckoutOrder:
         return sum(line.gross_minor for line in self.content.lines if line.kind is LineKind.GOODS)
 
     @property
+    def items_to_serve(self) -> str:
+        """The summary without returned deposits."""
+        items, returned = _split_summary(self.summary, self.content)
+        return items if returned and summarise([items], returned) == self.summary else self.summary
+
+    @property
     def rounding_minor(self) -> int:
         return sum(payment.rounding_minor for payment in self.payments)
 
@@ -172,13 +178,19 @@ def summarise(items: Iterable[str], returned: Iterable[tuple[int, str]]) -> str:
 
 
 def _decode_summary(stored: str, content: Order) -> str:
-    """Make a stored summary translatable again. It ends with ", QUANTITY NAME back" for each returned deposit."""
-    rest, returned = f", {stored}", list[tuple[int, str]]()
+    """Make a stored summary translatable again."""
+    items, returned = _split_summary(stored, content)
+    summary = summarise([items], returned)
+    return summary if summary == stored else stored
+
+
+def _split_summary(summary: str, content: Order) -> tuple[str, list[tuple[int, str]]]:
+    """Invert :func:`summarise`, whose result ends with ", QUANTITY NAME back" for each returned deposit."""
+    rest, returned = f", {summary}", list[tuple[int, str]]()
     for quantity in (abs(line.quantity) for line in reversed(content.lines) if line.kind is LineKind.CUP_BACK):
         rest, _separator, name = rest.rpartition(f", {quantity} ")
         returned.insert(0, (quantity, name.removesuffix(" back")))
-    summary = summarise([rest.removeprefix(", ")], returned)
-    return summary if summary == stored else stored
+    return rest.removeprefix(", "), returned
 
 
 def decode_checkout_order(value: Value) -> CheckoutOrder | None:

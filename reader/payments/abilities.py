@@ -15,7 +15,7 @@ from mesh.payments.formats.cash_rounding import NO_ROUNDING
 from mesh.payments.views.config.bars import ALL_METHODS
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals
 from reader.orders.intent import Basket
-from reader.orders.operations import BALANCE_SYNC
+from reader.orders.operations import BALANCE_SYNC, signed_operation
 from reader.wristbands.order_checks import check_order, next_tap
 from reader.wristbands.terms import VenueTerms
 
@@ -50,13 +50,18 @@ class Abilities:
         methods = ALL_METHODS if self.has_open_drawer else ALL_METHODS - {PaymentMethod.CASH}
         return replace(self, methods=self.methods | methods)
 
-    def can_tap(self, operation: Operation) -> bool:
-        """Return False if this register would decline the operation on every wristband."""
+    def can_start(self, operation: Operation) -> bool:
+        """Return False if this register would decline the operation on every wristband, unless an order needs it."""
         return self.has_antenna and REQUIRED_ROLE[operation] in self.roles
 
+    def can_tap(self, operation: Operation) -> bool:
+        """Like :meth:`can_start`, but include the refund of an order's returned deposits."""
+        returns_deposits = self.terms is not None and self.terms.returns_deposits
+        return self.can_start(signed_operation(operation, self.roles) if returns_deposits else operation)
+
     def tap_obstacle(self, operation: Operation) -> str:
-        """Return the reason why :meth:`can_tap` is false, or an empty string."""
-        if self.can_tap(operation):
+        """Return the reason why :meth:`can_start` is false, or an empty string."""
+        if self.can_start(operation):
             return ""
         if not self.has_antenna:
             return _("the NFC reader is disconnected") if self.is_antenna_lost else NO_ANTENNA

@@ -46,6 +46,7 @@ export function showCard(face, root = document) {
   faces.classList.toggle("verdict", light !== "plain");
   faces.classList.toggle("rings", !!lines);
   faces.classList.toggle("long", staff.length > LONG);
+  faces.classList.toggle("repeats", !!guest && staff.includes(guest));
   faces.classList.toggle("tells", table.length > 0);
   faces.classList.toggle("scans", !!qr);
   faces.classList.toggle("parts", !!part);

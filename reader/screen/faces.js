@@ -1,6 +1,7 @@
 // The card's contents: the reader's state or, while the card is free, this screen's order or last change.
 // `app` is the App of page.js.
 import { cardActions } from "./actions.js";
+import { query } from "./card.js";
 import { money } from "./money.js";
 import { TEXTS } from "./texts.js";
 
@@ -52,7 +53,8 @@ function idleFace(app) {
   const { state } = app;
   if (!app.isOwn && state.open_order) return { staff: TEXTS.otherScreen, actions: cardActions(app) };
   const face = app.isDismissed || !app.isOwn ? { actions: cardActions(app) } : readerFace(app);
-  const hint = app.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : app.hasPrices ? TEXTS.touch : "";
+  const first = query(".faces").classList.contains("across") ? `${TEXTS.touch} ${TEXTS.facesGuest}` : TEXTS.touch;
+  const hint = app.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : app.hasPrices ? first : "";
   // After the first sale, staff know that they can sell while the reader catches up, and need its result more.
   return !face.staff || (state.behind && !state.ms && state.last) ? { ...face, staff: hint } : face;
 }

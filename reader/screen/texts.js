@@ -7,6 +7,7 @@ const _ = (id, values = {}) =>
 export const TEXTS = {
   // The card
   touch: _("Select items to start an order."),
+  facesGuest: _("The top half faces the guest. To turn it: More, Screen."),
   last: (result) => _("Last: {result}", { result }),
   total: _("Total"),
   tip: _("Tip"),

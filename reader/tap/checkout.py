@@ -21,7 +21,7 @@ from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.kinds import SELLING, Kind, Lane, Operation, Role
 from mesh.device.own_logs import EntryDraft
 from mesh.payments.entries.aborted_credit import encode_aborted_credit
 from mesh.payments.entries.card_refund import CardRefund, RefundState
@@ -67,14 +67,18 @@ def intent_transaction(opened: OpenIntent) -> JournalTransaction:
 
 
 def commit_transaction(
-    opened: OpenIntent, receipt: int, saved: SavedOrder | None = None, put_back: CardRefund | None = None
+    opened: OpenIntent,
+    receipt: int,
+    saved: SavedOrder | None = None,
+    put_back: CardRefund | None = None,
+    roles: frozenset[Role] = SELLING,
 ) -> JournalTransaction:
     """Append the TAP entry and, if it settles the order, the SALE entry with this receipt number.
 
-    `put_back` is the outcome of the refund to a bank card that this top-up replaces.
+    `put_back` is the outcome of the refund to a bank card that this top-up replaces. `roles` are the certificate's.
     """
     intent, committed = opened.intent, replace(opened, committed=True)
-    entries, after = _drafts(Kind.TAP, intent.tap_body(), intent.supplement), partial_after_commit(saved, intent)
+    entries, after = _drafts(Kind.TAP, intent.tap_body(roles), intent.supplement), partial_after_commit(saved, intent)
     if intent.adjustment is not None:
         entries.insert(0, EntryDraft(Lane.MONEY, Kind.ADJUSTMENT, intent.adjustment.encode()))
     if (refund := put_back or card_refund_after(intent)) is not None:
@@ -155,7 +159,7 @@ def _release_draft(approval: Approval) -> EntryDraft:
 CheckoutAction: TypeAlias = (
     JournalTransaction | events.WriteSlot | events.ReadBack | events.Show | events.RequestCardPayment
 )
-_CommitInputs: TypeAlias = tuple[OpenIntent, int, SavedOrder | None, CardRefund | None]
+_CommitInputs: TypeAlias = tuple[OpenIntent, int, SavedOrder | None, CardRefund | None, frozenset[Role]]
 ChipResponse: TypeAlias = events.SlotWritten | events.SlotRead | events.WristbandLost
 
 
@@ -377,7 +381,8 @@ class Checkout:
         return prepared if prepared is not None and prepared_from == inputs else commit_transaction(*inputs)
 
     def _commit_inputs(self, opened: OpenIntent, saved: SavedOrder | None) -> _CommitInputs:
-        return opened, self._receipt_after(opened.intent.order_after), saved, self._refund_put_back_by(opened.intent)
+        receipt, put_back = self._receipt_after(opened.intent.order_after), self._refund_put_back_by(opened.intent)
+        return opened, receipt, saved, put_back, self._identity.certificate.roles
 
     def prepare_commit(self, opened: OpenIntent) -> None:
         """Encode a tap's commit in advance. Signing has to wait, because it spends sequence numbers of the log."""

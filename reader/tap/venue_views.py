@@ -12,6 +12,7 @@ from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Role
 from mesh.messages import _, join_with_word
 from mesh.payments.entries.card_refund import CardRefund
+from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.wristband_record import (
     NO_PARENT,
@@ -28,6 +29,7 @@ from mesh.payments.formats.online_check import WHOLE_WRISTBAND, CheckRequest, Ch
 from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.excess_returns import has_excess_return
 from mesh.payments.views.register.vouchers import Redemption
 from mesh.payments.views.ticket_tills import may_have_unseen_duplicate
 from mesh.payments.views.tickets.credit import TicketCredit
@@ -155,6 +157,7 @@ class VenueViews:
             duplicate_minor=sum(one.open_minor for one in held_duplicates(self._views.tickets, card)),
             shares_credit=partial(shares_credit, self._views.tickets, card),
             may_have_duplicate=partial(may_have_unseen_duplicate, self._views, card),
+            has_excess_return=partial(has_excess_return, self._views, card),
         )
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)
@@ -227,6 +230,7 @@ def venue_terms(config: VenueConfig, card_mac_key: bytes | None, chip_keys: Chip
         card_mac_key=card_mac_key,
         cash_rounding_minor=config.cash_rounding_minor,
         chip_keys=chip_keys,
+        returns_deposits=config.rules >= RULES_DEPOSIT_RETURNS,
     )
 
 

@@ -264,7 +264,12 @@ def _blocked(
 
 
 def _check_payout_in_doubt(tap: TapRequest, presented: PresentedWristband) -> TapRefusal | None:
-    if tap.operation is not Operation.PAYOUT or presented.standing is None or not presented.standing.in_doubt_minor:
+    if tap.operation is not Operation.PAYOUT:
+        return None
+    if not tap.is_top_up_void and presented.settlement.has_excess_return():
+        text = _("Do not pay out. Send the guest to the office: a bar has returned more deposits than it may.")
+        return TapRefusal(DeclineReason.OVER_TILL_CAP, text, _("Please ask at the office."), charge_status="")
+    if presented.standing is None or not presented.standing.in_doubt_minor:
         return None
     text = _("Do not pay out. Send the guest to the office: this balance may have been paid to a bank account.")
     return TapRefusal(DeclineReason.PAID_OUT, text, _("Please ask at the office."))
@@ -305,7 +310,7 @@ def _apply_amount(
     """Return the record after this tap. Errors of :func:`next_record` propagate."""
     current = presented.view.record if isinstance(presented.view, ValidWristband) else None
     version = presented.view.version if isinstance(presented.view, BlankWristband) else RECORD_VERSION
-    if current is None and tap.operation not in CREDITS:
+    if current is None and (tap.operation not in CREDITS or Role.TILL not in device.roles):  # Only tills issue.
         return TapRefusal(
             DeclineReason.NO_BALANCE_YET,
             _("Top up this wristband first: it has no balance yet."),

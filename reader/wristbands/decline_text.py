@@ -30,6 +30,7 @@ _OPTIONS: Final = {
     TillCap.PAYOUT: "--payout-cap",
     TillCap.TILL_TOP_UPS: "--till-top-ups",
     TillCap.TILL_PAYOUTS: "--till-payouts",
+    TillCap.BAR_RETURNS: "--bar-returns",
 }
 
 
@@ -62,6 +63,9 @@ def above_cap(
             attendee = _("This till has reached its payout limit. Please go to another till.").vary(
                 for_void="Please ask at the office."
             )
+        case TillCap.BAR_RETURNS:
+            staff = _("Use another register: this one has {remaining} left of its {cap} limit for deposits.")
+            attendee = _("Please return your deposit at another bar, or at a till.")
         case _:
             assert_never(cap)
     cap_minor: int = getattr(caps, cap.value)

@@ -10,7 +10,7 @@ from mesh.messages import _
 from mesh.payments.entries.tap_validation import REQUIRED_ROLE
 from mesh.payments.views.wristbands.caps import TillCap, TillTotals, first_exceeded_cap
 from reader.orders.intent import Basket
-from reader.orders.operations import CREDIT, TOP_UP_VOID
+from reader.orders.operations import CREDIT, TOP_UP_VOID, signed_operation
 from reader.wristbands import decline_text
 from reader.wristbands.refusal import DeclineReason, TapRefusal
 from reader.wristbands.terms import VenueTerms
@@ -29,6 +29,8 @@ class TapRequest:
     later_minor: int = 0
     """For a sale that is split at the per-tap cap, the amount that is left for later taps."""
     is_ticket_void: bool = False
+    is_deposit_return: bool = False
+    """True for a refund that any reader may credit: what an order owes the guest beyond the payments it reverses."""
 
     @property
     def total_minor(self) -> int:
@@ -45,8 +47,10 @@ def next_tap(basket: Basket, terms: VenueTerms | None) -> TapRequest:
     tap = TapRequest(basket.operation, amount, basket.about, info is TOP_UP_VOID, info is CREDIT, basket.is_overridden)
     if basket.credit is not None:
         return replace(tap, is_ticket_void=tap.is_top_up_void)
-    if terms is None or order is None or tap.operation is not Operation.SALE:
+    if terms is None or order is None:
         return tap
+    if tap.operation is not Operation.SALE:
+        return replace(tap, is_deposit_return=tap.operation is Operation.REFUND and terms.returns_deposits)
     cap, free_tenders = terms.per_tap_cap_minor, SALE_TENDERS_MAX - len(order.payments)
     if amount < order.remaining_minor:
         free_tenders -= 1
@@ -55,7 +59,7 @@ def next_tap(basket: Basket, terms: VenueTerms | None) -> TapRequest:
 
 def check_order(tap: TapRequest, terms: VenueTerms, roles: frozenset[Role], totals: TillTotals) -> TapRefusal | None:
     """Return the reason to decline this tap on any wristband. `totals` are this device's, for the tap's period."""
-    return check_role(tap, roles) or _check_tap_cap(tap, terms) or _check_till_caps(tap, terms, totals)
+    return check_role(tap, roles) or _check_tap_cap(tap, terms) or _check_till_caps(tap, terms, roles, totals)
 
 
 def check_revocation(roles: frozenset[Role]) -> TapRefusal | None:
@@ -69,7 +73,7 @@ def check_revocation(roles: frozenset[Role]) -> TapRefusal | None:
 def check_role(tap: TapRequest, roles: frozenset[Role]) -> TapRefusal | None:
     if refusal := check_revocation(roles):
         return refusal
-    needed = REQUIRED_ROLE[tap.operation]
+    needed = REQUIRED_ROLE[signed_operation(tap.operation, roles) if tap.is_deposit_return else tap.operation]
     if needed in roles:
         return None
     if needed is Role.TILL:
@@ -87,11 +91,13 @@ def _check_tap_cap(tap: TapRequest, terms: VenueTerms) -> TapRefusal | None:
     return TapRefusal(DeclineReason.OVER_CAP, staff, _("The limit is {cap} per tap.").format(cap=cap))
 
 
-def _check_till_caps(tap: TapRequest, terms: VenueTerms, totals: TillTotals) -> TapRefusal | None:
+def _check_till_caps(
+    tap: TapRequest, terms: VenueTerms, roles: frozenset[Role], totals: TillTotals
+) -> TapRefusal | None:
     caps = terms.caps
     # A payout's amount is unknown until its wristband is read, but is never zero.
     least_minor = max(tap.amount_minor, 1) if tap.operation is Operation.PAYOUT else tap.amount_minor
-    cap = first_exceeded_cap(tap.operation, least_minor, totals, caps)
+    cap = first_exceeded_cap(signed_operation(tap.operation, roles), least_minor, totals, caps)
     if tap.is_credit and tap.amount_minor > caps.credit_minor:
         text = decline_text.above_credit_cap(caps.credit_minor, terms.currency)
     elif cap is None:

@@ -26,6 +26,8 @@ class VenueTerms:
     cash_rounding_minor: int = NO_ROUNDING
     chip_keys: ChipKeys | None = None
     """This device's keys for keyed wristbands; None until the event has distributed any."""
+    returns_deposits: bool = False
+    """True if the event's rules let every reader credit returned deposits."""
 
     @property
     def limits(self) -> OfflineLimits:

@@ -278,6 +278,12 @@ def tickets():
     return [as_history(scene.venue, scene.logs)]
 
 
+def deposit_returns():
+    scene = clone_case.ClonedWristband()
+    scene.band.tap(scene.bar_c, Operation.DEPOSIT_RETURN, 200)
+    return [as_history(clone_case.VENUE, scene.logs)]
+
+
 SOURCES = (
     released_events,
     wristband_histories,
@@ -297,6 +303,7 @@ SOURCES = (
     traders,
     adjusted_statements,
     tickets,
+    deposit_returns,
 )
 
 if __name__ == "__main__":

@@ -35,10 +35,9 @@ def test_deposit_goes_back_in_cash_and_reaches_the_z_report_and_the_ledger(tmp_p
         assert "send the guest to a till" in refused["reason"] and refused["ended"]["amount_minor"] == 100
     assert not {"topup", "card", "print"} & set(" ".join(bar.request("help", "help")["commands"]).split())
 
-    prompt = bar.request("order 3 cup back, fries")["staff"]
-    assert "cannot credit wristbands" in prompt and "float 100" in prompt and "card" not in prompt
+    assert bar.request("order 3 cup back, fries")["amount_minor"] == 165
     bar.present()
-    assert "type 'cash'" in bar.program.until("red")["staff"]
+    assert bar.program.until("red")["reason"] == "no_balance_yet", "a bar must not issue a blank wristband"
     bar.request("float 100")
     assert bar.request("cash")["change_minor"] == 165
     assert bar.request("count 98.35")["drawer"]["expected_minor"] == 9835

@@ -27,7 +27,7 @@ from mesh.core.kinds import Kind, Operation
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
-from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction
+from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction, is_premature
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.views.wristbands.account import ReimbursementClaim, WristbandAccount
 from mesh.payments.views.wristbands.carry import has_reissue
@@ -78,14 +78,14 @@ class WristbandAccounts:
         wristbands = sorted(ingest.new_taps.keys() - dirty)
         stored = {sums[0]: sums for sums in self._rows.sums(wristbands)}
         added: list[WristbandSums] = []
-        overdrafts = 0
+        overdrafts, rules = 0, self._logs.rules_version()
         for wristband in wristbands:
             _, sums, fingerprints = stored.get(wristband) or (wristband, [0] * len(SUMMED_ACCOUNTS), b"")
             if fingerprints is None:
                 dirty.add(wristband)
                 continue
             for tx in ingest.new_taps[wristband]:
-                if not ledger.is_independent(tx, fingerprints, ingest.aborts):
+                if is_premature(tx.operation, rules) or not ledger.is_independent(tx, fingerprints, ingest.aborts):
                     dirty.add(wristband)
                     break
                 contra, debit = ledger.contra_line(tx)

@@ -36,7 +36,7 @@ from mesh.core.chain import BrokenLink, EntryBatch, Genesis, parse_genesis, spli
 from mesh.core.codec import decode_unchecked
 from mesh.core.entry import NO_PREV, SIGNATURE_BYTES, Position, decode_entry
 from mesh.core.fork import ForkProof, check_fork_proof, prove_fork
-from mesh.core.kinds import Kind, Role
+from mesh.core.kinds import SELLING, Kind, Operation, Role
 from mesh.core.quota import branches_allowed
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
@@ -302,7 +302,7 @@ class LedgerIngest:
             self._logs.apply_manager_entry(log, *manager_entry)
         self._rows.add_taken(contents.stock_withdrawals)
         if self._logs.rules_version() != rules:
-            self.dirty.update(self.claims, self.payouts.wristbands(), self._reissued_wristbands())
+            self.dirty.update(self.claims, self.payouts.wristbands(), self._with_versioned_taps())
             self._sightings = None
             for revoked in self._logs.revoked_logs():
                 self._invalidate_log(revoked, 0)
@@ -378,10 +378,14 @@ class LedgerIngest:
         for log in self._logs.revoke(statement):
             self._invalidate_log(log, 0)
 
-    def _reissued_wristbands(self) -> list[bytes]:
-        tills = (log.number for log in self._logs.by_id.values() if Role.TILL in log.certificate.roles)
-        served = sorted({wristband for log in tills for wristband in self._rows.cards_of_log(log, 0)})
-        return [one for one in self._rows.prefetch_taps(served) if has_reissue(self._rows.taps(one))]
+    def _with_versioned_taps(self) -> Iterator[bytes]:
+        """Yield the wristbands with a reissue or a deposit return, whose postings depend on the rules version."""
+        registers = (log.number for log in self._logs.by_id.values() if log.certificate.roles & SELLING)
+        served = sorted({wristband for log in registers for wristband in self._rows.cards_of_log(log, 0)})
+        for wristband in self._rows.prefetch_taps(served):
+            taps = self._rows.taps(wristband)
+            if has_reissue(taps) or any(tx.operation == Operation.DEPOSIT_RETURN for tx in taps):
+                yield wristband
 
     def _invalidate_log(self, log: LedgerLog, from_seq: int) -> None:
         """Mark dirty every wristband that depends on the log's entries from `from_seq` on."""

@@ -7,7 +7,7 @@ venue owes to wristband holders; "suspense" is money that cannot be attributed t
 |---|---|---|
 | issue, top-up | top-up cash | card liability |
 | sale | card liability | venue sales |
-| void, refund | venue sales | card liability |
+| void, refund, deposit return | venue sales | card liability |
 | payout | card liability | top-up cash |
 | reissue, on the new wristband | moved | card liability |
 | reissue, on the replaced wristband | card liability | moved |
@@ -42,7 +42,7 @@ from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.entries.tap_body import ABOUT_BYTES, AbortBody, TapBody
 from mesh.payments.entries.tap_validation import LogAuthor, abort_applies
-from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction, is_premature
 from mesh.payments.entries.wristband_record import NO_PARENT, RECORD_BYTES, decode_record
 from mesh.payments.views.wristbands.account import (
     ConflictBranches,
@@ -94,6 +94,7 @@ CONTRA_ACCOUNT: Final[dict[int, Account]] = {
     Operation.SALE: Account.VENUE_SALES,
     Operation.VOID: Account.VENUE_SALES,
     Operation.REFUND: Account.VENUE_SALES,
+    Operation.DEPOSIT_RETURN: Account.VENUE_SALES,
     Operation.REISSUE: Account.MOVED,
     MOVED_AWAY: Account.MOVED,
 }
@@ -195,7 +196,9 @@ def compute_postings(
 
     `load_tap` returns the body of a transaction's entry. `rules` is the venue's rules version.
     """
-    aborted = {tx for tx in transactions if is_aborted(tx.tap_id, tx, aborts, logs)}
+    aborted = {
+        tx for tx in transactions if is_premature(tx.operation, rules) or is_aborted(tx.tap_id, tx, aborts, logs)
+    }
     untrusted = {tx for tx in transactions if logs[tx.log].is_contested(tx.seq, tx.entry_id)}
     valid_claims = [
         claim

@@ -26,7 +26,7 @@ from typing import Final, NamedTuple, TypeAlias
 from gateway.settlement.accounting import ledger
 from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.rules import RULES_ACCOUNTS
-from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
+from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction, is_premature
 from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.claims import signed_adjustments
@@ -115,7 +115,9 @@ def independent_amount(wristband: bytes, tx: Transaction) -> PostedAmount:
 def posted_amounts(history: WristbandHistory) -> Iterator[PostedAmount]:
     """Yield the amounts of a wristband's taps, then its reimbursements, then its loss if it may be overdrawn."""
     by_id: defaultdict[bytes, list[Transaction]] = defaultdict(list)
-    for tx in history.facts:
+    # What a later rules version would post differently is left out, because its revision would not rise.
+    current = [tx for tx in history.facts if not is_premature(tx.operation, history.rules)]
+    for tx in current:
         by_id[posting_id(history.card, tx.author, tx.tap_id)].append(tx)
     full_revision, dependencies = wristband_revision(history), _TapDependencies(history.facts)
     for amount_id, transactions in by_id.items():
@@ -130,7 +132,8 @@ def posted_amounts(history: WristbandHistory) -> Iterator[PostedAmount]:
     for claim in history.claims:
         if claim.amount_minor:  # A decision may credit nothing.
             yield _reimbursement_amount(history, claim, full_revision)
-    if (history.card and history.managed_entries) or (history.facts and may_be_overdrawn(history.facts, history)):
+    may_have_loss = (history.card and history.managed_entries) or (current and may_be_overdrawn(current, history))
+    if may_have_loss and len(current) == len(history.facts):
         yield _loss_amount(history, full_revision)
 
 

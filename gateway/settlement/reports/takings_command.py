@@ -144,6 +144,7 @@ def _text_lines(
         takings_report.takings_lines(report, money, format_local_minute),
         takings_report.payment_lines(report, money),
         takings_report.deposit_lines(report, money),
+        takings_report.cup_lines(report, cashiers),
         takings_report.cashier_lines(report, money, cashiers),
         takings_report.adjustment_lines(report, money, cashiers),
         takings_report.product_lines(report.products, config.currency),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, fields
 from datetime import datetime
@@ -103,6 +104,22 @@ def cashier_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int,
     ]
     note = "Note: Sales and refunds are those with a receipt, by all payment methods."
     return format_section("By cashier", [*format_amounts("Cashier", rows, money), note])
+
+
+def cup_lines(report: TakingsReport, names: Mapping[int, str]) -> Iterable[str]:
+    """Return the numbers of deposit items that each bar and each of its cashiers handled."""
+    labels = register_labels(report.devices.values())
+    bars, cashiers = defaultdict[str, Counter[str]](Counter), defaultdict[str, Counter[str]](Counter)
+    for (serial, number), total in report.by_cashier().items():
+        if total.cups_sold or total.cups_returned:
+            cups = {"Sold": total.cups_sold, "Returned": total.cups_returned}
+            bars[labels[serial]].update(cups)
+            cashiers[f"{cashier_label(names, number) or 'Not signed in'}, {labels[serial]}"].update(cups)
+    table = partial(format_amounts, money=str, counts=["Sold", "Returned"])
+    return join_sections(
+        format_section("Cups by bar and till", table("Bar or till", sorted(bars.items()))),
+        format_section("Cups by cashier", table("Cashier", sorted(cashiers.items())) if names else []),
+    )
 
 
 def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int, str]) -> Iterable[str]:

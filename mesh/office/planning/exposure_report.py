@@ -93,12 +93,17 @@ def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currenc
     sales, cash = currency.format(stolen.exposure_minor), currency.format(max(map(stolen.cash_minor, CashSource)))
     compared = "more" if stolen.total_minor > exposure.worst.exposure_minor else "no more"
     thieves = " or ".join(f"{chip.written_by} ({chip.value})" for chip in stolen.chips)
-    half = stolen.dominant
+    half, returns = stolen.dominant, currency.format(stolen.returns_minor)
+    of_returns = (
+        f"A reader can credit {returns} in deposits per night for cups that never came back, and all {stolen.readers} "
+        f"together {currency.format(stolen.readers * stolen.returns_minor)}. One that exceeds its cap is flagged, and "
+        "those wristbands are not paid out wherever that is known."
+    )
     return [
         (
             f"One stolen device can cost up to {total} until its revocation reaches every reader "
-            f"({format_length(stolen.revoked_s)}): {sales} in sales and {cash} in cash. That is {compared} than clones "
-            "can cost."
+            f"({format_length(stolen.revoked_s)}): {sales} in sales, {cash} in cash and {returns} in deposit returns. "
+            f"That is {compared} than clones can cost."
         ),
         (
             f"With the key of {thieves}, a thief can write any balance to any number of wristbands. Only the speed of "
@@ -112,9 +117,10 @@ def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currenc
             f"till pays out more than {currency.format(stolen.caps.till_payouts_minor)} in a period. A till that tops "
             f"up more than {currency.format(stolen.caps.till_top_ups_minor)} in a period is flagged."
         ),
+        *([of_returns] if stolen.returns_minor else []),
         (
-            "These caps do not cover deposits. A forged balance can pay for cups, which can be returned for cash at "
-            "any register, so part of the loss in sales can also leave a drawer as cash."
+            "These caps do not cover deposits in cash. A forged balance can pay for cups, which can be returned for "
+            "cash at any register, so part of the loss in sales can also leave a drawer as cash."
         ),
         (
             "After the revocation, the key can still copy wristbands that have money, until their accounts are empty. "
@@ -172,6 +178,8 @@ def as_json(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Cur
             },
             "till_top_ups_cap_minor": stolen.caps.till_top_ups_minor,
             "till_payouts_cap_minor": stolen.caps.till_payouts_minor,
+            "returns_minor": stolen.returns_minor,
+            "all_returns_minor": stolen.readers * stolen.returns_minor,
             "total_minor": stolen.total_minor,
         },
         "worst": "stolen" if stolen.total_minor > exposure.worst.exposure_minor else "copies",

@@ -15,6 +15,8 @@ Tills (top-up stations) also pay out forged balances in cash, at the same rate, 
 
 A stolen till's top-ups are credited to the accounts, so other tills pay them out at any time. A balance from another
 device is in no account, and is paid out only while a till cannot reach the settlement service for an online check.
+A stolen reader's deposit returns are in the accounts too, and `payout` is as for a till. Up to the reader's cap they
+can also be claimed by bank, which adds the cap. Beyond it, every device that knows of them refuses to pay them out.
 Deposits that a forged balance paid can be returned for cash at any register. They are part of `sales`, not of `cash`.
 
 The chip type determines which devices can forge records, but not the size of the loss (docs/spec/chips.md).
@@ -66,6 +68,8 @@ class StolenDeviceExposure:
     """Number of tills that pay out cash."""
     stated: ConfiguredLimits = DEFAULT_LIMITS
     """The configured limits, from which the payout caps derive."""
+    returns_deposits: bool = True
+    """False if the event's rules do not let readers credit deposits."""
 
     @property
     def caps(self) -> Caps:
@@ -100,8 +104,13 @@ class StolenDeviceExposure:
         return self.tills * min(self.caps.till_payouts_minor, self._taps_each * self.payout_minor(source))
 
     @property
+    def returns_minor(self) -> int:
+        """The deposits that one reader can credit in a night without being flagged."""
+        return self.caps.bar_returns_minor if self.returns_deposits else 0
+
+    @property
     def total_minor(self) -> int:
-        return self.exposure_minor + max(map(self.cash_minor, CashSource))
+        return self.exposure_minor + max(map(self.cash_minor, CashSource)) + self.returns_minor
 
     @property
     def dominant(self) -> HalvingResult:

@@ -32,7 +32,7 @@ def unfounded_entries(after_cutoff: Iterable[Fields], accepted: Container[bytes]
     for fields in after_cutoff:
         if fields[KIND] == Kind.TAP:
             tap = decode_tap(fields[BODY])
-            if tap.operation in {Operation.SALE, Operation.VOID, Operation.REFUND}:
+            if tap.operation in {Operation.SALE, Operation.VOID, Operation.REFUND, Operation.DEPOSIT_RETURN}:
                 sign = 1 if tap.operation is Operation.SALE else -1
                 counts = post(decode_record(tap.written[:RECORD_BYTES]).card, sign * tap.amount_minor)
             else:

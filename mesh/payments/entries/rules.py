@@ -38,6 +38,8 @@ RULES_PAYOUT_CORRECTIONS: Final = 6
 """Adds the corrections of :mod:`mesh.payments.views.wristbands.payouts`."""
 RULES_BARS: Final = 6
 """A device that reports this version follows :mod:`mesh.payments.views.config.bars`."""
+RULES_DEPOSIT_RETURNS: Final = 6
+"""Lets a reader credit returned deposits (`Operation.DEPOSIT_RETURN`)."""
 RULES_LATEST: Final = 6
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 

@@ -15,6 +15,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, TypeAlias, cast
@@ -36,6 +37,8 @@ _BODY_HEADER: Final = 0x86
 """CBOR array of six."""
 _LONGER_HEADER: Final = 0x87
 _OPERATION_MAX: Final = int(max(Operation))
+DEPOSIT_RETURN_START: Final = re.compile(b"\x86\x50.{16}%c" % Operation.DEPOSIT_RETURN, re.DOTALL)
+"""The first CBOR bytes of a deposit return. Searching for them avoids decoding most of a bar's other entries."""
 
 
 class BadTapBody(PeerError):

@@ -58,8 +58,9 @@ REQUIRED_ROLE: Final[dict[int, Role]] = {
     Operation.REFUND: Role.TILL,
     Operation.PAYOUT: Role.TILL,
     Operation.REISSUE: Role.TILL,
+    Operation.DEPOSIT_RETURN: Role.READER,
 }
-"""Credits and payouts require the till role, except that a reader may void its own sales."""
+"""Credits and payouts require the till role, except that a reader may void its own sales and return deposits."""
 assert REQUIRED_ROLE.keys() == set(Operation)
 
 

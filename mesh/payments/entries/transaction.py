@@ -5,13 +5,14 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
+from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 
 HASH_PREFIX_BYTES: Final = 16
 BLANK: Final = bytes(HASH_PREFIX_BYTES)
 """The hash consumed by a tap on a blank wristband, so that issuing a wristband twice is an ordinary double spend."""
 
 CREDITS: Final[frozenset[int]] = frozenset(
-    {Operation.ISSUE, Operation.TOP_UP, Operation.VOID, Operation.REFUND, Operation.REISSUE}
+    {Operation.ISSUE, Operation.TOP_UP, Operation.VOID, Operation.REFUND, Operation.REISSUE, Operation.DEPOSIT_RETURN}
 )
 """Operations that increase the balance of the written wristband."""
 MOVED_AWAY: Final = 0x80 | Operation.REISSUE
@@ -25,6 +26,14 @@ UNPOSTED: Final = 0x100
 STAND_IN: Final = 0x200
 """Further flag for a write without an entry. All fields but the two records are those of a neighbouring tap."""
 _OPERATION_MASK: Final = 0x3F
+
+
+def is_premature(operation: int, rules: int) -> bool:
+    """Return True if this version of the accounting rules lacks the operation. Like an aborted tap, it posts nothing.
+
+    Validation cannot decide this, because a tap may arrive before the configuration that allows it.
+    """
+    return rules < RULES_DEPOSIT_RETURNS and operation == Operation.DEPOSIT_RETURN
 
 
 class Transaction(NamedTuple):

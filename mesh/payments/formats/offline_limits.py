@@ -29,6 +29,8 @@ DEFAULT_TILL_TOP_UPS: Final = 2000
 """A till's top-ups per period, in per-tap caps: one every 20 seconds for eleven hours."""
 DEFAULT_TILL_PAYOUTS: Final = 500
 """A till's payouts per period, in per-tap caps. Most payouts are small and come in the last hours."""
+DEFAULT_BAR_RETURNS: Final = 20
+"""A reader's deposit returns per night, in per-tap caps. Cups that are exchanged for full ones do not count."""
 DEFAULT_REIMBURSEMENT_TAPS: Final = 3
 """The largest reimbursement, in per-tap caps: as much as a clone can spend offline."""
 
@@ -74,6 +76,8 @@ class Caps:
     """Reimbursement per wristband for purchases made with its clones."""
     credit_minor: int = AMOUNT_MINOR_MAX
     """Per credit without a receipt, to which `top_up_minor` applies as well."""
+    bar_returns_minor: int = AMOUNT_MINOR_MAX
+    """The deposits that one reader credits to wristbands. It renews with the tills' caps."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +96,7 @@ class ConfiguredLimits:
     till_payouts_cap_minor: int | None = None
     copy_cap_minor: int | None = None
     credit_cap_minor: int | None = None
+    bar_returns_cap_minor: int | None = None
 
     def with_cap(self, per_tap_cap_minor: int) -> OfflineLimits:
         """Return the offline limits, with defaults filled in."""
@@ -119,6 +124,7 @@ class ConfiguredLimits:
             till_payouts_minor=cap(self.till_payouts_cap_minor, DEFAULT_TILL_PAYOUTS),
             copy_minor=cap(self.copy_cap_minor, DEFAULT_REIMBURSEMENT_TAPS),
             credit_minor=min(_or(self.credit_cap_minor, top_up_minor), top_up_minor),
+            bar_returns_minor=cap(self.bar_returns_cap_minor, DEFAULT_BAR_RETURNS),
         )
 
 
@@ -136,6 +142,7 @@ BOUNDS: Final[dict[str, tuple[int, int]]] = {
     "till_payouts_cap_minor": (0, AMOUNT_MINOR_MAX),
     "copy_cap_minor": (0, AMOUNT_MINOR_MAX),
     "credit_cap_minor": (0, AMOUNT_MINOR_MAX),
+    "bar_returns_cap_minor": (0, AMOUNT_MINOR_MAX),
 }
 """Inclusive range of each :class:`ConfiguredLimits` field. A ceiling of 0 requires an online check for every sale."""
 

@@ -10,6 +10,7 @@ from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.excess_returns import has_excess_return
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
 from mesh.payments.views.tickets.duplicates import held_duplicates
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -33,6 +34,7 @@ class Hold(StrEnum):
     """The only reason that a manager may override. The amount allows for what the wristband's records show."""
     RESERVED = "reserved"
     DUPLICATE_CREDIT = "duplicate_credit"
+    EXCESS_RETURN = "excess_return"
     RIVAL_PAYOUT = "rival_payout"
     PAYOUT_IN_DOUBT = "payout_in_doubt"
     OVERDRAWN = "overdrawn"
@@ -45,6 +47,7 @@ HOLD_TEXTS: Final = {
     Hold.MISSING_TAPS: "some of the wristband's taps have not arrived",
     Hold.RESERVED: "money is reserved for an unfinished order, such as a cash payout",
     Hold.DUPLICATE_CREDIT: "the balance includes a ticket's credit that was loaded twice or cancelled",
+    Hold.EXCESS_RETURN: "the balance includes a deposit from a reader that exceeded its cap on returns",
     Hold.RIVAL_PAYOUT: "another run pays the same balance",
     Hold.PAYOUT_IN_DOUBT: "a payout signed by a revoked or untrusted manager may already have paid the balance",
     Hold.OVERDRAWN: "the balance has fallen since the payout was signed",
@@ -86,6 +89,7 @@ def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Pay
         Hold.MISSING_TAPS: statement.has_gaps,
         Hold.RESERVED: bool(views.approvals.open(card)),
         Hold.DUPLICATE_CREDIT: bool(held_duplicates(views.tickets, card)),
+        Hold.EXCESS_RETURN: has_excess_return(views, card),
         Hold.RIVAL_PAYOUT: has_rivals(account.payouts),
         Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(one.payouts) for one in (account, *predecessors)),
     }

@@ -36,6 +36,7 @@ REQUIRED_ROLE: Final[dict[Operation, Role]] = {
     Operation.REFUND: Role.TILL,
     Operation.PAYOUT: Role.TILL,
     Operation.REISSUE: Role.TILL,
+    Operation.DEPOSIT_RETURN: Role.READER,
 }
 DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT})
 

@@ -25,7 +25,7 @@ from tests.support.settlement.auditor import MAC_KEY, Night
 RULES: Final = st.sampled_from([RULES_LATEST, RULES_DECISIONS, RULES_INITIAL])
 GOES_ON: Final = (
     "sell sell copy top_up give_up take_back fork prove void reissue bear bear lose "
-    "refund pay_out correct follow void_twice sign_twice restart restart forge revoke"
+    "refund return_cup return_cup pay_out correct follow void_twice sign_twice restart restart forge revoke"
 ).split()
 
 
@@ -53,6 +53,9 @@ class ExtendedEvening(Evening):
 
     def refund(self, band: Wristband, bar: LogWriter) -> None:
         band.tap(self.rng.choice(self.tills), Operation.REFUND, 150)
+
+    def return_cup(self, band: Wristband, bar: LogWriter) -> None:
+        band.tap(bar, Operation.DEPOSIT_RETURN, 200)
 
     def pay_out(self, band: Wristband, bar: LogWriter) -> None:
         band.tap(self.rng.choice(self.tills), Operation.PAYOUT, min(band.balance, 400))

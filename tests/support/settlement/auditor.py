@@ -30,7 +30,7 @@ from tests.support.paths import TREE
 
 PROGRAM: Final = TREE / "experiments/016_reckoning/run.py"
 MAC_KEY: Final = bytes(16)
-SALES: Final = {Operation.SALE, Operation.VOID, Operation.REFUND}
+SALES: Final = {Operation.SALE, Operation.VOID, Operation.REFUND, Operation.DEPOSIT_RETURN}
 
 
 def load(path: Path) -> ModuleType:

@@ -86,7 +86,7 @@ def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindin
     for payout in views.cards.payouts.all():
         paid_out[payout.body.card] += payout.debit_minor
         donations_minor += payout.debit_minor if payout.body.method is PayoutMethod.DONATION else 0
-    overview = scan_wristbands(views.tables, views.trust, paid_out)
+    overview = scan_wristbands(views.tables, views.trust, paid_out, views.money_rules())
     findings = WristbandFindings(
         overview.plain_minor, overview.plain_with_gaps, paid_out.total() - donations_minor, donations_minor
     )

@@ -28,6 +28,8 @@ from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount
 from mesh.payments.views.sales.totals import SalesTotal, Tally, sum_lines, tally
 
 _VALIDATORS: Final[Mapping[int, Callable[[bytes], object]]] = {Kind.SALE: decode_sale, Kind.TAP: decode_tap}
+# Looking up an enum member is slow, and reports would do so for every posting of an event.
+_DEPOSITS_CHARGED, _DEPOSITS_RETURNED = SalesAccount.DEPOSITS_CHARGED, SalesAccount.DEPOSITS_RETURNED
 
 
 @dataclass(slots=True)
@@ -73,6 +75,9 @@ class CashierTotal:
     """Refunds to wristbands without a receipt."""
     top_ups_minor: int = 0
     paid_out_minor: int = 0
+    cups_sold: int = 0
+    cups_returned: int = 0
+    """The numbers of deposit items, less those on refund receipts."""
 
     def __add__(self, other: CashierTotal) -> CashierTotal:
         return CashierTotal(*map(sum, zip(astuple(self), astuple(other), strict=True)))
@@ -299,6 +304,11 @@ def _add_receipts_and_cashiers(day: BusinessDay, records: Iterable[JournalRecord
             total.minor += total_minor
             if is_refund:
                 total.refunds_minor -= total_minor
+            for posting in postings:
+                if posting.account is _DEPOSITS_CHARGED:
+                    total.cups_sold += posting.quantity
+                elif posting.account is _DEPOSITS_RETURNED:
+                    total.cups_returned -= posting.quantity
             continue
         for posting in postings:
             if posting.account is SalesAccount.TOP_UPS:

@@ -28,6 +28,7 @@ _PAYMENT_OPERATIONS: Final[dict[int, tuple[SalesAccount, int, int]]] = {
     Operation.SALE: (SalesAccount.UNITEMISED, 1, 1),
     Operation.VOID: (SalesAccount.UNITEMISED, -1, 0),
     Operation.REFUND: (SalesAccount.CREDITS, -1, 1),
+    Operation.DEPOSIT_RETURN: (SalesAccount.CREDITS, -1, 1),
 }
 """The account, sign and quantity with which a tap is posted if it has no receipt."""
 _CASH_MOVEMENT_SIGNS: Final = {TillAction.PUT_IN: 1, TillAction.TAKE_OUT: -1}

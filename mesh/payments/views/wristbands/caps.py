@@ -1,9 +1,10 @@
-"""Limits on the money that a till (top-up station) may credit and pay out.
+"""Limits on the money that a till (top-up station) may credit and pay out, and on a bar's deposit returns.
 
 A till applies these rules before each tap, and other devices apply them to report a till that exceeded its caps.
 
 * Credits are issues, top-ups, refunds and reissues onto another wristband.
 * Credits and payouts each have a cap per tap, and a cap per device and venue period.
+* Deposit returns have only the second kind of cap.
 * A tap belongs to the period in the record that it wrote. Future periods are treated as the current one; otherwise a
   stolen till could invent any number of periods.
 * Every well-formed tap is included, even if it is no longer valid, so neither a restart nor a second log resets a cap.
@@ -17,7 +18,7 @@ from enum import Enum
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import Operation, Role
+from mesh.core.kinds import SELLING, Operation
 from mesh.core.tables import Table, Tables
 from mesh.payments.entries.tap_body import TapValues
 from mesh.payments.entries.tap_validation import TapRejection, TapValidation, VoidOrReissue
@@ -26,9 +27,10 @@ from mesh.payments.entries.wristband_record import PERIOD_AT
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import Caps
 
-TILL_CREDITS: Final[frozenset[int]] = CREDITS - {Operation.VOID}
+TILL_CREDITS: Final[frozenset[int]] = CREDITS - {Operation.VOID, Operation.DEPOSIT_RETURN}
 """Voids are exempt, because they only return what the same device charged."""
-_MOVES_CASH: Final = TILL_CREDITS | {Operation.PAYOUT}
+_MOVES_CASH: Final = TILL_CREDITS | {Operation.PAYOUT, Operation.DEPOSIT_RETURN}
+_DEPOSIT_RETURN: Final = int(Operation.DEPOSIT_RETURN)
 
 
 class TillCap(Enum):
@@ -38,6 +40,7 @@ class TillCap(Enum):
     PAYOUT = "payout_minor"
     TILL_TOP_UPS = "till_top_ups_minor"
     TILL_PAYOUTS = "till_payouts_minor"
+    BAR_RETURNS = "bar_returns_minor"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +55,8 @@ class TillTotals:
     """The sum of all credits."""
     till_payouts_minor: int = 0
     """The sum of all payouts."""
+    bar_returns_minor: int = 0
+    """The sum of all deposit returns."""
 
     def __add__(self, other: TillTotals) -> TillTotals:
         return TillTotals(
@@ -59,6 +64,7 @@ class TillTotals:
             max(self.payout_minor, other.payout_minor),
             self.till_top_ups_minor + other.till_top_ups_minor,
             self.till_payouts_minor + other.till_payouts_minor,
+            self.bar_returns_minor + other.bar_returns_minor,
         )
 
     def over(self, caps: Caps) -> list[TillCap]:
@@ -75,7 +81,7 @@ def tap_totals(operation: int, amount_minor: int) -> TillTotals:
         return TillTotals(top_up_minor=amount_minor, till_top_ups_minor=amount_minor)
     if operation == Operation.PAYOUT:
         return TillTotals(payout_minor=amount_minor, till_payouts_minor=amount_minor)
-    return ZERO_TOTALS
+    return TillTotals(bar_returns_minor=amount_minor) if operation == Operation.DEPOSIT_RETURN else ZERO_TOTALS
 
 
 def first_exceeded_cap(operation: int, amount_minor: int, before: TillTotals, caps: Caps) -> TillCap | None:
@@ -85,6 +91,7 @@ def first_exceeded_cap(operation: int, amount_minor: int, before: TillTotals, ca
     earlier = TillTotals(
         till_top_ups_minor=before.till_top_ups_minor if tap.top_up_minor else 0,
         till_payouts_minor=before.till_payouts_minor if tap.payout_minor else 0,
+        bar_returns_minor=before.bar_returns_minor if tap.bar_returns_minor else 0,
     )
     return next(iter((earlier + tap).over(caps)), None)
 
@@ -105,6 +112,7 @@ _VIOLATION_TEXTS: Final[Mapping[TillCap, str]] = {
     TillCap.PAYOUT: "paid out {signed} in one tap, above the cap of {cap}",
     TillCap.TILL_TOP_UPS: "topped up {signed} in period {period}, above the cap of {cap}",
     TillCap.TILL_PAYOUTS: "paid out {signed} in period {period}, above the cap of {cap}",
+    TillCap.BAR_RETURNS: "returned {signed} in deposits, above the cap of {cap} per night",
 }
 
 
@@ -113,11 +121,14 @@ def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
     signed, cap = currency.format(beyond.signed_minor), currency.format(beyond.cap_minor)
     name = beyond.device.name
     violation = _VIOLATION_TEXTS[beyond.cap].format(signed=signed, cap=cap, period=beyond.period)
-    return f"{name} {violation}. Count its cash drawer. If the till is missing or stolen: tapmesh venue revoke '{name}'"
+    advice = "Count its cash drawer. If the till is missing or stolen"
+    if beyond.cap is TillCap.BAR_RETURNS:
+        advice = "Count its cups. Those wristbands are not paid out until you raise the cap, or revoke the reader"
+    return f"{name} {violation}. {advice}: tapmesh venue revoke '{name}'"
 
 
 class TillTotalsView:
-    """Running totals of every till. Folding is idempotent and independent of order."""
+    """Running totals of every till and reader. Folding is idempotent and independent of order."""
 
     __slots__ = ("_by_log", "_counted", "_totals")
 
@@ -131,7 +142,7 @@ class TillTotalsView:
 
     def open_log(self, log_id: bytes, device: DeviceCertificate) -> None:
         """Register a log's author. Taps of unregistered logs are ignored."""
-        if Role.TILL in device.roles:
+        if device.roles & SELLING:
             self._by_log[log_id] = device
 
     def fold(
@@ -142,7 +153,7 @@ class TillTotalsView:
         This is on the replication hot path: a device that is catching up receives 20,000 top-ups per second.
         """
         till = self._by_log.get(log_id)
-        if till is None:
+        if till is None or not any(values and values[1] in _MOVES_CASH for values in taps):
             return
         periods = self._totals.edit(till.log_key, dict)
         shards: dict[int, set[bytes]] = {}
@@ -160,7 +171,10 @@ class TillTotalsView:
                 continue  # a reissue onto the same wristband
             totals = periods.get(period)
             if totals is None:
-                totals = periods[period] = [0, 0, 0, 0]
+                totals = periods[period] = [0, 0, 0, 0, 0]
+            if operation == _DEPOSIT_RETURN:
+                totals[4] += amount
+                continue
             column = 1 if operation == Operation.PAYOUT else 0
             totals[column] = max(totals[column], amount)
             totals[column + 2] += amount

@@ -261,7 +261,7 @@ def read_entry(
 
 def read_tap(source: CaseSource, transaction: Transaction) -> BranchTap:
     entry = read_entry(source, transaction)
-    is_refund = entry is not None and transaction.named_operation is Operation.REFUND
+    is_refund = entry is not None and transaction.named_operation in {Operation.REFUND, Operation.DEPOSIT_RETURN}
     is_credit = is_refund and not _has_receipt(source, transaction)
     return BranchTap(transaction, source.genesis(transaction.log), entry, is_credit)
 

@@ -29,7 +29,7 @@ from mesh.payments.views.wristbands.account import (
     walk_branch,
 )
 
-_REFUNDS: Final = frozenset({int(Operation.VOID), int(Operation.REFUND)})
+_REFUNDS: Final = frozenset({int(Operation.VOID), int(Operation.REFUND), int(Operation.DEPOSIT_RETURN)})
 
 
 def effective_decisions(decisions: Iterable[SignedDecision]) -> tuple[SignedDecision, ...]:

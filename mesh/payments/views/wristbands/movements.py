@@ -43,6 +43,7 @@ _ACTIVITIES: Final[dict[int, Activity]] = {
     Operation.SALE: Activity.PURCHASE,
     Operation.VOID: Activity.VOID,
     Operation.REFUND: Activity.REFUND,
+    Operation.DEPOSIT_RETURN: Activity.REFUND,
     Operation.PAYOUT: Activity.CASH_PAYOUT,
     Operation.REISSUE: Activity.MOVED_IN,
     MOVED_AWAY: Activity.MOVED_OUT,

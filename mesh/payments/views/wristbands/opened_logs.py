@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from mesh.core.chain import Genesis, KnownHead
 from mesh.payments.entries.tap_validation import LogAuthor, abort_applies, author_of
-from mesh.payments.entries.transaction import Transaction
+from mesh.payments.entries.transaction import Transaction, is_premature
 from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.payouts import EntryPosition
 from mesh.payments.views.wristbands.state import AbortRef, WristbandState
@@ -46,10 +46,11 @@ class OpenedLogs:
     def is_untrusted(self, entry: Transaction | ReimbursementClaim | AbortRef | EntryPosition) -> bool:
         return not self._trust.counts(self.by_number[entry.log].log_id, entry.seq, entry.entry_id)
 
-    def invalid_ids(self, transactions: Sequence[Transaction]) -> frozenset[bytes]:
-        return frozenset(
-            txn.entry_id for txn in transactions if self.is_untrusted(txn) or self.has_abort(txn.tap_id, txn)
-        )
+    def invalid_ids(self, transactions: Sequence[Transaction], rules: int) -> frozenset[bytes]:
+        return frozenset(txn.entry_id for txn in transactions if self.is_untrusted(txn) or self.is_aborted(txn, rules))
+
+    def is_aborted(self, txn: Transaction, rules: int) -> bool:
+        return is_premature(txn.operation, rules) or self.has_abort(txn.tap_id, txn)
 
     def is_claim_valid(self, claim: ReimbursementClaim) -> bool:
         """Return True if the claim is trusted and not aborted. An abort names a claim by its entry id."""

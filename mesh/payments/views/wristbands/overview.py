@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.core.tables import Tables
-from mesh.payments.entries.transaction import CREDITS
+from mesh.payments.entries.transaction import CREDITS, is_premature
 from mesh.payments.views.wristbands.packed_transactions import PACKED
 from mesh.payments.views.wristbands.state import WristbandState
 from mesh.replication.trust import TrustView
@@ -39,7 +39,7 @@ class WristbandOverview(NamedTuple):
     """The plain wristbands in `paid_out` that still have a balance."""
 
 
-def scan_wristbands(tables: Tables, trust: TrustView, paid_out: Mapping[bytes, int]) -> WristbandOverview:
+def scan_wristbands(tables: Tables, trust: TrustView, paid_out: Mapping[bytes, int], rules: int) -> WristbandOverview:
     """Scan the state of the `WristbandsView` that uses these tables. All of its logs must be open.
 
     `paid_out` has the sums of the bank payouts and donations, by wristband id.
@@ -51,6 +51,7 @@ def scan_wristbands(tables: Tables, trust: TrustView, paid_out: Mapping[bytes, i
         for log_id, number in state.log_numbers.items()
         if trust.is_revoked(log_id) or trust.contested_from(log_id) is not None
     }
+    premature = {operation for operation in Operation if is_premature(operation, rules)}
     plain_minor, with_gaps, others, not_emptied = 0, [], [], set()
     for card, packed in state.packed.scan():
         operations = packed[_OPERATIONS]
@@ -62,6 +63,7 @@ def scan_wristbands(tables: Tables, trust: TrustView, paid_out: Mapping[bytes, i
             balance_minor >= paid_out_minor
             and card not in flagged
             and aborted.isdisjoint(fields[::3])
+            and (not premature or premature.isdisjoint(operations))
             and (not operations.translate(None, _INDEPENDENT) or _has_only_valid_voids(packed, state))
             and (not doubtful or _is_trusted(packed, doubtful, trust))
         ):

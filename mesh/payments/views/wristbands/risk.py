@@ -20,7 +20,9 @@ from mesh.payments.views.wristbands.losses import LossAccount
 from mesh.payments.views.wristbands.missing_writes import unexplained_reads
 from mesh.payments.views.wristbands.reimbursements import credits_for
 
-SPENDING: Final = frozenset({Operation.SALE, Operation.PAYOUT, Operation.VOID, Operation.REFUND})
+SPENDING: Final = frozenset(
+    {Operation.SALE, Operation.PAYOUT, Operation.VOID, Operation.REFUND, Operation.DEPOSIT_RETURN}
+)
 
 
 class Risk(NamedTuple):

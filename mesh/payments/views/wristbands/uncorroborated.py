@@ -27,7 +27,7 @@ from mesh.payments.views.wristbands.account import (
 )
 from mesh.payments.views.wristbands.history import ReadRecords
 
-_AT_BARS = frozenset({int(Operation.SALE), int(Operation.VOID)})
+_AT_BARS = frozenset({int(Operation.SALE), int(Operation.VOID), int(Operation.DEPOSIT_RETURN)})
 _REISSUES = frozenset({int(Operation.REISSUE), MOVED_AWAY, CORRECTED})
 
 

@@ -290,7 +290,7 @@ class WristbandsView:
             return cached[1]
         transactions = self._transactions(card)
         claims = filter(self._logs.is_claim_valid, self._state.claims.get(card) or ())
-        invalid_ids, read = self._logs.invalid_ids(transactions), partial(_read_records, stored)
+        invalid_ids, read = self._logs.invalid_ids(transactions, rules), partial(_read_records, stored)
         account = apply_rules(
             rules,
             transactions,
@@ -457,7 +457,8 @@ class WristbandsView:
         return Transaction(consumed, written_hash, tap_id, entry_id, log, seq, amount, operation, author)
 
     def is_aborted(self, txn: Transaction) -> bool:
-        return self._logs.has_abort(txn.tap_id, txn)
+        """Return True if a tap was aborted, or if the event's rules do not have its operation yet."""
+        return self._logs.is_aborted(txn, self.rules())
 
     def _conflict(self, card: bytes, branches: ConflictBranches) -> Conflict:
         taps = tuple(self.ref(card, txn) for txn in branches.facts)

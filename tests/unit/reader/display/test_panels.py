@@ -97,8 +97,9 @@ def test_declined_is_red_with_a_reason_for_both_and_another_tone(world, bar):
     enter_order(bar, 3000)
     shown = bar.show(bar.counter.hold(world.chip(2000)))
     assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.RED, "DECLINED", Sound.DECLINED)
-    assert (shown.panel.amount, shown.panel.staff) == ("EUR 30.00", "Do not serve.")
-    assert "Nothing was charged" in shown.panel.attendee
+    reason = "Not enough balance: has EUR 20.00, needs EUR 30.00. Nothing was charged."
+    assert (shown.panel.amount, shown.panel.attendee) == ("EUR 30.00", reason)
+    assert shown.panel.staff == f"Do not serve. {reason}"
 
 
 def test_torn_tap_asks_for_the_same_wristband_until_it_is_held_again(world, bar):

@@ -197,8 +197,9 @@ def test_sentences_are_translated_and_names_are_not(name):
     for copy in (order, decode_checkout_order(decode_array(encode(order.as_value()), bytes_max=4096))):
         assert copy is not None
         panel = settled_panel(OrderSettled(copy, 700), EUR)
-        assert panel.staff == f"Change EUR 2.00. Serve 1 {name}, 2 Cup back."
-        assert german_texts().translate(panel.staff) == f"Wechselgeld EUR 2.00. 1 {name}, 2 Cup zurück ausgeben."
+        assert panel.staff == f"Change EUR 2.00. Serve 1 {name}."
+        assert german_texts().translate(panel.staff) == f"Wechselgeld EUR 2.00. 1 {name} ausgeben."
+        assert german_texts().translate(copy.summary) == f"1 {name}, 2 Cup zurück"
 
 
 def test_nested_messages_are_translated():

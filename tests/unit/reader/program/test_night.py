@@ -48,6 +48,6 @@ async def test_late_entry_leaves_the_night_as_staff_left_it(tmp_path, world, bar
         if is_closed:
             await keeper.close()
         async with keeper.staying_closed():
-            await device.append(Lane.MONEY, Kind.TAP, top_up.tap_body())
+            await device.append(Lane.MONEY, Kind.TAP, top_up.tap_body(device.certificate.roles))
             assert not reader_night(device.views, device.certificate).is_closed
         assert reader_night(device.views, device.certificate).is_closed == is_closed

@@ -100,8 +100,8 @@ def test_read_tap_returns_the_rejection():
 @pytest.mark.parametrize(
     ("roles", "expected"),
     [
-        ({Role.TILL}, set(Operation) - {Operation.SALE, Operation.VOID}),
-        ({Role.READER}, {Operation.SALE, Operation.VOID}),
+        ({Role.TILL}, set(Operation) - {Operation.SALE, Operation.VOID, Operation.DEPOSIT_RETURN}),
+        ({Role.READER}, {Operation.SALE, Operation.VOID, Operation.DEPOSIT_RETURN}),
         ({Role.READER, Role.TILL}, set(Operation)),
         ({Role.MANAGER, Role.COURIER, Role.GATEWAY, Role.SETTLEMENT}, set()),
     ],

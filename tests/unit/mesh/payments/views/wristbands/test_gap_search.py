@@ -31,7 +31,7 @@ class Scene(PayoutScene):
 
     def gaps(self):
         views = self.replica().views
-        overview = scan_wristbands(views.tables, views.trust, {})
+        overview = scan_wristbands(views.tables, views.trust, {}, views.money_rules())
         cards = sorted({*overview.plain_with_gaps, *overview.others, *views.cards.sightings.cards()})
         source = wristband_source(views, self.read_entry)
         return [gap for card in cards for gap in find_gaps(views.cards, card, source.witnesses(card, ()))]
