@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from gateway.office.handlers import Submission
 from mesh.core.device_name import plain_name
 from mesh.errors import LocalError
-from mesh.office.list_table import ListTable
+from mesh.office.list_table import KEY_SEPARATOR, ListTable
 from mesh.office.spreadsheets.grid import quoted
 from mesh.office.spreadsheets.staff import NEW_PIN
 from mesh.office.spreadsheets.values import parse_time_range
@@ -23,7 +23,7 @@ from mesh.payments.entries.catalogue import time_heading
 @dataclass(frozen=True, slots=True)
 class ListEdit:
     name: str
-    """The row's name when the form was opened; empty for a new row."""
+    """The row's key when the form was opened; empty for a new row."""
     shown: Mapping[str, str]
     changes: Mapping[str, str]
     is_removal: bool
@@ -44,18 +44,23 @@ class ListEdit:
         return cls(form.text("row"), shown, changes, is_removal=False)
 
     @property
+    def old_name(self) -> str:
+        return self.name.partition(KEY_SEPARATOR)[0]
+
+    @property
     def new_name(self) -> str:
-        return plain_name(self.changes.get("product") or self.changes.get("name") or self.name)
+        return plain_name(self.changes.get("product") or self.changes.get("name") or self.old_name)
 
     @property
     def is_rename(self) -> bool:
         """False if only the letter case changes, which keeps the row's number."""
-        return bool(self.name) and self.new_name.casefold() != self.name.casefold()
+        return bool(self.name) and self.new_name.casefold() != self.old_name.casefold()
 
     def apply(self, table: ListTable, warn: Callable[[str], None]) -> ListTable:
         if self.is_removal:
             return table.without_row(self.name)
-        if self.new_name != self.name and table.find(self.new_name):
+        namesake, bars = table.find(self.new_name), {**self.shown, **self.changes}.get("bars", "")
+        if self.new_name != self.old_name and namesake and namesake.get("bars", "") == bars:
             raise LocalError(f"{quoted(self.new_name)} is already on the list. Nothing was published")
         row = table.find(self.name)
         for column, typed in self.changes.items():

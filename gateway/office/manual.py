@@ -22,6 +22,7 @@ TOPICS: Final = {
     "/closing": "closing",
     "/create": "event",
     "/devices": "enrolment",
+    "/devices/bars": "bars",
     "/devices/remove": "revoke",
     "/devices/show": "broken-reader",
     "/lists": "prices",

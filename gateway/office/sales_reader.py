@@ -16,6 +16,7 @@ from gateway.settlement.reports.takings_index import TakingsIndex
 from mesh.errors import LocalError
 from mesh.office.payouts.planning import event_config
 from mesh.payments.formats.currency import Currency
+from mesh.payments.views.config.bars import Bars
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.night.adjustments import night_adjustments
 from mesh.payments.views.night.drawers import adjust_drawers, drawer_shifts, drawers_of_night
@@ -49,6 +50,7 @@ class Sales:
     """By the value of the query parameter `night`, which is empty for the whole event."""
     adjustments: Sequence[PlacedAdjustment]
     cashier_names: Mapping[int, str]
+    bars: Bars
 
     def select(self, night: str) -> tuple[Period, TakingsReport]:
         if (period := self.periods.get(night)) is None:
@@ -86,4 +88,5 @@ class SalesReader:
             periods[str(night.number)] = Period(scope, finality, drawers_of_night(shifts, night.number))
         adjustments = place_adjustments((one.body for one in in_effect), views)
         currency, name_of = event_config(views).currency, product_names(views.catalogue.known())
-        return Sales(currency, copy(self._index), name_of, periods, adjustments, cashier_names(views.staff.known()))
+        cashiers = cashier_names(views.staff.known())
+        return Sales(currency, copy(self._index), name_of, periods, adjustments, cashiers, views.venue.bars())

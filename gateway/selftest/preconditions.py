@@ -108,19 +108,23 @@ def find_register(database: SelftestLedger, name: str | None) -> RegisterUnderTe
                 f"register, a gateway and this service, and check that they are connected ('tapmesh status')"
             )
         config, prices = ledger.document(), ledger.reports.catalogue()
-        if config is None or prices is None or not prices.at(registers[0].name).products:
+        if config is None or prices is None or not prices.at(*config.bars.names_of(registers[0].name)).products:
             raise NotPrepared(
                 f"no price list for {registers[0].name} has been received",
                 *_price_commands(),
                 *_delivery_commands(registers[0].name, "Lemonade"),
             )
         for register in registers:
-            products = [product.name for product in prices.at(register.name).products if product.price_minor]
+            products = [
+                product.name
+                for product in prices.at(*config.bars.names_of(register.name)).products
+                if product.price_minor
+            ]
             shelf_to_empty = best_stocked(take_snapshot(ledger, register))
             if products and shelf_to_empty is not None:
                 others = [product for product in products if product != shelf_to_empty.product]
                 return RegisterUnderTest(register, [*others, shelf_to_empty.product][0], config.currency)
-        wanted = prices.at(registers[0].name).products[0].name
+        wanted = prices.at(*config.bars.names_of(registers[0].name)).products[0].name
         again = any(shelf.product == wanted for shelf in take_snapshot(ledger, registers[0]).shelves)
         raise NotPrepared(
             f"{registers[0].name} has no stock, which test 3 needs",

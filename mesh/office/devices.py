@@ -10,12 +10,13 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import LocalError
+from mesh.office.bars import place_new_register
 from mesh.office.cutoff.plan import CutoffPreset, CutoffRequest
 from mesh.office.join_codes import InvitationResult, open_office
 from mesh.office.join_server import unused_codes
@@ -32,6 +33,19 @@ from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.lock import StoreInUse
 
 OnRecovery: TypeAlias = Callable[[RegistryRecovery], None]
+
+
+class DeviceKind(NamedTuple):
+    roles: frozenset[Role]
+    description: str
+
+
+DEVICE_KINDS: Final = {
+    "bar": DeviceKind(frozenset({Role.READER}), "Bar register: sells"),
+    "desk": DeviceKind(frozenset({Role.TILL}), "Top-up desk: tops up and pays out"),
+    "both": DeviceKind(frozenset({Role.READER, Role.TILL}), "Both: sells, tops up and pays out"),
+    "server": DeviceKind(frozenset({Role.GATEWAY, Role.SETTLEMENT}), "Server: keeps the ledger"),
+}
 
 
 async def issue_codes(
@@ -53,12 +67,12 @@ async def issue_codes(
     return invitations
 
 
-async def add_device(venue: Path, device: DeviceAssignment) -> list[InvitationResult]:
-    """Issue a code to one device. Unlike a row of a list, it must be new."""
+async def add_device(venue: Path, device: DeviceAssignment, bar: str = "") -> list[InvitationResult]:
+    """Issue a code to one device, and place it in `bar` if that is given. Unlike a row of a list, it must be new."""
     name, authority = device.name, open_authority(venue / AUTHORITY_DIRECTORY)
     if (problem := check_device_name(name)) is not None:
         raise LocalError(problem)
-    if (problem := roles_problem(device.roles) if device.roles else "choose at least one role") is not None:
+    if (problem := roles_problem(device.roles) if device.roles else "choose what the device is") is not None:
         raise LocalError(problem)
     if device.zone not in (await load_office(venue)).config.zones:
         raise LocalError("choose one of the event's zones")
@@ -67,6 +81,8 @@ async def add_device(venue: Path, device: DeviceAssignment) -> list[InvitationRe
     if holder := find_name_holder(device, authority.active_devices()):
         retire_it = Retire(holder.fingerprint).offer("retire that device first")
         raise Refusal(f"{name} is already enrolled. Choose another name, or ", retire_it)
+    if bar:
+        await place_new_register(venue, name, device.roles, bar)
     return await issue_codes(venue, [device])
 
 

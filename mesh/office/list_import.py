@@ -139,7 +139,7 @@ def import_delivery(
     if catalogue is None:
         first = PublishPrices().phrase(": see '{} --help'", "")
         raise Refusal("there is no price list yet, so nothing was recorded. Publish one first", first)
-    products = {product.name: product.number for product in catalogue.products}
+    products = {product.name: product.number for product in reversed(catalogue.products)}  # The first row counts.
     spellings = office.views.stock.bar_names([*office.enrolled_bars, *registers])
     quantities = read_stock(data, products, list(spellings.values()), note=note)
     if plan_delivery(office, quantities, again=again) is None:

@@ -23,6 +23,8 @@ from mesh.payments.formats.csv_export import NumberCell, format_csv
 from mesh.payments.formats.currency import Currency
 
 _PRODUCTS_NAMED_MAX: Final = 5
+KEY_SEPARATOR: Final = "\N{NO-BREAK SPACE}"
+"""No name contains it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +35,15 @@ class ListTable:
     rows: Sequence[Mapping[str, str]]
 
     def find(self, name: str) -> Mapping[str, str] | None:
-        return next((row for row in self.rows if row[self.columns[0]] == name), None)
+        return next((row for row, key in zip(self.rows, self.keys(), strict=True) if key == name), None)
+
+    def keys(self) -> Iterator[str]:
+        """Yield what identifies each row: its name, followed by its bars if an earlier row has that name."""
+        seen = set[str]()
+        for row in self.rows:
+            name = row[self.columns[0]]
+            yield f"{name}{KEY_SEPARATOR}({row.get('bars') or 'all bars'})" if name in seen else name
+            seen.add(name)
 
     def with_row(self, name: str, cells: Mapping[str, str]) -> ListTable:
         """Change some cells of a row, or append a row if `name` is empty. Deposits follow a renamed product."""

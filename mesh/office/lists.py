@@ -8,8 +8,8 @@ manager knows, while deliveries add up. Vouchers need no entry, because register
 from __future__ import annotations
 
 import secrets
-from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -26,6 +26,7 @@ from mesh.office.spreadsheets.prices import PriceRow
 from mesh.office.spreadsheets.staff import StaffRow
 from mesh.office.state import OfficeState
 from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.payments.entries.rules import RULES_BARS
 from mesh.payments.entries.staff import HASH_BYTES, SALT_BYTES, Cashier, StaffList, decode_staff, hash_pin
 from mesh.payments.entries.stock import Delivery
 from mesh.payments.formats.currency import Currency
@@ -33,7 +34,7 @@ from mesh.payments.running.device import require_edit_quota
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.numbering import stable_numbers
 from mesh.payments.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
-from mesh.remedies import DeliverStock, advise
+from mesh.remedies import DeliverStock, Refusal, UseNewestRules, advise
 
 _PIN_MIN: Final = 1000
 _PINS: Final = 9000
@@ -66,6 +67,8 @@ def plan_prices(office: OfficeState, rows: Sequence[PriceRow]) -> Catalogue:
     """Return the list that would be published, which is the current one if nothing changes."""
     current = office.views.catalogue.rivals()
     catalogue = build_catalogue(rows, current, office.views.catalogue.known())
+    if office.views.money_rules() < RULES_BARS and len({row.name.casefold() for row in rows}) < len(rows):
+        raise Refusal("older registers allow only one row per product. Update every device, then ", UseNewestRules())
     if current != [catalogue]:
         require_edit_quota(office.usage)
     return catalogue
@@ -85,6 +88,7 @@ async def record_prices(
 
 def build_catalogue(rows: Sequence[PriceRow], current: Sequence[Catalogue], known: Sequence[Catalogue]) -> Catalogue:
     """Return the list that replaces the `current` ones, or raise :class:`ListRejected` if devices would reject it."""
+    _check_namesakes(rows)
     products = assign_numbers(rows, known)
     if len(current) == 1 and current[0].products == products:
         return current[0]
@@ -97,6 +101,17 @@ def build_catalogue(rows: Sequence[PriceRow], current: Sequence[Catalogue], know
     body = Catalogue(products, tuple(catalogue.digest for catalogue in current)).encode()
     _require_fit(body, partial(_describe_sizes, products))
     return decode_catalogue(body)
+
+
+def _check_namesakes(rows: Sequence[PriceRow]) -> None:
+    """Allow one price per product and bar. A deposit has one price everywhere, because any bar refunds it."""
+    offers = [(row.name.casefold(), bar) for row in rows for bar in {folded_name(one) for one in row.bars} or [""]]
+    prices, names = Counter(offers), Counter(row.name.casefold() for row in rows)
+    for row in rows:
+        if names[row.deposit.casefold()] > 1:
+            raise ListRejected(f"{row.deposit} is a deposit, so it can have only one row. Nothing was published")
+        for bar in (bar for bar in row.bars or [""] if prices[row.name.casefold(), folded_name(bar)] > 1):
+            raise ListRejected(f"{row.name} has several rows for {bar or 'all bars'}. Nothing was published")
 
 
 def _describe_sizes(products: Sequence[Product]) -> str:
@@ -118,13 +133,26 @@ def _describe_sizes(products: Sequence[Product]) -> str:
 
 def assign_numbers(rows: Sequence[PriceRow], before: Sequence[Catalogue]) -> tuple[Product, ...]:
     """Turn rows into numbered products. `before` has every earlier list, newest first."""
-    published = ((product.number, product.name) for catalogue in before for product in catalogue.products)
-    numbers = stable_numbers((row.name for row in rows), published)
-    return tuple(_product(row, numbers) for row in rows)
+    published = (
+        (product.number, key)
+        for catalogue in before
+        for product, key in zip(catalogue.products, _row_keys(catalogue.products), strict=True)
+    )
+    keys = list(_row_keys(rows))
+    numbers = stable_numbers(keys, published)
+    return tuple(_product(row, numbers[key], numbers) for row, key in zip(rows, keys, strict=True))
 
 
-def _product(row: PriceRow, numbers: Mapping[str, int]) -> Product:
-    number, deposit = numbers[row.name.casefold()], numbers[row.deposit.casefold()] if row.deposit else 0
+def _row_keys(rows: Iterable[PriceRow | Product]) -> Iterator[str]:
+    """Yield each row's name, with a line break for each earlier row of that name."""
+    seen = Counter[str]()
+    for name in (row.name.casefold() for row in rows):
+        yield name + "\n" * seen[name]
+        seen[name] += 1
+
+
+def _product(row: PriceRow, number: int, numbers: Mapping[str, int]) -> Product:
+    deposit = numbers[row.deposit.casefold()] if row.deposit else 0
     simple = Product(number, row.name, row.category, row.price_minor, row.rate)
     return replace(
         simple, away_rate=row.away_rate, deposit=deposit, staff_minor=row.staff_minor, hours=row.hours, bars=row.bars

@@ -46,10 +46,15 @@ class OfficeState:
 
     @property
     def enrolled_bars(self) -> list[str]:
-        """The names of all devices that sell or have sold."""
-        return [device.name for device in self.views.devices.all() if device.roles & SELLING]
+        """The names of all bars, and of all devices that sell or have sold."""
+        registers = (device.name for device in self.views.devices.all() if device.roles & SELLING)
+        return [*registers, *(bar.name for bar in self.views.venue.bars())]
 
     def read_bar_names(self) -> BarNames:
+        """Return the names that a price list or a delivery may use: those of bars and of registers."""
+        return BarNames([*self.read_register_names(), *(bar.name for bar in self.views.venue.bars())])
+
+    def read_register_names(self) -> BarNames:
         """Return the names of the devices that sell or have a join code to do so, without retired and revoked ones."""
         authority = open_authority(self.venue / AUTHORITY_DIRECTORY)
         codes = (record.place for record in read_code_records(authority) if record.digest is not None)

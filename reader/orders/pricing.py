@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -115,17 +116,18 @@ def parse_order(
     minute: int | None = 0,
     *,
     is_fiscal: bool = False,
+    names: Sequence[str] = (),
 ) -> PricedOrder:
     """Price the arguments of `order` at this minute of the day. Raise `LocalError` if they are invalid.
 
     A `minute` of None gives the usual prices, unless a page's order states its own minute. A fiscal venue sells open
-    amounts as the open product, which gives them VAT.
+    amounts as the open product, which gives them VAT. `names` are those of the register and its bar.
     """
     header = _PAGE_HEADER.match(typed)
     if header and header["minute"] and int(header["minute"]) < DAY_MINUTES:
         minute = int(header["minute"])
     catalogue = catalogues.named(header["list"]) if header and header["list"] else catalogues.current()
-    catalogue = catalogue or Catalogue(())
+    catalogue = (catalogue or Catalogue(())).priced_at(names)
     selection = Selection(catalogue, currency)
     # The page sends only numbers and keywords, which must not be taken for a product called "Gift" or "#1".
     for item in split_items(typed[header.end() :], NameIndex()) if header else split_items(typed, selection.names):

@@ -24,6 +24,7 @@ from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
 from reader.display.panel_parts import Light, Panel
 from reader.orders.local_time import format_local_time
+from reader.register.bar import own_names
 from reader.register.drawer import RegisterError
 from reader.register.own_sales import scan_own_entries
 from reader.register.reply import RegisterReply
@@ -50,7 +51,7 @@ class RegisterClock:
         self._boot_ms = read_boot_ms(device.surroundings)
         self._own_entry_ms = 0
         """The time of the last money entry that an earlier process wrote."""
-        self._price_list, self._published_ms = b"", 0
+        self._price_list, self._published_ms = (b"", tuple[str, ...]()), 0
         self._has_hourly_prices = False
         self._is_confirmed = False
 
@@ -130,12 +131,13 @@ class RegisterClock:
     async def _follow_price_list(self) -> None:
         lists = self._device.views.catalogue
         current = lists.current()
-        if current is None or current.digest == self._price_list:
+        names = own_names(self._device)
+        if current is None or (current.digest, names) == self._price_list:
             return
         stored = [await self._device.read_entry(log_id, seq) for log_id, seq in lists.published_at(current)]
         self._published_ms = min((decode_entry(entry).time_ms for entries in stored for entry in entries), default=0)
-        self._price_list = current.digest
-        self._has_hourly_prices = any(product.hours for product in current.at(self._device.certificate.name).products)
+        self._price_list = current.digest, names
+        self._has_hourly_prices = any(product.hours for product in current.at(*names).products)
 
     def _local_time(self) -> datetime:
         return datetime.fromtimestamp(self._device.surroundings.unix_ms() / 1000, UTC).astimezone()

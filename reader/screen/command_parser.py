@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -64,6 +64,7 @@ def parse_command(
     minute: int | None = 0,
     *,
     is_fiscal: bool = False,
+    names: Sequence[str] = (),
 ) -> Command:
     """Parse a line entered at this minute of the day (None for usual prices). Raise `LocalError` if it is invalid."""
     normalised = normalise_command(line)
@@ -71,7 +72,7 @@ def parse_command(
         return _FIXED_COMMANDS[normalised]
     match normalised.split():
         case ["order", *words] if prices is not None:
-            products = parse_order(" ".join(words), prices, currency, minute, is_fiscal=is_fiscal)
+            products = parse_order(" ".join(words), prices, currency, minute, is_fiscal=is_fiscal, names=names)
             return NewOrder(Operation.SALE, products.total_minor, products=products)
         case ["refund", *amount, reason] if reason in _CREDIT_REASONS:
             return NewOrder(Operation.REFUND, _parse_amount(amount, currency), reason=_CREDIT_REASONS[reason])

@@ -37,6 +37,9 @@ export function more(app) {
       entry(menu.amount, () => desk.ask(TEXTS.ask.amount, "amount", TEXTS.ok, (value) => app.addAmount(value))),
       entry(menu.less, () => desk.menu(menu.less, less)),
     ] : []),
+    ...(can("sale") && app.orderCommand === "topup" ? [
+      entry(menu.sale, withCashier(() => desk.ask(TEXTS.ask.amount, "amount", TEXTS.pay, (value) => submitAmount(menu.sale, "sale", value)))),
+    ] : []),
     entry(menu.drawer, withCashier(() => desk.menu(menu.drawer, drawer))),
     entry(menu.report, commandAction(app, "report")),
     ...(can("refund") ? [entry(menu.wristbands, withCashier(() => desk.menu(menu.wristbands, wristbands)))] : []),

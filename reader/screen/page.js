@@ -37,6 +37,7 @@ class App {
     this.state = EMPTY_STATE;
     this.about = { name: "", minute: 0, needs_sign_in: false, may: [], takes: [] };
     this.change = 0; // Of this screen's latest payment.
+    this.pricedBar = ""; // The bar whose menu is loaded.
     this.submenu = ""; // The open payment submenu: "cash", "another" or none.
     this.isAdding = false; // True while the order being entered is to join the open one by itself.
     this.takenOver = ""; // The id of another screen's open order that staff are finishing here.
@@ -83,8 +84,10 @@ class App {
     return this.about.clock_is_wrong ? null : this.about.minute;
   }
 
+  // What the keypad is for. A till tops up if it may not sell, or if the price list gives it nothing to sell.
   get orderCommand() {
-    return this.about.may.includes("sale") || !this.about.may.includes("topup") ? "sale" : "topup";
+    const { may } = this.about, { list, sold } = this.prices;
+    return may.includes("topup") && (!may.includes("sale") || (list && !sold.length)) ? "topup" : "sale";
   }
 
   // True if the reader accepts a new order now.
@@ -174,7 +177,7 @@ class App {
     this.about = about;
     drawStatus(about);
     // An order in progress keeps its price list.
-    if (about.list !== this.prices.list && this.order.isEmpty) await this.loadPrices();
+    if ((about.list !== this.prices.list || (about.list && about.bar !== this.pricedBar)) && this.order.isEmpty) await this.loadPrices();
     else if (minuteBefore !== this.minute && this.prices.changesByTheHour && this.order.isEmpty) this.drawHome();
     if (!this.orders.key && about.list === this.prices.list) {
       this.orders.restore(`orders ${this.screen.id} ${about.name}`, this.screen.isReloaded);
@@ -187,9 +190,11 @@ class App {
   }
 
   async loadPrices() {
-    const prices = await fetchJson("/prices");
+    const { bar } = this.about, prices = await fetchJson("/prices"), command = this.orderCommand;
     if (!prices || !this.order.isEmpty) return;
+    this.pricedBar = bar;
     this.orders.draft = new Order(new Prices(prices));
+    if (command !== this.orderCommand && !this.desk.isOpen) this.desk.typed = ""; // A top-up must not become a sale.
     this.setLook({});
     this.drawHome(); // An unpaid order's total follows the new list.
   }

@@ -12,14 +12,13 @@ from typing import Final, TypeVar
 
 import trio
 
-from mesh.core.device_name import folded_name
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Role
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.sale import LineKind, SaleBody, decode_sale
 from mesh.payments.running.device import Device
 from mesh.payments.service.status import StatusReporter
-from mesh.payments.views.lists.stock import stock_levels_at
+from mesh.payments.views.lists.stock import StockPlaces, stock_levels_at
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.sales.log_order import money_logs
 from mesh.replication.backlog import Backlog
@@ -70,9 +69,9 @@ class PageInfo:
         self._newest_entry_id, self._history_version = b"", 0
         self._polled = trio.Event()
 
-    def prices(self) -> tuple[Catalogue | None, tuple[int, ...], str]:
-        """Return the price list, this bar's product numbers from best to worst selling, and its name."""
-        return self._device.views.catalogue.current(), self._best_sellers, self._device.certificate.name
+    def prices(self) -> tuple[Catalogue | None, tuple[int, ...], tuple[str, ...]]:
+        """Return the price list, this bar's product numbers from best to worst selling, and its names."""
+        return self._device.views.catalogue.current(), self._best_sellers, own_names(self._device)
 
     def about(self, screen: str) -> RegisterInfo:
         self._polled.set()
@@ -119,8 +118,9 @@ class PageInfo:
 
     async def _refresh_stock(self) -> None:
         """Recompute low stock, reading only the sales since the last refresh."""
-        name, delivered = self._device.certificate.name, self._device.views.stock.delivered()
-        if not any(bar == folded_name(name) for bar, _ in delivered):
+        name, views = self._device.certificate.name, self._device.views
+        places = StockPlaces(views.stock, views.venue.bars(), views.catalogue)
+        if not (delivered := places.delivered_only_to(name)):
             self._low_stock = {}
             return
 
@@ -139,8 +139,9 @@ class PageInfo:
                 newest = entry.id if not new else newest
                 new.append(sale)
             sold = [*new, *self._sold_here]
-            levels = stock_levels_at(name, delivered, chain(sold, *self._sold_before.values()))
-            return newest, sold, {number: level.left for number, level in levels.items() if level.left <= LOW_STOCK}
+            levels = stock_levels_at(name, delivered, chain(sold, *self._sold_before.values()), places.first_rows)
+            left = {number: level.left for product, level in levels.items() for number in places.rows_of(product)}
+            return newest, sold, {number: count for number, count in left.items() if count <= LOW_STOCK}
 
         self._newest_entry_id, self._sold_here, self._low_stock = await self._scan_sales(find_low_stock)
 

@@ -271,8 +271,8 @@ def catalogue_id(catalogue: Catalogue | None) -> str:
     return "" if catalogue is None else catalogue.digest.hex()[:LIST_DIGITS]
 
 
-def encode_prices(catalogue: Catalogue | None, best_sellers: Sequence[int] = (), bar: str | None = None) -> str:
-    """Encode the price list, restricted to the products of `bar` if given, and the bar's favourite products.
+def encode_prices(catalogue: Catalogue | None, best_sellers: Sequence[int] = (), names: Sequence[str] = ()) -> str:
+    """Encode the price list, restricted to the products of a register with these `names`, and its favourites.
 
     Favourites are the top `best_sellers`, padded with unsold products. They are sent in price list order, so that
     buttons stay roughly in place from one evening to the next.
@@ -281,7 +281,7 @@ def encode_prices(catalogue: Catalogue | None, best_sellers: Sequence[int] = (),
         return json.dumps({"list": "", "products": [], "often": []})
     # A deposit can be returned also where nothing is sold in it.
     deposits = [item.number for item in catalogue.deposits]
-    catalogue = catalogue if bar is None else catalogue.at(bar)
+    catalogue = catalogue.at(*names) if names else catalogue
     products = [
         [item.number, item.name, item.category, item.price_minor, item.deposit, item.staff_minor, item.hours]
         for item in catalogue.products

@@ -8,7 +8,7 @@ import { voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
 
 const FAVOURITES = 12; // Up to this many products need no tabs.
-const TAB_MIN = 3, TAB_PAD = 1.1; // In rem.
+const TAB_MIN = 3, TAB_PAD = 1.1, TWO_ROWS_DESK = 28; // In rem.
 
 // The note for low stock. A sold-out product can still be sold, because staff can see the real stock.
 const fewLeft = (number) => (number === undefined ? "" : number ? TEXTS.left(number) : TEXTS.soldOut);
@@ -40,23 +40,23 @@ export function sellKeys(app) {
     };
   }
 
-  // Tabs that do not fit go into an overflow menu.
+  // Tabs take a second row where the favourites still fit. Those that still do not fit go into an overflow menu.
   function drawTabs(all) {
     const rem = parseFloat(getComputedStyle(document.documentElement).fontSize), room = tabs.clientWidth;
     const wide = (name) => Math.max(TAB_MIN * rem, em(name) * rem * 1.07 + TAB_PAD * rem);
-    const names = [...all.keys()].filter((name) => !isBacks(name));
-    let left = room - wide(TEXTS.more), shown = names;
-    if (names.reduce((sum, name) => sum + wide(name), 0) > left) {
-      left -= Math.max(wide(TEXTS.all), ...names.map(wide));
-      shown = names.filter((name) => (left -= wide(name)) >= 0);
+    const fitting = (some, left) => some.filter((name) => (left -= wide(name)) >= 0);
+    let names = [...all.keys()].filter((name) => !isBacks(name)), left = room - wide(TEXTS.more), upper = [];
+    if (fitting(names, left).length < names.length && Math.min(room, desk.element.clientHeight) >= TWO_ROWS_DESK * rem) {
+      upper = fitting(names, left);
+      [names, left] = [names.slice(upper.length), room];
     }
-    const rest = names.filter((name) => !shown.includes(name));
+    let shown = fitting(names, left);
+    if (shown.length < names.length) shown = fitting(names, left - Math.max(wide(TEXTS.otherTabs), ...names.map(wide)));
+    const rest = names.slice(shown.length);
     const tab = (name, data, isUp) => createElement("button", { type: "button", role: "tab", textContent: name, ariaSelected: String(isUp), dataset: data });
-    tabs.replaceChildren(
-      ...shown.map((name) => tab(name, { page: name }, name === page)),
-      ...(rest.length ? [tab(rest.includes(page) ? page : TEXTS.all, { rest: "" }, rest.includes(page))] : []),
-      tab(TEXTS.more, { more: "" }, false),
-    );
+    const pageTab = (name) => tab(name, { page: name }, name === page), menu = tab(TEXTS.more, { more: "" }, false);
+    const lower = [...shown.map(pageTab), ...(rest.length ? [tab(rest.includes(page) ? page : TEXTS.otherTabs, { rest: "" }, rest.includes(page))] : [])];
+    tabs.replaceChildren(...(upper.length ? [...upper.map(pageTab), menu, createElement("hr", { role: "presentation" }), ...lower] : [...lower, menu]));
     tabs.rest = rest;
   }
 
@@ -75,7 +75,7 @@ export function sellKeys(app) {
     const all = pages();
     if (!all.has(page)) page = [...all.keys()][0];
     drawTabs(all);
-    desk.grid.show(all.get(page).map((product) => item(product, isBacks(page))), page, { rows: 2 });
+    desk.grid.show(all.get(page).map((product) => item(product, isBacks(page))), page, { rows: 2, isFixed: true });
     count();
     drawBar();
   }
@@ -146,7 +146,7 @@ export function sellKeys(app) {
   });
   onButton(tabs, ({ dataset }) => {
     if ("more" in dataset) return more(app);
-    if ("rest" in dataset) return desk.menu(TEXTS.all, () => tabs.rest.map((name) => ({ name, act: () => { page = name; desk.close(); } })));
+    if ("rest" in dataset) return desk.menu(TEXTS.otherTabs, () => tabs.rest.map((name) => ({ name, act: () => { page = name; desk.close(); } })));
     page = dataset.page;
     list();
   });

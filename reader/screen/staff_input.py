@@ -23,6 +23,7 @@ from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
 from reader.register import access_codes
+from reader.register.bar import own_names
 from reader.register.commands import Register
 from reader.register.drawer import RegisterError
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
@@ -221,8 +222,8 @@ class StaffInput:
             order = await self._parse_account_command(normalise_command(line), screen)
             order = order and with_sync_warning(order, device, trio.current_time())
             currency, prices = self._lines.currency, device.views.catalogue
-            minute = self._register.clock.pricing_minute()
-            command = order or parse_command(line, currency, prices, minute, is_fiscal=self._is_fiscal)
+            minute, names = self._register.clock.pricing_minute(), own_names(device)
+            command = order or parse_command(line, currency, prices, minute, is_fiscal=self._is_fiscal, names=names)
             if isinstance(command, NewOrder) and command.operation is not Operation.SALE:
                 self._require_tap(command.operation)
                 self._require_within_limits(command)

@@ -47,6 +47,7 @@ export const TEXTS = {
   // Keys
   often: _("Popular"),
   all: _("All"),
+  otherTabs: _("Categories"),
   other: _("Other"),
   more: _("More"),
   next: (page, pages) => _("Next ({page} of {pages})", { page, pages }),
@@ -90,6 +91,7 @@ export const TEXTS = {
   menu: {
     removeOne: _("Remove item"),
     amount: _("Custom amount"),
+    sale: _("Sale"),
     quantity: _("Quantity"),
     unpaid: _("Unpaid orders"),
     void: _("Void last sale"),

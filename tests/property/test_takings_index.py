@@ -86,7 +86,9 @@ def test_quantities_sold_equal_the_stock_movements(tmp_path):
     sales = [bar.sell([beer, cup], cash(600), card) for _ in range(4)]
     sales += [bar.sell([line(-200, kind=LineKind.CUP_BACK, product=2)], cash(-200)) for _ in range(2)]
     sales.append(bar.sell([line(-500, product=1)], cash(-500), refunds=sales[0]))
-    sold = updated(tmp_path, HeldLogs(venue, [bar.log])).quantities_sold()
+    sold = updated(tmp_path, HeldLogs(venue, [bar.log])).quantities_sold(
+        lambda name, _, product: (name.lower(), product)
+    )
     levels = stock_levels_at("Bar", dict.fromkeys(sold, 10), sales)
     assert (
         sold == {("bar", product): level.taken for product, level in levels.items()} == {("bar", 1): 3, ("bar", 2): 2}

@@ -13,8 +13,8 @@ from tests.support.processes.deployment import HOST, Reader, port_of, start_gate
 from tests.support.processes.programs import Program, eventually, free_tcp_ports, run_ok
 from tests.support.processes.readers import clone
 
-DEVICES = {"Bar A": ("Till",), "Bar B": (), "Gate": ("Reader", "Gateway"), "Ledger": ("Reader", "Settlement")}
-"""The role boxes to toggle; Reader is ticked at first."""
+DEVICES = {"Bar A": "Both", "Bar B": "Bar register", "Gate": "Gateway", "Ledger": "Settlement"}
+"""Each device's kind, or its only role."""
 
 
 class Event:
@@ -67,12 +67,15 @@ def create(event):
 
 def enrol(event):
     user = event.user
-    for name, roles in DEVICES.items():
+    for name, label in DEVICES.items():
         user.go("Devices")
         user.unfold("Add a device")
         user.type("Name", name)
-        for role in roles:
-            user.type(role, " ")
+        if name.startswith("Bar"):
+            user.pick("Bar register", label)
+        else:
+            user.unfold("Further roles")
+            user.type(label, " ")
         user.go("Create the join code")
         port, code = re.search(r"ADDRESS:(\d+).* ((?:\w{5}-){4}\w{5})", user.see("join codes")).groups()
         run_ok(JOIN, code, "--dir", event.directory / name, "--at", f"{HOST}:{port}", "--interface", HOST)

@@ -225,6 +225,12 @@ def fetch_entries(venue: Path, **network: Any) -> Publication:
     return publication
 
 
+def fetch_if_reachable(venue: Path, **network: Any) -> bool:
+    """Like :func:`fetch_entries`, unless the options rule out every path. Return True if a device was reached."""
+    has_path = network["mdns"] or network["peers"] or network["ledger"] or read_config(venue).ledger
+    return bool(has_path and fetch_entries(venue, **network).reached)
+
+
 def decide_and_publish(venue: Path, network: dict[str, Any], decide: Callable[[], bool]) -> None:
     """Fetch the newest entries, sign a decision, and publish it. `decide` returns whether it signed anything."""
     publication = fetch_entries(venue, **network)

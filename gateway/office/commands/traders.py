@@ -14,7 +14,7 @@ import trio
 
 from gateway.office.commands.publish import (
     Publication,
-    fetch_entries,
+    fetch_if_reachable,
     network_options,
     report_publication,
     sync_with_devices,
@@ -31,7 +31,6 @@ from mesh.office.traders import actions, drafts, text
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.evidence import check_documents, verify_evidence
 from mesh.office.traders.office import Presentation, TraderOffice, at_office, today
-from mesh.office.venue import read_config
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import NightChoice
@@ -75,8 +74,7 @@ def _at_office(
     work: Callable[[TraderOffice], Awaitable[list[str]]], venue: Path, source: Path | None, **network: Any
 ) -> None:
     """Fetch the newest entries, do the work, print its lines, and publish what it signed."""
-    has_path = network["mdns"] or network["peers"] or network["ledger"] or read_config(venue).ledger
-    is_reachable = bool(has_path) and fetch_entries(venue, **network).reached
+    is_reachable = fetch_if_reachable(venue, **network)
     with nullcontext() if source is None else open_holdings(source) as holdings:
         lines, has_signed = trio.run(at_office, venue, work, holdings)
     del holdings  # Publishing loads the office's views.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -11,6 +12,7 @@ import trio
 
 from gateway.office.commands.approvals import approvals_command, release_command
 from gateway.office.commands.backup import backup_command
+from gateway.office.commands.bars import bars
 from gateway.office.commands.enrolment import codes, enrol_from_list, root, welcome
 from gateway.office.commands.keys import keys
 from gateway.office.commands.limits import limits_command
@@ -28,6 +30,8 @@ from mesh.core.enrolment import encode_bootstrap_bundle
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.limits import COURIER_INTERVAL_MINUTES_MAX
+from mesh.office.bars import place_new_register
+from mesh.office.devices import DEVICE_KINDS
 from mesh.office.manager import manager_holdings
 from mesh.office.rules_preview import preview_rules
 from mesh.office.settings import SettingsChange, change_settings, create_event
@@ -62,6 +66,7 @@ def venue() -> None:
     """Create and configure an event, and manage its devices."""
 
 
+venue.add_command(bars)
 venue.add_command(limits_command)
 venue.add_command(welcome)
 venue.add_command(codes)
@@ -107,11 +112,17 @@ def init(
     echo(f"Per-tap cap: {config.currency.format(config.per_tap_cap_minor)}. Zones: {', '.join(sorted(config.zones))}.")
     echo_lines(optional_setting_lines(config))
     echo_lines(chip_limit_lines(config))
-    echo(f"Next: tapmesh venue enrol 'Bar A' --role reader --venue {directory} --device ./bar-a")
+    echo(f"Next: tapmesh venue enrol 'Bar A' --kind bar --venue {directory} --device ./bar-a")
 
 
 @venue.command("enrol")
 @click.argument("name", required=False)
+@click.option(
+    "--kind",
+    type=click.Choice(list(DEVICE_KINDS)),
+    help="What the device is: a bar's register, a top-up desk, both, or the server. It stands for its roles.",
+)
+@click.option("--bar", help="Bar of the device NAME; see 'tapmesh venue bars'.")
 @_ROLES
 @venue_option
 @click.option("--zone", help="Zone of the device NAME [default: as in the device list].")
@@ -142,22 +153,28 @@ def enrol_command(
     \b
     Examples:
       tapmesh venue enrol --from readers.csv --page codes.html --venue ./event
-      tapmesh venue enrol "Bar A" --role reader --venue ./event --request a.cbor --out a.answer
+      tapmesh venue enrol "Bar A" --kind bar --venue ./event --request a.cbor --out a.answer
     """
-    granted = frozenset(map(Role, roles))
+    kind, bar = bulk.pop("kind"), bulk.pop("bar")
+    if name and not (kind or roles or bulk["source"]) and sys.stdin.isatty():
+        echo_lines(format_table([(key, one.description) for key, one in DEVICE_KINDS.items()]))
+        kind = click.prompt(f"What is {name}?", type=click.Choice(list(DEVICE_KINDS)), prompt_suffix=" ")
+    granted = frozenset(map(Role, roles)).union(DEVICE_KINDS[kind].roles if kind else ())
     paths = (request, out, directory)
     match name, bulk["source"]:
-        case None, Path() as source if not granted and paths == (None, None, None) and zone is None:
+        case None, Path() as source if not granted and paths == (None, None, None) and zone is None and not bar:
             page, hours = bulk["page"], bulk["hours"]
             enrol_from_list(venue, source, page, hours, anew=bulk["new_codes"], dry_run=bulk["dry_run"])
         case str(), None if granted and not any(bulk.values()):
             sync_registry(venue)
+            if bar:
+                trio.run(place_new_register, venue, plain_name(name), granted, bar)
             _enrol_one(plain_name(name), granted, zone and plain_name(zone), venue, paths)
             if (problem := roles_problem(granted)) is not None:
                 echo(f"Note: {problem}.")
         case _:
             raise BadEnrolmentOptions(
-                "pass either NAME and --role for one device, or --from for a list; no device was enrolled"
+                "pass either NAME and --role or --kind for one device, or --from for a list; no device was enrolled"
             )
 
 

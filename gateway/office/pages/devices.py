@@ -12,16 +12,19 @@ import trio
 
 from gateway.office.device_rows import STATES, device_rows
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
+from gateway.office.pages.closing import parse_night
 from gateway.office.text.keys import key_warnings
 from gateway.office.text.revoke import found_lines, preview_lines
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import plain_name, same_device_name
 from mesh.core.kinds import SELLING, Role
+from mesh.dashboard.text import natural_order
 from mesh.errors import LocalError
 from mesh.limits import JOIN_CSV_BYTES_MAX
+from mesh.office.bars import DEFAULT_METHODS, METHOD_NAMES, describe_methods, move_register, remove_bar, set_bar
 from mesh.office.cutoff.plan import CutoffPreset, CutoffRequest
 from mesh.office.cutoff.timeline import build_timeline, cutoff_before
-from mesh.office.devices import add_device, issue_codes, mark_found, replace_device, retire, withdraw_code
+from mesh.office.devices import DEVICE_KINDS, add_device, issue_codes, mark_found, replace_device, retire, withdraw_code
 from mesh.office.join_codes import InvitationResult
 from mesh.office.join_server import unused_codes
 from mesh.office.key_rollout import KeyStatus
@@ -32,6 +35,7 @@ from mesh.office.state import load_office
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.office.traders.text import nights_text
+from mesh.office.venue import read_config
 from mesh.payments.formats.join import DeviceAssignment
 from mesh.payments.service.night import read_night
 from mesh.payments.views.register.predecessors import find_predecessor
@@ -61,7 +65,36 @@ def devices(visit: Visit) -> Page:
         "state": {"": "All states"} | STATES,
     }
     listing = {"rows": [row for row in rows if row.matches(visit.query)], "total": len(rows), "filters": filters}
-    return Page("devices.html", **listing, query=visit.query, roles=ROLES, zones=zones, joining=visit.office.joining)
+    choices = {"kinds": DEVICE_KINDS, "roles": ROLES, "zones": zones}
+    return Page("devices.html", **listing, **choices, query=visit.query, joining=visit.office.joining)
+
+
+@routes.page("/devices/bars")
+def bars_page(visit: Visit) -> Page:
+    with visit.replica() as replica:
+        rows = device_rows(open_authority(visit.venue / AUTHORITY_DIRECTORY), replica)
+    registers = sorted({row.name for row in rows if row.roles & SELLING and not row.is_former}, key=natural_order)
+    methods = {"methods": METHOD_NAMES, "default_methods": DEFAULT_METHODS, "describe_methods": describe_methods}
+    return Page("bars.html", registers=registers, **methods)
+
+
+@routes.action("/devices/bars", "Saving the bar")
+def save_bar(form: Submission) -> Done:
+    if form.flag("remove"):
+        return Done(*trio.run(remove_bar, form.venue, form.text("name")))
+    if form.flag("new") and (bar := read_config(form.venue).bars.get(plain_name(form.text("name")))):
+        raise LocalError(f"there already is a bar named {bar.name}. Nothing was changed")
+    methods = [method for name, method in METHOD_NAMES.items() if name in form.all("takes")]
+    return Done(*trio.run(set_bar, form.venue, form.text("name"), form.all("register"), methods, _from_night(form)))
+
+
+@routes.action("/devices/move", "Moving the register")
+def move(form: Submission) -> Done:
+    return Done(*trio.run(move_register, form.venue, form.text("name"), form.text("bar"), _from_night(form)))
+
+
+def _from_night(form: Submission) -> int | None:
+    return parse_night(form.text("night")) if form.text("night") else None
 
 
 @routes.page("/devices/show")
@@ -101,7 +134,7 @@ def _device_page(visit: Visit, action: str) -> Page:
             relations=relations,
             sells=bool(device.roles & SELLING),
             traders=[(name, nights_text(nights)) for nights, name in periods],
-            menu=prices.at(device.name).products if prices else (),
+            menu=prices.at(*replica.config.bars.names_of(device.name, report.night)).products if prices else (),
             problems=[one for one in report.problems if one.subject == device.name and one.serial in serials],
             night=report.night,
             zones={zone: zone for zone in replica.config.zones},
@@ -113,8 +146,10 @@ def _device_page(visit: Visit, action: str) -> Page:
 @routes.action("/devices/add", "Creating the join code")
 def add(form: Submission) -> Page:
     roles = frozenset(role for role in ROLES if role.value in form.all("role"))
+    if kind := DEVICE_KINDS.get(form.text("kind")):
+        roles |= kind.roles
     device = DeviceAssignment(plain_name(form.text("name")), roles, form.text("zone"))
-    return _codes_page(form, trio.run(add_device, form.venue, device), [])
+    return _codes_page(form, trio.run(add_device, form.venue, device, form.text("bar")), [])
 
 
 @routes.action("/devices/import", "Creating the join codes")

@@ -37,6 +37,7 @@ from mesh.office.voucher_batches import batch_ids, load_batch
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.staff import StaffList
 from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.lists.stock import StockPlaces
 
 _SENDING: Final = "The last table shows which bars have confirmed it."
 _STALE: Final = "The list was changed elsewhere after you opened the form. This preview compares with the newest list."
@@ -60,19 +61,19 @@ def lists(visit: Visit) -> Page:
         views, currency = replica.holdings.views, replica.config.currency
         catalogues, staff_lists = views.catalogue.rivals(), views.staff.rivals()
         staff = next(iter(staff_lists), None)
-        stock = (
-            None if isinstance(replica.sales, Progress) else stock_rows(views, replica.sales.index.quantities_sold())
-        )
+        sales, places = replica.sales, StockPlaces(views.stock, views.venue.bars(), views.catalogue)
+        stock = None if isinstance(sales, Progress) else stock_rows(views, sales.index.quantities_sold(places.key))
         versions = {"prices": _version(views.catalogue.current()), "staff": _version(staff)}
         status = list_status(visit, views)
     prices = [product_row(one, first, currency)[1:] for first in catalogues[:1] for one in first.products]
+    keys = price_table(next(iter(catalogues), None), currency).keys()
     people = [(row["name"], row["supervisor"]) for row in staff_table(staff).rows]
     return Page(
         "lists.html",
         search=search,
         versions=versions,
         list_status=status,
-        prices=[row for row in prices if matches(*row)],
+        prices=[(*row, key) for row, key in zip(prices, keys, strict=True) if matches(*row)],
         has_rival_prices=len(catalogues) > 1,
         people=[row for row in people if matches(row[0])],
         has_rival_staff=len(staff_lists) > 1,

@@ -20,6 +20,7 @@ from mesh.office.traders.book import TraderBook, payment_id
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.office import Presentation, TraderOffice, at_office
 from mesh.payments.service.night import open_holdings
+from mesh.payments.views.config.bars import bar_serial
 from mesh.payments.views.reports.labels import register_labels
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.translations import LANGUAGES, load_catalogue
@@ -40,13 +41,17 @@ def traders(visit: Visit) -> Page:
         book, nights = TraderBook.read(replica.holdings), replica.report.nights
         registers = [device for device in replica.holdings.views.devices.all() if device.roles & SELLING]
     labels, bars = register_labels(registers), defaultdict[str | None, list[str]](list)
-    for serial, label in labels.items():
+    alone = [device for device in registers if not book.bars.group_of(device.name)]
+    choices = {bar.name: bar.name for bar in book.bars} | {
+        device.fingerprint: labels[device.serial] for device in alone
+    }
+    outlets = {bar_serial(bar.name): bar.name for bar in book.bars} | {one.serial: labels[one.serial] for one in alone}
+    for serial, label in outlets.items():
         for period, holder in book.periods(serial, drafts.ALL_NIGHTS):
             bars[holder].append(label if period == drafts.ALL_NIGHTS else f"{label} ({text.nights_text(period)})")
     files = defaultdict[str, list[tuple[Path, str]]](list)
     for path, address in list_exports(visit.venue, f"{_STATEMENTS}-*").items():
         files[path.stem.removeprefix("statement-").partition("-")[0]].append((path, address))
-    choices = {device.fingerprint: labels[device.serial] for device in registers}
     helpers = {"commission_text": text.commission_text, "payment_id": payment_id, "amount_due": amount_due}
     return Page("traders.html", book=book, bars=bars, registers=choices, nights=nights, files=files, **helpers)
 

@@ -11,8 +11,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import cache
 from typing import TypeAlias
 
 from gateway.settlement.accounting.log_contents import classify_entries
@@ -21,11 +23,13 @@ from gateway.settlement.accounting.rows import LedgerRows, OrderRow
 from mesh.core.device_name import folded_name
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane
+from mesh.core.log_flags import stated_night
 from mesh.errors import PeerError
 from mesh.limits import SHOP_ORDERS_MAX
+from mesh.payments.entries.sale import decode_sale
 from mesh.payments.entries.stock import StockKey
 from mesh.payments.views.lists.catalogue import product_name
-from mesh.payments.views.lists.stock import StockLevel, StockMovement, kept_by_receipt, shortfalls
+from mesh.payments.views.lists.stock import StockLevel, StockMovement, StockPlaces, kept_by_receipt, shortfalls
 
 
 class InvalidShopOrder(PeerError):
@@ -63,6 +67,8 @@ class ProductStock:
     delivered: int
     line: tuple[tuple[int | str, int], ...]
     """Withdrawals in priority order: (receipt number, quantity net of returns), then (shop order id, quantity)."""
+    registers: tuple[str, ...] = ()
+    """The register of each receipt in `line`; empty if all have the bar's own name."""
 
     @property
     def sold(self) -> int:
@@ -90,7 +96,9 @@ class ProductStock:
 
 
 MovementLookup: TypeAlias = Callable[[str, int], Iterable[StockMovement]]
-"""Returns the movements of a product at a bar."""
+"""Returns the movements of a product at a register."""
+_Receipt: TypeAlias = tuple[str, int, int]
+"""(register, receipt number, quantity net of returns)."""
 
 
 def read_movements(rows: LedgerRows, logs: LedgerLogs) -> dict[StockKey, list[StockMovement]]:
@@ -132,10 +140,11 @@ class LedgerStock:
                 )
             return existing
         key = folded_name(request.bar), self._product_number(request.product)
-        delivered = self._logs.stock.delivered()
-        if key not in delivered:
+        places = self._places()
+        if key not in places.delivered:
             raise InvalidShopOrder(f"no delivery of {request.product} to {request.bar!r} is recorded")
-        level = StockLevel(delivered[key], sum(count for _, count in self._withdrawals(key, self._rows.taken)))
+        sold = self._receipts(places, places.sources(key), self._rows.taken)[key]
+        level = StockLevel(places.delivered[key], sum(count for _, count in self._withdrawals(key, sold)))
         state = ShopOrderState.TAKEN if level.left >= request.quantity else ShopOrderState.REFUSED
         remaining = level.left - request.quantity if state is ShopOrderState.TAKEN else level.left
         return self._new_order(request.order, state, request.bar, key[1], request.product, request.quantity, remaining)
@@ -184,16 +193,19 @@ class LedgerStock:
 
     def levels(self, taken: MovementLookup) -> list[ProductStock]:
         """Return the stock of every delivered product, sorted by bar and product."""
-        names = self._logs.stock.bar_names(log.certificate.name for log in self._logs.by_id.values())
-        delivered = self._logs.stock.delivered()
+        places, devices = self._places(), (log.certificate.name for log in self._logs.by_id.values())
+        names = self._logs.stock.bar_names([*devices, *(bar.name for bar in places.bars)])
+        sources = dict.fromkeys(source for key in places.delivered for source in places.sources(key))
+        sold = self._receipts(places, self._rows.prefetch_taken(sources), taken)
         stocks = [
             ProductStock(
                 names[key[0]],
                 product_name(self._logs.catalogue, key[1]),
-                delivered[key],
-                tuple(self._withdrawals(key, taken)),
+                delivered,
+                tuple(self._withdrawals(key, sold[key])),
+                tuple(names[name] for name, _, _ in sold[key]) if any(one[0] != key[0] for one in sold[key]) else (),
             )
-            for key in self._rows.prefetch_taken(delivered)
+            for key, delivered in places.delivered.items()
         ]
         return sorted(stocks, key=lambda stock: (stock.bar, stock.product))
 
@@ -209,7 +221,35 @@ class LedgerStock:
             }
         )
 
-    def _withdrawals(self, key: StockKey, taken: MovementLookup) -> list[tuple[int | str, int]]:
-        """Return the bar's sales by receipt number, then the shop's orders in arrival order."""
+    def _places(self) -> StockPlaces:
+        return StockPlaces(self._logs.stock, self._logs.document.bars(), self._logs.catalogue)
+
+    def _receipts(
+        self, places: StockPlaces, sources: Iterable[StockKey], taken: MovementLookup
+    ) -> defaultdict[StockKey, list[_Receipt]]:
+        """Group the sales of these registers and products by the stock that they reduce. A refund follows its sale."""
+        sold, bars_of_sales = defaultdict[StockKey, list[_Receipt]](list), cache(self._bars_of_sales)
+        for register, product in sources:
+            by_bar, now = defaultdict[str, list[StockMovement]](list), places.bars.group_of(register)
+            earlier = bars_of_sales(register) if places.bars.has_moved(register) else {}
+            for movement in taken(register, product):
+                by_bar[earlier.get(movement.about or movement.nonce, now)].append(movement)
+            for bar, movements in by_bar.items():
+                sold[places.key(register, bar, product)] += ((register, *one) for one in kept_by_receipt(movements))
+        return sold
+
+    def _bars_of_sales(self, register: str) -> dict[bytes, str]:
+        """Read the bar of each sale of a register, by nonce. Stored movements have no time."""
+        bars, found = self._logs.document.bars(), dict[bytes, str]()
+        for log in self._logs.by_id.values():
+            if log.lane is Lane.MONEY and folded_name(log.certificate.name) == register:
+                night, entries = stated_night(log.genesis) or 1, self._rows.entries(log.number)
+                for entry in (one for _, data in entries if (one := decode_entry(data)).kind == Kind.SALE):
+                    with suppress(PeerError):
+                        found[decode_sale(entry.body).nonce] = bars.group_of(register, night, entry.time_ms)
+        return found
+
+    def _withdrawals(self, key: StockKey, sold: Iterable[_Receipt]) -> list[tuple[int | str, int]]:
+        """Return each register's sales by receipt number, then the shop's orders in arrival order."""
         orders = self._active_orders.get(key, {}).values()
-        return [*kept_by_receipt(taken(*key)), *((order.id, order.quantity) for order in orders)]
+        return [*((receipt, kept) for _, receipt, kept in sold), *((order.id, order.quantity) for order in orders)]

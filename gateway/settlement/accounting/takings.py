@@ -9,19 +9,20 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from gateway.settlement.accounting.results import DeviceSales
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.till import ClosingTotals
+from mesh.payments.views.config.bars import NO_BARS, Bars
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.shifts import RegisterShift
-from mesh.payments.views.register.day import AdjustmentGroup, BusinessDay, CashierTotal
+from mesh.payments.views.register.day import AdjustmentGroup, BusinessDay, CashierTotal, sum_receipts
 from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
-from mesh.payments.views.reports.labels import CREDITS_LABEL, UNPOSTED_LABEL
+from mesh.payments.views.reports.labels import CREDITS_LABEL, UNPOSTED_LABEL, register_labels
 from mesh.payments.views.sales.journal import JournalRecord
 from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount
 from mesh.payments.views.sales.takings import Takings, sum_takings
@@ -34,6 +35,10 @@ _WITHOUT_LINES: Final = {
 }
 """The product rows for wristband amounts that no receipt line explains."""
 ADJUSTED_LABEL: Final = "Missing sales and corrections"
+
+
+BarHour: TypeAlias = tuple[int | None, int | None, str]
+"""(serial, start of the hour or None for adjustments, bar or "" for a register on its own)."""
 
 
 class ShiftTotals(NamedTuple):
@@ -87,13 +92,28 @@ class TakingsReport:
     """By register name, then oldest first."""
     adjusted: defaultdict[int | None, Takings] = field(default_factory=lambda: defaultdict(Takings))
     """The managers' adjustments by serial, or under None if they name no known device. They are in no hour or shift."""
+    bars: Bars = NO_BARS
+    bar_hours: defaultdict[BarHour, Takings] = field(default_factory=lambda: defaultdict(Takings))
+    """`hours` and `adjusted`, divided by bar."""
+    bar_receipts: defaultdict[tuple[int, str], CashierTotal] = field(default_factory=lambda: defaultdict(CashierTotal))
+    """The totals of `shifts`, by serial and bar."""
+
+    def add_hour(self, register: DeviceCertificate, start_ms: int, bar: str, takings: Takings) -> None:
+        """Add a register's takings, which must not be modified afterwards."""
+        self.devices[register.serial], hour, key = (
+            register,
+            (register.serial, start_ms),
+            (register.serial, start_ms, bar),
+        )
+        self.hours[hour] = sum_takings([self.hours[hour], takings]) if hour in self.hours else takings
+        self.bar_hours[key] = sum_takings([self.bar_hours[key], takings]) if key in self.bar_hours else takings
 
     def add_adjustments(self, adjustments: Iterable[PlacedAdjustment], night: int | None) -> None:
         """Add the sales and top-ups of a night's adjustments, or of all. They have no products and no VAT rate."""
-        for one, device, _ in (placed for placed in adjustments if night in {None, placed.night}):
+        for one, device, its_night in (placed for placed in adjustments if night in {None, placed.night}):
             if device is not None:
                 self.devices[device.serial] = device
-            takings = self.adjusted[None if device is None else device.serial]
+            serial, takings = None if device is None else device.serial, Takings()
             takings.sold_minor += max(0, one.sales_minor)
             takings.refunded_minor += max(0, -one.sales_minor)
             if one.top_ups_minor > 0 or one.reason in {Reason.CORRECTION, Reason.DUPLICATE_CREDIT}:
@@ -101,6 +121,9 @@ class TakingsReport:
                 takings.ticket_top_ups_minor += one.top_ups_minor if one.reason is Reason.DUPLICATE_CREDIT else 0
             else:
                 takings.paid_out_minor -= one.top_ups_minor
+            key = serial, None, "" if device is None else self.bars.group_of(device.name, its_night)
+            self.adjusted[serial] = sum_takings([self.adjusted[serial], takings])
+            self.bar_hours[key] = sum_takings([self.bar_hours[key], takings])
             if one.sales_minor:
                 self.products.by_name[ADJUSTED_LABEL].add(0, one.sales_minor, None)
                 self.products.by_rate[None].add(0, one.sales_minor, None)
@@ -115,6 +138,14 @@ class TakingsReport:
             hours[serial].append(takings)
         for serial, device in sorted(self.devices.items(), key=lambda item: (item[1].name, item[0])):
             yield device, sum_takings([*hours[serial], self.adjusted.get(serial, Takings())])
+
+    def by_bar(self) -> list[tuple[str, Takings]]:
+        """Return the takings of each bar, and of each register while it was on its own, sorted by label."""
+        labels, rows = register_labels(self.devices.values()), defaultdict[tuple[str, int, str], list[Takings]](list)
+        for (serial, _, bar), takings in self.bar_hours.items():
+            if serial is not None:
+                rows[(bar, 0, bar) if bar else (self.devices[serial].name, serial, labels[serial])].append(takings)
+        return [(key[2], sum_takings(rows[key])) for key in sorted(rows)]
 
     def sold_by_device(self) -> list[DeviceSales]:
         """Return the amounts of each device that sold or refunded something, sorted by name."""
@@ -169,18 +200,33 @@ def compute_takings(
     shifts: Iterable[RegisterShift],
     hour_of: Callable[[int], int] = lambda time_ms: 0,
     name_of: ProductNameLookup = lambda digest, number: "",
+    bars: Bars = NO_BARS,
 ) -> TakingsReport:
     """Build the report in one pass. `hour_of` rounds Unix milliseconds down to the hour."""
-    report, all_postings = TakingsReport(), Counter[Posting]()
+    report, all_postings = TakingsReport(bars=bars), Counter[Posting]()
     for register, day, signed, records in shifts:
         report.devices[register.serial] = register
         report.shifts.append(ShiftTotals(register, day, signed))
-        for start_ms, of_hour in group_by_hour(filter(attrgetter("postings"), records), hour_of).items():
-            add_records(report.hours[register.serial, start_ms], of_hour)
+        for bar, of_bar in group_by_bar(filter(attrgetter("postings"), records), bars, register.name).items():
+            part = sum_receipts(of_bar) if bars.has_moved(register.name) else day
+            report.bar_receipts[register.serial, bar] += sum(part.cashiers.values(), CashierTotal())
+            for start_ms, of_hour in group_by_hour(of_bar, hour_of).items():
+                add_records(takings := Takings(), of_hour)
+                report.add_hour(register, start_ms, bar, takings)
         all_postings.update(postings_of(records))
     for posting, times in all_postings.items():
         report.products.add(posting, times, name_of)
     return report
+
+
+def group_by_bar(records: Iterable[JournalRecord], bars: Bars, register: str) -> dict[str, list[JournalRecord]]:
+    """Divide a register's records by :meth:`Bars.group_of`. If it has moved, they must have their nights."""
+    if not bars.has_moved(register):
+        return {bars.group_of(register): list(records)}
+    groups = defaultdict[str, list[JournalRecord]](list)
+    for record in records:
+        groups[bars.group_of(register, record.night, record.time_ms)].append(record)
+    return groups
 
 
 def add_records(takings: Takings, records: Sequence[JournalRecord]) -> None:

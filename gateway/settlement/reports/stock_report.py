@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, repeat
 from typing import Final
 
 from gateway.settlement.accounting.stock import ProductStock
@@ -72,8 +73,11 @@ def _quantities(stock: ProductStock) -> tuple[int, ...]:
 
 def _format_oversold(stock: ProductStock, order_format: str = "order {} of the shop") -> str:
     """List the most recent oversold sales and orders, whose customers may still be waiting."""
+    registers = chain((f" at {name}" for name in stock.registers), repeat(""))
     names = [
-        f"receipt {buyer}" if isinstance(buyer, int) else order_format.format(buyer) for buyer, _ in stock.oversold
+        f"receipt {buyer}{register}" if isinstance(buyer, int) else order_format.format(buyer)
+        for (buyer, _), shortfall, register in zip(stock.line, stock.lacked, registers, strict=False)
+        if shortfall
     ]
     more = f"{len(names) - _OVERSOLD_LISTED_MAX} earlier ones, " if len(names) > _OVERSOLD_LISTED_MAX else ""
     return more + ", ".join(names[-_OVERSOLD_LISTED_MAX:])

@@ -27,7 +27,7 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.night.holdings import Holdings, LogExtents
 from mesh.payments.views.night.provisional import Finality, find_finality
-from mesh.payments.views.night.scope import Scope, find_scope
+from mesh.payments.views.night.scope import Scope, find_scope, with_nights
 from mesh.payments.views.night.shifts import stored_shifts
 from mesh.payments.views.register.sales import format_plain_amount, product_names
 from mesh.shell.identity.keys import read_device_certificates
@@ -58,7 +58,12 @@ class _Source:
 
         def takings(scope: Scope) -> TakingsReport:
             name_of = product_names(views.catalogue.known())
-            report = compute_takings(stored_shifts(holdings, scope), takings_report.start_of_hour, name_of)
+            report = compute_takings(
+                stored_shifts(holdings, with_nights(scope, views)),
+                takings_report.start_of_hour,
+                name_of,
+                views.venue.bars(),
+            )
             report.add_adjustments(
                 place_adjustments((one.body for one in views.cards.adjustments()), views), scope.night
             )

@@ -11,7 +11,7 @@ import hashlib
 import time
 import zlib
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import astuple, dataclass, field, replace
 from functools import lru_cache
@@ -22,11 +22,10 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import cbor2
 
-from gateway.settlement.accounting.takings import TakingsReport, add_records
+from gateway.settlement.accounting.takings import TakingsReport, add_records, group_by_bar
 from gateway.settlement.reports.takings_report import start_of_hour
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Fields
-from mesh.core.device_name import folded_name
 from mesh.core.kinds import SELLING, Kind
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.fields import BODY, KIND, LOG_ID, SEQ
@@ -34,6 +33,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.stock import StockKey
 from mesh.payments.entries.supplement import SUPPLEMENT_KINDS
 from mesh.payments.entries.tap_body import peek_tap
+from mesh.payments.views.config.bars import NO_BARS, Bars
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.shifts import journal_entries
@@ -56,8 +56,8 @@ _DESCRIBES_NEXT_ENTRY: Final = frozenset({*SUPPLEMENT_KINDS, Kind.ADJUSTMENT})
 
 _Unposted: TypeAlias = Mapping[bytes, Mapping[bytes, int]]
 """See :class:`mesh.payments.views.night.wristbands.WristbandFindings`."""
-_Line: TypeAlias = tuple[int, int, bytes, int, int | None]
-"""(night, account, price list, product, VAT rate)."""
+_Line: TypeAlias = tuple[int, int, bytes, int, int | None, str]
+"""(night, account, price list, product, VAT rate, bar)."""
 
 
 class ShiftSummary(NamedTuple):
@@ -90,8 +90,8 @@ class _Totals:
     is_extensible: bool = True
     seen: bytes = b""
     """The joined fingerprints of all taps and receipts. A false match only causes the register to be read again."""
-    hours: Mapping[tuple[int, int], Takings] = field(default_factory=dict)
-    """By night and start of the hour."""
+    hours: Mapping[tuple[int, int, str], Takings] = field(default_factory=dict)
+    """By night, start of the hour and bar."""
     lines: Mapping[_Line, SalesTotal] = field(default_factory=dict)
     minutes: Mapping[tuple[int, int], int] = field(default_factory=dict)
     """Sales less refunds by night and start of the minute, for the nights that are still short."""
@@ -101,28 +101,29 @@ class _Totals:
     """The last one is open, and may be empty."""
     signed_in: int | None = None
 
-    def plus(self, records: Iterable[JournalRecord]) -> _Totals:
+    def plus(self, records: Iterable[JournalRecord], bars: Bars, register: str) -> _Totals:
         hours, lines, nights = dict(self.hours), dict(self.lines), defaultdict[int, list[JournalRecord]](list)
         cashiers = dict(self.cashiers)
         for record in records:
             if record.postings:
                 nights[record.night].append(record)
         for night, of_night in nights.items():
-            for start_ms, of_hour in group_by_hour(of_night, start_of_hour).items():
-                hours[night, start_ms] = sum_takings([hours.get((night, start_ms), Takings())])
-                add_records(hours[night, start_ms], of_hour)
-            for posting, times in tally(of_night).items():
-                key = _intern((night, int(posting.account), posting.catalogue, posting.product, posting.rate))
-                lines[key] = replace(lines.get(key, SalesTotal()))
-                lines[key].credit(posting, times)
+            for bar, of_bar in group_by_bar(of_night, bars, register).items():
+                for start_ms, of_hour in group_by_hour(of_bar, start_of_hour).items():
+                    hours[night, start_ms, bar] = sum_takings([hours.get((night, start_ms, bar), Takings())])
+                    add_records(hours[night, start_ms, bar], of_hour)
+                for posting, times in tally(of_bar).items():
+                    key = _intern((night, int(posting.account), posting.catalogue, posting.product, posting.rate, bar))
+                    lines[key] = replace(lines.get(key, SalesTotal()))
+                    lines[key].credit(posting, times)
             for number, total in sum_receipts(of_night).cashiers.items():
                 cashiers[night, number] = cashiers.get((night, number), CashierTotal()) + total
         return replace(self, hours=hours, lines=lines, minutes=self._minutes_plus(nights, hours), cashiers=cashiers)
 
     def _minutes_plus(
-        self, nights: Mapping[int, Sequence[JournalRecord]], hours: Collection[tuple[int, int]]
+        self, nights: Mapping[int, Sequence[JournalRecord]], hours: Collection[tuple[int, int, str]]
     ) -> dict[tuple[int, int], int]:
-        long = {night for night in nights if not _is_short([start_ms for one, start_ms in hours if one == night])}
+        long = {night for night in nights if not _is_short([start_ms for one, start_ms, _ in hours if one == night])}
         minutes = Counter({key: minor for key, minor in self.minutes.items() if key[0] not in long})
         for night in nights.keys() - long:
             for minute, records in groupby(nights[night], lambda record: record.time_ms // _MINUTE_MS):
@@ -169,6 +170,7 @@ class _Reader:
 
     def __init__(self, holdings: Holdings, unposted: _Unposted, nights: NightIndex) -> None:
         self._holdings, self._unposted, self._nights = holdings, unposted, nights
+        self._bars = holdings.views.venue.bars()
 
     def is_current(self, logs: Sequence[bytes], known: _Totals) -> bool:
         return known.last_seq == self._holdings.held_seq(logs[-1]) and known.basis == self.basis(logs, known.last_seq)
@@ -186,7 +188,14 @@ class _Reader:
 
     def basis(self, logs: Sequence[bytes], last_seq: int) -> bytes:
         """Return a digest of everything that decides how the entries up to `last_seq` of the newest log count."""
-        facts: list[object] = [_FORMAT, time.tzname, time.timezone]
+        name = self._name(logs)
+        facts: list[object] = [
+            _FORMAT,
+            time.tzname,
+            time.timezone,
+            self._bars.history(name),
+            self._bars.group_of(name, 0, 0),
+        ]
         for log_id in logs:
             end = last_seq if log_id == logs[-1] else self._holdings.held_seq(log_id)
             irregular = self._irregular_ids(log_id)
@@ -196,6 +205,9 @@ class _Reader:
             unposted = sorted(prefix for prefix, seq in self._unposted.get(log_id, {}).items() if seq <= limit)
             facts.append((log_id, end, irregular, nights, unposted, self._trusted_to(log_id)))
         return hashlib.sha256(cbor2.dumps(facts)).digest()
+
+    def _name(self, logs: Sequence[bytes]) -> str:
+        return self._holdings.geneses[logs[0]].certificate.name
 
     def _trusted_to(self, log_id: bytes) -> int:
         trust = self._holdings.views.trust
@@ -219,7 +231,7 @@ class _Reader:
         last_seq = self._holdings.held_seq(logs[-1])
         is_interrupted = bool(entries) and entries[-1][KIND] in _DESCRIBES_NEXT_ENTRY
         return replace(
-            known.plus(records),
+            known.plus(records, self._bars, self._name(logs)),
             basis=self.basis(logs, last_seq),
             last_seq=last_seq,
             is_extensible=not (is_interrupted or self._irregular_ids(logs[-1])),
@@ -254,7 +266,7 @@ class TakingsIndex:
     """
 
     def __init__(self, directory: Path) -> None:
-        self._directory = directory
+        self._directory, self._bars = directory, NO_BARS
         self._registers: dict[int, tuple[DeviceCertificate, _Totals]] = {}
 
     def update_in_steps(self, holdings: Holdings, unposted: _Unposted, nights: NightIndex) -> Iterator[tuple[int, int]]:
@@ -263,6 +275,7 @@ class TakingsIndex:
         If the caller stops early, the work is kept, but the figures are incomplete until a later update has ended.
         """
         reader, views = _Reader(holdings, unposted, nights), holdings.views
+        self._bars = views.venue.bars()
         registers = [one for one in views.devices.all() if one.roles & SELLING and views.closes.money_logs(one.serial)]
         self._registers = {
             one.serial: self._registers[one.serial] for one in registers if one.serial in self._registers
@@ -280,16 +293,15 @@ class TakingsIndex:
 
     def report(self, night: int | None, name_of: ProductNameLookup) -> TakingsReport:
         """Return the takings of a night, or of the event for None, without shifts. Do not modify its hours."""
-        report, lines = TakingsReport(), defaultdict[tuple[int, bytes, int, int | None], SalesTotal](SalesTotal)
-        for serial, (register, totals) in self._registers.items():
-            for (number, start_ms), takings in totals.hours.items():
+        report = TakingsReport(bars=self._bars)
+        lines = defaultdict[tuple[int, bytes, int, int | None], SalesTotal](SalesTotal)
+        for register, totals in self._registers.values():
+            for (number, start_ms, bar), takings in totals.hours.items():
                 if night in (None, number):
-                    earlier = report.hours.get((serial, start_ms))
-                    report.hours[serial, start_ms] = takings if earlier is None else sum_takings([earlier, takings])
-                    report.devices[serial] = register
+                    report.add_hour(register, start_ms, bar, takings)
             for key, total in totals.lines.items():
                 if night in (None, key[0]):
-                    lines[key[1:]].add(total.quantity, total.gross_minor, total.net_minor)
+                    lines[key[1:-1]].add(total.quantity, total.gross_minor, total.net_minor)
         for (account, catalogue, product, rate), total in lines.items():
             net_minor = None if total.net_minor is None else -total.net_minor
             tags = total.quantity, net_minor, rate, catalogue, product
@@ -311,19 +323,19 @@ class TakingsIndex:
         for register, totals in self._registers.values():
             yield from ((register, one) for one in totals.shifts if one.nights and night in (None, *one.nights))
 
-    def quantities_sold(self) -> Counter[StockKey]:
-        """Return the items that left each bar during the event, less refunds and returned deposit items."""
+    def quantities_sold(self, key: Callable[[str, str, int], StockKey]) -> Counter[StockKey]:
+        """Return the items that left each stock, less refunds and returns. `key` is :meth:`StockPlaces.key`."""
         sold = Counter[StockKey]()
         for register, totals in self._registers.values():
-            for (_, account, _, product, _), total in totals.lines.items():
+            for (_, account, _, product, _, bar), total in totals.lines.items():
                 if product and account in LINE_KINDS:
-                    sold[folded_name(register.name), product] += total.quantity
+                    sold[key(register.name, bar, product)] += total.quantity
         return sold
 
     def by_minute(self, night: int | None) -> list[tuple[int, int]]:
         """Return the start and the sales less refunds of each minute, or nothing once the period is in a third hour."""
         registers, minutes = [totals for _, totals in self._registers.values()], Counter[int]()
-        if _is_short({start_ms for one in registers for number, start_ms in one.hours if night in (None, number)}):
+        if _is_short({start_ms for one in registers for number, start_ms, _ in one.hours if night in (None, number)}):
             for (number, start_ms), minor in chain.from_iterable(one.minutes.items() for one in registers):
                 if night in (None, number):
                     minutes[start_ms] += minor

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, fields
@@ -9,7 +10,7 @@ from datetime import datetime
 from functools import cache, partial
 from typing import Final
 
-from gateway.settlement.accounting.takings import ProductTotals, TakingsReport
+from gateway.settlement.accounting.takings import BarHour, ProductTotals, TakingsReport
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
@@ -113,8 +114,10 @@ def cup_lines(report: TakingsReport, names: Mapping[int, str]) -> Iterable[str]:
     for (serial, number), total in report.by_cashier().items():
         if total.cups_sold or total.cups_returned:
             cups = {"Sold": total.cups_sold, "Returned": total.cups_returned}
-            bars[labels[serial]].update(cups)
             cashiers[f"{cashier_label(names, number) or 'Not signed in'}, {labels[serial]}"].update(cups)
+    for (serial, bar), total in report.bar_receipts.items():
+        if total.cups_sold or total.cups_returned:
+            bars[bar or labels[serial]].update(Sold=total.cups_sold, Returned=total.cups_returned)
     table = partial(format_amounts, money=str, counts=["Sold", "Returned"])
     return join_sections(
         format_section("Cups by bar and till", table("Bar or till", sorted(bars.items()))),
@@ -168,7 +171,7 @@ def sales_by_rate(products: ProductTotals) -> list[tuple[str, SalesTotal]]:
 
 def takings_by_label(report: TakingsReport) -> list[tuple[str, Takings]]:
     labels = register_labels(report.devices.values())
-    rows = [(labels[device.serial], takings) for device, takings in report.by_device()]
+    rows = report.by_bar() if report.bars else [(labels[one.serial], takings) for one, takings in report.by_device()]
     return [*rows, (NO_DEVICE, report.adjusted[None])] if None in report.adjusted else rows
 
 
@@ -206,17 +209,29 @@ def product_rows(products: ProductTotals, currency: Currency) -> Iterator[Sequen
 def takings_rows(
     report: TakingsReport, currency: Currency, format_hour: Callable[[int], str]
 ) -> Iterator[Sequence[str | int]]:
-    """Yield a CSV header and a row per device and hour. The rows of managers' adjustments have no hour."""
+    """Yield a CSV header and a row per device and hour. The rows of managers' adjustments have no hour.
+
+    An event with bars has a further column for them, and a row for each bar that a register was in during the hour.
+    """
     methods = takings_columns(report.total().by_method)
     has_tickets = any(takings.ticket_top_ups_minor for takings in report.hours.values())
-    yield (*_COLUMNS, *(method.name.lower() for method in methods), *_EXTRA_COLUMNS, *["ticket credit"] * has_tickets)
-    hours = sorted(report.hours.items(), key=lambda item: (item[0][1], item[0][0]))
-    rows = [(report.devices[serial].name, format_hour(start_ms), takings) for (serial, start_ms), takings in hours]
-    for name, hour, takings in rows + [(name, "", takings) for name, _, takings in _adjusted(report)]:
+    extras = (*_EXTRA_COLUMNS, *["ticket credit"] * has_tickets, *["bar"] * bool(report.bars))
+    yield (*_COLUMNS, *(method.name.lower() for method in methods), *extras)
+
+    def name_of(serial: int | None) -> str:
+        return NO_DEVICE if serial is None else report.devices[serial].name
+
+    def order(key: BarHour) -> tuple[float, str, int, str]:
+        serial, start_ms, bar = key
+        return (math.inf, name_of(serial), serial or 0, bar) if start_ms is None else (start_ms, "", serial or 0, bar)
+
+    for serial, start_ms, bar in sorted(report.bar_hours, key=order):
+        name, takings = name_of(serial), report.bar_hours[serial, start_ms, bar]
+        hour = "" if start_ms is None else format_hour(start_ms)
         others = (takings.by_method[method] for method in methods)
         tickets = [takings.ticket_top_ups_minor] * has_tickets
         amounts = _format_all((*_amounts(takings), *others, *_extras(takings), *tickets), currency)
-        yield [NameCell(name), hour, takings.sales, *amounts]
+        yield [NameCell(name), hour, takings.sales, *amounts, *[NameCell(bar or name)] * bool(report.bars)]
 
 
 def wristband_rows(posted: dict[bytes, int], unposted: dict[bytes, int], config: VenueConfig) -> Iterator[list[str]]:
@@ -240,6 +255,7 @@ def takings_fields(report: TakingsReport, names: Mapping[int, str]) -> dict[str,
     return {
         "total": _takings_fields(report.total()),
         "devices": [describe(device.serial) | _takings_fields(takings) for device, takings in report.by_device()],
+        "bars": [{"bar": label} | _takings_fields(takings) for label, takings in report.by_bar()],
         "hours": [{"start_ms": start_ms} | _takings_fields(takings) for start_ms, takings in report.by_hour()],
         "cashiers": [
             describe(serial) | {"cashier": number, "name": names.get(number)} | asdict(total)

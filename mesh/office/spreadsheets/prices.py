@@ -4,7 +4,8 @@
 * `category`;
 * `deposit`: an amount, or the name of another product, such as "Cup";
 * `staff`: the staff price;
-* `bars`: the registers that sell the product, separated by commas or line breaks; empty for all;
+* `bars`: the bars or registers that sell the product, separated by commas or line breaks; empty for all. A product
+  may have several rows for different bars;
 * a time range, such as `17:00-18:30`: the price during that time.
 """
 
@@ -85,11 +86,13 @@ def read_prices(
     problems += _foreign_rows(sheet, records, currency)
     rows: list[PriceRow] = []
     lines: dict[str, int] = {}
+    offers: dict[tuple[str, tuple[str, ...]], int] = {}
     for record in records:
         row, row_problems = parser.parse(record)
         if record.line in split_lines:
             row_problems = [split_lines[record.line]]
-        first = lines.setdefault(row.name.casefold(), record.line)
+        lines.setdefault(row.name.casefold(), record.line)
+        first = offers.setdefault((row.name.casefold(), row.bars), record.line)
         if first != record.line and row.name:
             row_problems.append(f"{quoted(row.name)} duplicates {sheet.place(first)}")
         problems += [

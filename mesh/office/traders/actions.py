@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import date
 from pathlib import Path
@@ -14,8 +14,8 @@ from mesh.office.traders import drafts, text
 from mesh.office.traders.book import Trader, payment_id
 from mesh.office.traders.office import Issue, Presentation, TraderOffice, today
 from mesh.payments.entries.trader import Assignment
+from mesh.payments.views.config.bars import Bars
 from mesh.payments.views.night.scope import NightChoice
-from mesh.payments.views.reports.labels import register_labels
 from mesh.remedies import AssignBars, advise, option
 
 _PAYMENT_MINOR_MAX: Final = 10**12
@@ -41,11 +41,11 @@ async def assign(
             f"{text.commission_text(trader.commission)}; nothing was changed. To change it for the whole event, leave "
             "out the night. For other terms from this night on, assign the bars to a new trader name"
         )
-    registers = drafts.find_registers(office.registers, bars)
+    registers = drafts.find_outlets(office.book.bars, office.registers, bars, nights)
     assignment = drafts.draft_assignment(office.book, replace(trader, commission=commission), registers, nights)
     await office.sign(filter(None, [assignment]))
     lines = [f"Added the trader {trader.name}."] if office.book.get(name) is None else []
-    if labels := ", ".join(register_labels(registers).values()):
+    if labels := ", ".join(one.name for one in registers):
         lines.append(f"Assigned to {trader.name}, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}.")
     lines.append(f"Commission for {trader.name}, whole event: {text.commission_text(commission)}.")
     if assignment is not None and _has_predecessor(office, trader, assignment):
@@ -53,9 +53,19 @@ async def assign(
             "Note: Z reports and the evidence file show a register's grand total, which includes its earlier nights. "
             "To keep that private, give this trader a device that is enrolled under a new name."
         )
+    lines += _describe_moves(office.book.bars, registers)
     if assignment is None:
         lines.append("This was already recorded. Nothing was changed.")
     return lines
+
+
+def _describe_moves(bars: Bars, outlets: Sequence[drafts.Outlet]) -> Iterator[str]:
+    """A night has one seller, so a register that moved during a night stays with its earlier bar for all of it."""
+    for register, moves in bars.placements:
+        for move in (one for one in moves if one.since_ms and one.first_night > 1):
+            earlier = bars.paying_bar(register, night := move.first_night - 1)
+            if earlier != move.bar and any(one.name in {earlier, move.bar} for one in outlets):
+                yield f"Note: {register} moved to {move.bar}, but all its takings of night {night} count for {earlier}."
 
 
 def _has_predecessor(office: TraderOffice, trader: Trader, assignment: Assignment) -> bool:
@@ -67,9 +77,9 @@ def _has_predecessor(office: TraderOffice, trader: Trader, assignment: Assignmen
 
 async def unassign(office: TraderOffice, bars: Sequence[str], nights: range | None) -> list[str]:
     """Make bars the organiser's own, and describe the result."""
-    registers = drafts.find_registers(office.registers, bars)
+    registers = drafts.find_outlets(office.book.bars, office.registers, bars, nights)
     await office.sign(filter(None, [drafts.draft_assignment(office.book, None, registers, nights)]))
-    labels = ", ".join(register_labels(registers).values())
+    labels = ", ".join(one.name for one in registers)
     return [f"The organiser's own, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}."]
 
 

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import hashlib
-from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import Final, TypeAlias
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name, plain_name, same_device_name
-from mesh.core.kinds import Lane, Role
+from mesh.core.kinds import SELLING, Lane, Role
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.definition import InvalidEntry
@@ -27,6 +28,7 @@ from mesh.payments.entries.trader import (
     IssuedStatement,
     Payment,
 )
+from mesh.payments.views.config.bars import NO_BARS, Bars, bar_serial
 from mesh.payments.views.night.holdings import Holdings
 from mesh.remedies import AssignBars, advise
 
@@ -50,7 +52,18 @@ class Trader:
 class TraderBook:
     """A set of records. `ignored` are those that a revocation has cut off."""
 
-    def __init__(self, records: Iterable[Record], ignored: Iterable[Record] = ()) -> None:
+    def __init__(
+        self,
+        records: Iterable[Record],
+        ignored: Iterable[Record] = (),
+        bars: Bars = NO_BARS,
+        devices: Iterable[DeviceCertificate] = (),
+    ) -> None:
+        self.bars, self._bar_names = bars, {bar_serial(bar.name): bar.name for bar in bars}
+        self._names = {device.serial: device.name for device in devices if device.roles & SELLING}
+        self._namesakes = defaultdict[str, list[int]](list)
+        for serial, name in self._names.items():
+            self._namesakes[folded_name(name)].append(serial)
         self._records = sorted(set(records), key=lambda record: record.encode())
         self.ignored = frozenset(ignored).difference(self._records)
         assignments = (record for record in self._records if isinstance(record, Assignment))
@@ -68,7 +81,13 @@ class TraderBook:
             for source in sources:
                 for entry_id, record, is_cut_off in _read_records(source):
                     (ignored if is_cut_off else counted)[entry_id] = record
-        return cls((counted[entry_id] for entry_id in counted.keys() - ignored.keys()), ignored.values())
+        records = (counted[entry_id] for entry_id in counted.keys() - ignored.keys())
+        devices = (device for source in sources for device in source.views.devices.all())
+        return cls(records, ignored.values(), sources[0].views.venue.bars(), devices)
+
+    def without_bars(self) -> TraderBook:
+        """Return a book in which only a register's own assignments count."""
+        return TraderBook(self._records, self.ignored)
 
     def traders(self) -> list[Trader]:
         """Return all traders by name."""
@@ -86,17 +105,35 @@ class TraderBook:
         return trader
 
     def holder(self, serial: int, night: int) -> str | None:
-        """Return the name of a register's trader in a night; `ORGANISER` if it was taken back, None if unassigned."""
+        """Return the name of a register's trader in a night; `ORGANISER` if it was taken back, None if unassigned.
+
+        While a register is in a bar, only the bar's assignments count. `serial` may also be a :func:`bar_serial`.
+        """
+        if serial in self._bar_names:
+            return self.bar_holder(self._bar_names[serial], night)
+        if (name := self._names.get(serial)) is None:
+            return self._holder({serial}, night)
+        bar = self.bars.paying_bar(name, night)
+        return (
+            self._holder({serial, bar_serial(bar)}, night)
+            if same_device_name(bar, name)
+            else self.bar_holder(bar, night)
+        )
+
+    def bar_holder(self, bar: str, night: int) -> str | None:
+        """Like :meth:`holder`. A bar also has the assignments of a register with its name."""
+        return self._holder({bar_serial(bar), *self._namesakes[folded_name(bar)]}, night)
+
+    def _holder(self, serials: Collection[int], night: int) -> str | None:
         for assignment in reversed(self._assignments):
-            if serial in assignment.serials and night in assignment.nights:
+            if night in assignment.nights and not assignment.serials.isdisjoint(serials):
                 return self._traders[folded_name(assignment.trader)].name
         return None
 
     def periods(self, serial: int, nights: range) -> list[tuple[range, str | None]]:
-        """Divide consecutive nights by the register's :meth:`holder`."""
-        limits = {
-            end for one in self._assignments if serial in one.serials for end in (one.nights.start, one.nights.stop)
-        }
+        """Divide consecutive nights by the :meth:`holder` of a register or bar."""
+        limits = {end for one in self._assignments for end in (one.nights.start, one.nights.stop)}
+        limits.update(move.first_night for move in self.bars.history(self._names.get(serial, "")))
         periods: list[tuple[range, str | None]] = []
         for start in sorted({nights.start, *(limit for limit in limits if limit in nights)}):
             holder = self.holder(serial, start)

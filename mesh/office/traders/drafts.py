@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import date
+from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import check_device_name, plain_name, same_device_name
@@ -13,6 +14,8 @@ from mesh.limits import NAME_BYTES_MAX, NIGHTS_MAX, TRADER_BARS_MAX
 from mesh.office.traders.book import Trader, TraderBook, payment_id
 from mesh.payments.entries.sale import RATE_MAX
 from mesh.payments.entries.trader import ORGANISER, Assignment, Commission, Payment
+from mesh.payments.views.config.bars import Bars, bar_serial
+from mesh.payments.views.reports.labels import register_labels
 from mesh.remedies import Refusal, ShowDevices, option
 
 ALL_NIGHTS = range(1, NIGHTS_MAX + 1)
@@ -33,6 +36,29 @@ def parse_rate(text: str) -> int:
 def check_payment_day(day: date | None, today: date) -> None:
     if day is not None and not date(2000, 1, 1) <= day <= today:
         raise Refused(f"{day} is in the future or too long ago. Record a payment once it has been made")
+
+
+class Outlet(NamedTuple):
+    """A bar or a register, as a trader gets it."""
+
+    name: str
+    serial: int
+
+
+def find_outlets(
+    bars: Bars, known: Sequence[DeviceCertificate], queries: Sequence[str], nights: range | None
+) -> list[Outlet]:
+    """Select bars by name, and registers as :func:`find_registers` does. A register in a bar follows that bar."""
+    named = {query: bar for query in queries if (bar := bars.get(plain_name(query)))}
+    registers = find_registers(known, [query for query in queries if query not in named])
+    nights = nights or ALL_NIGHTS
+    for one in registers:
+        starts = (nights.start, *(move.first_night for move in bars.history(one.name) if move.first_night in nights))
+        for name in (bars.paying_bar(one.name, night) for night in starts):
+            if not same_device_name(name, one.name):
+                raise Refused(f"{one.name} is a register of {name}: assign that bar, or move it. Nothing was changed")
+    outlets = [Outlet(bar.name, bar_serial(bar.name)) for bar in dict.fromkeys(named.values())]
+    return outlets + [Outlet(label, serial) for serial, label in register_labels(registers).items()]
 
 
 def find_registers(known: Sequence[DeviceCertificate], queries: Sequence[str]) -> list[DeviceCertificate]:
@@ -65,7 +91,7 @@ def name_trader(book: TraderBook, name: str) -> Trader:
 
 
 def draft_assignment(
-    book: TraderBook, trader: Trader | None, registers: Sequence[DeviceCertificate], nights: range | None
+    book: TraderBook, trader: Trader | None, registers: Sequence[Outlet | DeviceCertificate], nights: range | None
 ) -> Assignment | None:
     """Give registers to a trader, or to the organiser for None. Return None if nothing would change.
 

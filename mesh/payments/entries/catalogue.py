@@ -13,6 +13,8 @@ product needs it, because older devices read only version 1.
 from __future__ import annotations
 
 import hashlib
+from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import asdict, astuple, dataclass, replace
 from typing import Final
 
@@ -59,7 +61,7 @@ class Product:
     hours: tuple[tuple[int, int, int], ...] = ()
     """Time-of-day prices as (from, until, price), in minutes since midnight. A range may span midnight."""
     bars: tuple[str, ...] = ()
-    """The names of the registers that sell the product; empty for all."""
+    """The bars and registers that sell the product; empty for all. Products may share a name if these differ."""
 
     def price_at(self, minute: int) -> int:
         """Return the price at this minute of the day.
@@ -103,11 +105,27 @@ class Catalogue:
         numbers = {product.deposit for product in self.products}
         return tuple(product for product in self.products if product.number in numbers)
 
-    def at(self, bar: str) -> Catalogue:
-        """Return the list restricted to one register's products and all deposit items. The digest is unchanged."""
-        deposits = self.deposits
-        sold = (product for product in self.products if product.is_sold_at(bar) or product in deposits)
+    def at(self, bar: str, *others: str) -> Catalogue:
+        """Return the list restricted to one register's products and all deposit items. The digest is unchanged.
+
+        A register may have several names, most specific first. Of products that share a name, the best match remains.
+        """
+        names, deposits = (bar, *others), self.deposits
+        products = self.priced_at(names).products
+        sold = (product for product in products if any(map(product.is_sold_at, names)) or product in deposits)
         return replace(self, products=tuple(sold))
+
+    def priced_at(self, names: Sequence[str]) -> Catalogue:
+        """Return the list without the prices that apply only at other bars. `names` are as for :meth:`at`."""
+        namesakes = defaultdict[str, list[Product]](list)
+        for product in self.products:
+            namesakes[product.name.casefold()].append(product)
+        others = set[int]()
+        for rows in (rows for rows in namesakes.values() if len(rows) > 1):
+            own = [row for name in names for row in rows if row.bars and row.is_sold_at(name)]
+            best = (own or [row for row in rows if not row.bars])[:1]
+            others.update(row.number for row in rows if row not in best)
+        return replace(self, products=tuple(one for one in self.products if one.number not in others))
 
     def product(self, number: int) -> Product | None:
         return next((product for product in self.products if product.number == number), None)

@@ -137,8 +137,8 @@ class Page(Tab):
             self.call("Input.dispatchTouchEvent", type=kind, touchPoints=points)
 
     def press(self, key: str) -> None:
-        """Press Tab, Enter or a character's key."""
-        code, text = {"Tab": (9, ""), "Enter": (13, "\r"), " ": (32, " ")}.get(key, (0, key))
+        """Press Tab, Enter, ArrowDown or a character's key."""
+        code, text = {"Tab": (9, ""), "ArrowDown": (40, ""), "Enter": (13, "\r"), " ": (32, " ")}.get(key, (0, key))
         for kind in ("keyDown", "keyUp"):
             self.call("Input.dispatchKeyEvent", type=kind, key=key, text=text, windowsVirtualKeyCode=code)
 

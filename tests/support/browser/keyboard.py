@@ -58,6 +58,15 @@ class Keyboard:
         for key in text:
             self.tab.press(key)
 
+    def pick(self, first, label):
+        """Select a radio button. Tab reaches only the `first` of a group that has no selection."""
+        self.type(first, " ")
+        for _ in range(TABS_MAX):
+            if self.tab.run(f"{_NAME}(document.activeElement).startsWith({label!r})"):
+                return
+            self.tab.press("ArrowDown")
+        raise AssertionError(f"no radio button is labelled {label!r}")
+
     def choose_file(self, label, text):
         """Stand in for the system's file dialogue."""
         self.focus(label, "input")

@@ -114,8 +114,8 @@ class Firefox(Browser):
         self._call("input.performActions", context=self._tab, actions=_tap(x, y))
 
     def press(self, key):
-        """Press Tab, Enter or a character's key."""
-        value = {"Tab": "\ue004", "Enter": "\ue007"}.get(key, key)
+        """Press Tab, Enter, ArrowDown or a character's key."""
+        value = {"Tab": "\ue004", "ArrowDown": "\ue015", "Enter": "\ue007"}.get(key, key)
         steps = [{"type": kind, "value": value} for kind in ("keyDown", "keyUp")]
         self._call("input.performActions", context=self._tab, actions=[{"type": "key", "id": "keys", "actions": steps}])
 

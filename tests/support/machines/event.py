@@ -34,13 +34,13 @@ class Event:
         lists = office.submit(backup, "/backup/confirm", stored="on")
         rows = "".join(f"{product},{money(price)}\n" for product, price in PRICES.items())
         office.confirm(office.submit(lists, "/lists/prices", list=f"product,price\n{rows}".encode()))
-        return {name: self._add_device(name, labels) for name, labels in DEVICES.items()}
+        return {name: self._add_device(name, label) for name, label in DEVICES.items()}
 
-    def _add_device(self, name, labels):
+    def _add_device(self, name, label):
         page = self.office.get("/devices")
-        boxes = re.findall(r'name="role" value="(\w+)"[^>]*> <span>(.+?):', page.html)
-        roles = {html.unescape(label): role for role, label in boxes}
-        slip = self.office.submit(page, "/devices/add", name=name, role=[roles[label] for label in labels])
+        choices = re.findall(r'name="kind" value="(\w+)"[^>]*> <span>(.+?):', page.html)
+        kinds = {html.unescape(text): kind for kind, text in choices}
+        slip = self.office.submit(page, "/devices/add", name=name, kind=kinds[label])
         return re.search(r"(?:\w{5}-){4}\w{5}", slip.text)[0]
 
     def top_up(self, till, guest, minor, chip=Chip.NTAG424):

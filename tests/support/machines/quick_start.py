@@ -9,8 +9,8 @@ from tests.support.office import OfficeBrowser
 from tests.support.processes.manual import DOCS, blocks
 
 PAGE = (DOCS / "QUICKSTART.md").read_text("utf-8")
-DEVICES = {name: roles.split(", ") for name, roles in re.findall(r"^\| (.+) \| (.+) \|$", PAGE, re.MULTILINE)[1:]}
-"""The labels of each device's roles, by its name."""
+DEVICES = dict(re.findall(r"^\| (.+) \| (.+) \|$", PAGE, re.MULTILINE)[1:])
+"""The label of each device's kind, by its name."""
 
 
 def commands(*label):

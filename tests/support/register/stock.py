@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.payments.entries.catalogue import Catalogue, Product
+from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.payments.entries.stock import Delivery
@@ -50,7 +50,8 @@ class Office:
 
     def __init__(self, venue: Venue, name: str = "Office") -> None:
         self.log = LogWriter(venue.device(name, Role.MANAGER), Lane.CONTROL)
-        self.log.append(Kind.CATALOGUE, Catalogue(PRODUCTS).encode())
+        self.prices = decode_catalogue(Catalogue(PRODUCTS).encode())
+        self.log.append(Kind.CATALOGUE, self.prices.encode())
 
     def deliver(self, numbers: Mapping[tuple[str, int], int], again: int = 0) -> None:
         self.log.append(Kind.STOCK, Delivery(numbers, again).encode())

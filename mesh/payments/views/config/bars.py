@@ -15,7 +15,7 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Final, NamedTuple, TypeGuard
 
 from mesh.core.certificate import DeviceCertificate
@@ -92,18 +92,26 @@ class Bars:
         """Return the bar whose trader gets the register's takings of a night."""
         return next((one.bar for one in reversed(self.history(register)) if one.first_night <= night), register)
 
-    def registers(self, bar: str, known: Iterable[str] = ()) -> list[str]:
-        """Return the registers of a bar after all moves. One of the `known` names may be the bar's own."""
-        names = {folded_name(name): name for name in (*(name for name, _ in self.placements), *known)}
-        return sorted(name for name in names.values() if same_device_name(self.bar_of(name), bar))
+    def group_of(self, register: str, night: int = NIGHTS_MAX, time_ms: int = TIME_MS_MAX) -> str:
+        """Like :meth:`bar_of`, but return an empty string for a register that is on its own."""
+        bar = self.bar_of(register, night, time_ms)
+        return bar if self.get(bar) or not same_device_name(bar, register) else ""
+
+    def has_moved(self, register: str) -> bool:
+        """Return False if all of a register's sales count at one bar."""
+        return any((one.since_ms, one.first_night) != (0, 1) for one in self.history(register))
+
+    def registers(self, bar: str, known: Iterable[str]) -> list[str]:
+        """Select the registers that are in a bar after all moves."""
+        return sorted(name for name in known if same_device_name(self.bar_of(name), bar))
 
     def has_served(self, register: str, bar: str) -> bool:
         """Return True if the register has this name, or was ever in a bar of this name."""
         return any(same_device_name(name, bar) for name in (register, *(one.bar for one in self.history(register))))
 
-    def names_of(self, register: str, night: int = NIGHTS_MAX, time_ms: int = TIME_MS_MAX) -> tuple[str, ...]:
+    def names_of(self, register: str, night: int = NIGHTS_MAX) -> tuple[str, ...]:
         """Return the names by which lists address a register, most specific first. A bar's name means the bar."""
-        bar = self.bar_of(register, night, time_ms)
+        bar = self.bar_of(register, night)
         return (bar,) if self.get(register) or bar == register else (register, bar)
 
     def methods(self, register: DeviceCertificate, night: int = NIGHTS_MAX) -> frozenset[PaymentMethod]:
@@ -125,6 +133,7 @@ class Bars:
 NO_BARS: Final = Bars()
 
 
+@lru_cache(maxsize=1024)
 def bar_serial(name: str) -> int:
     """Return the number that stands for a bar among the serials of a TRADER entry."""
     return int.from_bytes(hashlib.sha256(b"tapmesh/bar/1" + folded_name(name).encode()).digest()[:_SERIAL_BYTES])

@@ -20,6 +20,8 @@ from typing import NamedTuple
 from mesh.core.device_name import folded_name
 from mesh.payments.entries.sale import SaleBody
 from mesh.payments.entries.stock import Delivery, StockKey, decode_delivery
+from mesh.payments.views.config.bars import Bars
+from mesh.payments.views.lists.catalogue import CatalogueView
 from mesh.payments.views.lists.published import ManagerRecords
 from mesh.replication.trust import TrustView
 
@@ -45,6 +47,52 @@ class StockView(ManagerRecords[Hashable, Delivery]):
         """Map case-folded bar names to display names, preferring the spelling in `devices` to that in deliveries."""
         spellings = {bar for delivery, _ in self._records.values() for bar, _ in delivery.numbers}
         return {folded_name(bar): bar for bar in (*sorted(spellings, reverse=True), *devices)}
+
+
+class StockPlaces:
+    """Finds the stock that a sale reduces: the register's own if it was delivered that product, or else its bar's."""
+
+    def __init__(self, stock: StockView, bars: Bars, lists: CatalogueView) -> None:
+        self.delivered, self.bars = stock.delivered(), bars
+        self.first_rows: dict[int, int] = {}
+        """For each further row of a product, the number of its first row, under which its stock is recorded."""
+        for catalogue in lists.known() if self.delivered else ():
+            numbers: dict[str, int] = {}
+            for one in catalogue.products:
+                if (first := numbers.setdefault(one.name.casefold(), one.number)) != one.number:
+                    self.first_rows.setdefault(one.number, first)
+        self._registers = defaultdict[str, set[str]](set)
+        for register, moves in bars.placements:
+            for move in moves:
+                self._registers[folded_name(move.bar)].add(folded_name(register))
+
+    def key(self, register: str, bar: str, product: int) -> StockKey:
+        """`bar` is the result of :meth:`Bars.group_of` for the sale."""
+        own = folded_name(register), self.first_rows.get(product, product)
+        return (
+            own if not bar or (self.delivered.get(own) and not self.bars.get(register)) else (folded_name(bar), own[1])
+        )
+
+    def rows_of(self, product: int) -> list[int]:
+        return [product, *(number for number, first in self.first_rows.items() if first == product)]
+
+    def sources(self, key: StockKey) -> list[StockKey]:
+        """Return the registers and product numbers whose sales may reduce this stock."""
+        return [
+            (name, number) for name in sorted({key[0], *self._registers[key[0]]}) for number in self.rows_of(key[1])
+        ]
+
+    def delivered_only_to(self, register: str) -> dict[StockKey, int]:
+        """Return, under a register's name, the stock that only its sales reduce. It cannot count any other."""
+        name, bar = folded_name(register), self.bars.group_of(register)
+        is_sole = self._registers[folded_name(bar)] <= {name} and not self.bars.has_moved(register)
+        return {
+            (name, product): quantity
+            for (place, product), quantity in self.delivered.items()
+            if place in {name, folded_name(bar)}
+            and self.key(register, bar, product) == (place, product)
+            and (is_sole or place != folded_name(bar))
+        }
 
 
 class StockMovement(NamedTuple):
@@ -117,15 +165,17 @@ class StockLevel:
         return max(0, self.taken - self.delivered)
 
 
-def stock_levels_at(bar: str, delivered: Mapping[StockKey, int], sales: Iterable[SaleBody]) -> dict[int, StockLevel]:
+def stock_levels_at(
+    bar: str, delivered: Mapping[StockKey, int], sales: Iterable[SaleBody], first_rows: Mapping[int, int] | None = None
+) -> dict[int, StockLevel]:
     """Return a bar's stock levels by product number, from :meth:`StockView.delivered` and its registers' sales.
 
-    Products that were never delivered to the bar are omitted.
+    Products that were never delivered to the bar are omitted. `first_rows` is that of :class:`StockPlaces`.
     """
     taken = defaultdict[int, set[StockMovement]](set)
     for sale in sales:
         for movement in stock_movements(bar, sale):
-            taken[movement.product].add(movement)
+            taken[(first_rows or {}).get(movement.product, movement.product)].add(movement)
     return {
         product: StockLevel(quantity, sum(kept for _, kept in kept_by_receipt(taken[product])))
         for (stocked_bar, product), quantity in delivered.items()

@@ -95,6 +95,11 @@ def scope_kind(night: Night) -> ScopeKind:
     return ScopeKind.CORRECTIONS if night.is_corrections else ScopeKind.NIGHT
 
 
+def with_nights(scope: Scope, views: DeviceViews) -> Scope:
+    """Return a scope that knows the night of each entry, even for the whole event."""
+    return scope if scope.night_of else Scope(night_of=NightIndex(find_nights(views)).night_of)
+
+
 def find_scope(views: DeviceViews, choice: NightChoice | None) -> Scope:
     """Return the scope of the chosen night, or of the whole event for None. Raises :class:`NoSuchNight`."""
     if choice is None:

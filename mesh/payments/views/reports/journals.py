@@ -12,7 +12,6 @@ from functools import partial
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Fields, Genesis
-from mesh.core.device_name import same_device_name
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import SELLING, Kind
 from mesh.core.text import format_count
@@ -131,7 +130,7 @@ class JournalSource:
 def build_journals(
     source: JournalSource, name: str | None, hour_of: Callable[[int], str] = str, scope: Scope = WHOLE_EVENT
 ) -> RegisterJournals:
-    """Read the journal of every register called `name`. Money logs under other names are not read.
+    """Read the journal of every register that is called `name`, or has been in a bar of that name.
 
     Without a name, read the holder's own journal if it is a register, and otherwise those of all registers. `hour_of`
     formats Unix time in milliseconds as a date and hour.
@@ -169,7 +168,8 @@ def _select_registers(source: JournalSource, name: str | None) -> list[DeviceCer
     )
     if name is None:
         return sellers or [holder]
-    if selected := [seller for seller in sellers if same_device_name(seller.name, name)]:
+    bars = source.views.venue.bars()
+    if selected := [seller for seller in sellers if bars.has_served(seller.name, name)]:
         return selected
     known = ", ".join(sorted({repr(seller.name) for seller in sellers})) or "none"
     raise UnknownRegister(

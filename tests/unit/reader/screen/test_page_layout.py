@@ -12,6 +12,7 @@ from typing import Final
 import pytest
 
 from mesh.messages import _, capitalise, sentences, with_full_stop
+from mesh.payments.entries.catalogue import Product
 from mesh.replication.backlog import Backlog
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Choice, Light, Panel
@@ -389,3 +390,30 @@ def test_dedicated_till_opens_on_its_presets(browser):
         Fingers(still.page).touch("20")
         assert still.said == ["topup 20.00"]
         assert still.page.run("document.querySelectorAll('.top-ups :disabled').length") == 5
+
+
+@pytest.mark.full
+def test_long_words_stay_whole_and_five_categories_have_tabs(browser):
+    categories = ("Bier", "Alkoholfrei", "Wein & Sekt", "Longdrinks", "Heißgetränke")
+    long = {
+        4: "Johannisbeerschorle",
+        5: "Apfelschorle",
+        8: "Weißweinschorle",
+        14: "Donaudampfschifffahrtskapitänsgedeck",
+    }
+    menu = [Product(n + 1, long.get(n, f"Helles {n}"), categories[n % 5], 350, None) for n in range(18)]
+    broken = """[...document.querySelectorAll('.keys span')].flatMap(({ firstChild: text }) =>
+        [...text.data.matchAll(/\\S+/g)].filter(({ 0: word, index }) => {
+          const range = new Range();
+          range.setStart(text, index);
+          range.setEnd(text, index + word.length);
+          return range.getClientRects().length > 1;
+        }).map(([word]) => word))"""
+    with still_page(browser, menu, size=(800, 480)) as still:
+        staff = Fingers(still.page)
+        staff.reads("Helles 11")  # The twelfth favourite needs no second page.
+        for tab in ("Popular", *categories):
+            staff.touch(tab)
+            assert not still.page.run(broken) and not wrong(still.page)
+        staff.touch(long[14], "Pay")
+        assert still.said == [f"order @{'01' * 8}~1367 1 #15"]

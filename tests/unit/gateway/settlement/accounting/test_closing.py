@@ -40,7 +40,7 @@ from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
 from mesh.payments.service.status_text import format_duration
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL
-from mesh.payments.views.sales.takings import sum_takings
+from mesh.payments.views.sales.takings import Takings, sum_takings
 from mesh.payments.views.wristbands.number import wristband_number
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.pricing import PricedOrder
@@ -274,7 +274,7 @@ def test_takings_go_into_a_spreadsheet_as_text_and_amounts(night):
     night.settle()
     bar = Venue().device("=HYPERLINK(1)", Role.READER).certificate
     report = TakingsReport({bar.serial: bar})
-    report.hours[bar.serial, 0].sold_minor = 650
+    report.add_hour(bar, 0, "", Takings(sold_minor=650))
     config, table = night.ledger.document(), [*takings_rows(report, Currency("EUR", 2), str)]
     assert table[1] == ["'=HYPERLINK(1)", "0", 0, "6.50", "0.00", "6.50", "0.00", "0.00", *["0.00"] * 8]
     assert [*wristband_rows({bytes(8): 1350}, {}, config)][1] == [wristband_number(bytes(8)), "13.50", "0.00"]

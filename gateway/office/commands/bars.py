@@ -1,0 +1,87 @@
+"""`tapmesh venue bars`: named groups of registers."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import click
+import trio
+
+from gateway.office.commands.publish import fetch_if_reachable, network_options, try_publish
+from mesh.commands.options import venue_option
+from mesh.commands.output import echo_lines
+from mesh.commands.unpublished import has_devices
+from mesh.limits import NIGHTS_MAX
+from mesh.office.bars import METHOD_NAMES, describe_methods, move_register, remove_bar, set_bar
+from mesh.office.state import load_office
+from mesh.office.venue import read_config
+from mesh.payments.formatting.table import format_table
+
+_FROM_NIGHT = click.option(
+    "--from-night",
+    type=click.IntRange(1, NIGHTS_MAX),
+    metavar="N",
+    help="Move the registers, with their sales, from the start of this night.",
+)
+
+
+@click.group()
+def bars() -> None:
+    """Group registers into bars, which share a menu, stock, a trader and payment methods."""
+
+
+@bars.command()
+@venue_option
+def show(venue: Path) -> None:
+    """List the bars, with their payment methods and registers."""
+    office = trio.run(load_office, venue)
+    defined, active = office.config.bars, office.read_register_names()
+    rows = [(bar.name, describe_methods(bar), ", ".join(defined.registers(bar.name, active))) for bar in defined]
+    nothing = ["There are no bars. Create one with 'tapmesh venue bars set'."]
+    echo_lines(format_table([("Bar", "Takes", "Registers"), *rows]) if rows else nothing)
+
+
+@bars.command("set")
+@click.argument("name")
+@click.argument("registers", nargs=-1)
+@click.option(
+    "--takes",
+    multiple=True,
+    type=click.Choice(["wristband", *METHOD_NAMES]),
+    help="Payment method; repeatable. Wristbands are always taken [default for a new bar: all but cash].",
+)
+@_FROM_NIGHT
+@venue_option
+@network_options
+def set_command(
+    name: str, registers: tuple[str, ...], takes: tuple[str, ...], from_night: int | None, venue: Path, **network: Any
+) -> None:
+    """Create or change the bar NAME, and move REGISTERS to it. Their earlier sales stay where they were.
+
+    \b
+    Examples:
+      tapmesh venue bars set "Main Bar" "Main 1" "Main 2" --venue ./event
+      tapmesh venue bars set "Main Bar" --takes cash --takes card --venue ./event
+    """
+    methods = [METHOD_NAMES[one] for one in takes if one in METHOD_NAMES] if takes else None
+    _publish(lambda: set_bar(venue, name, registers, methods, from_night), venue, network)
+
+
+@bars.command()
+@click.argument("name")
+@_FROM_NIGHT
+@venue_option
+@network_options
+def remove(name: str, from_night: int | None, venue: Path, **network: Any) -> None:
+    """Remove the empty bar NAME, or take the register NAME out of its bar."""
+    is_bar = read_config(venue).bars.get(name) is not None
+    _publish(lambda: remove_bar(venue, name) if is_bar else move_register(venue, name, "", from_night), venue, network)
+
+
+def _publish(action: Callable[[], Awaitable[list[str]]], venue: Path, network: dict[str, Any]) -> None:
+    if has_devices(venue):
+        fetch_if_reachable(venue, **network)
+    echo_lines(trio.run(action))
+    try_publish(venue, **network, subject="bars", if_unreached="No device was reached, so registers have not changed")

@@ -1,0 +1,129 @@
+"""Bars with real registers, their pages and the office's commands."""
+
+import json
+from contextlib import ExitStack
+
+import pytest
+
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.touch_screen import Fingers
+from tests.support.processes.commands import CATALOGUE, STOCK, TAPMESH, VENUE
+from tests.support.processes.deployment import HOST, Reader, create_office, peer_option, publish_list
+from tests.support.processes.panel_clock import hold_panels
+from tests.support.processes.programs import eventually, run_ok
+from tests.support.processes.terminal import on_terminal
+
+__all__ = ["hold_panels"]
+
+pytestmark = pytest.mark.full
+
+PRICES = "product;price;bars\nBeer;5;Main, Beach\nCola;3;Main, Beach\nCola;3,50;Truck\nTaco;7;Truck\n"
+
+
+class Festival(ExitStack):
+    def __init__(self, directory):
+        super().__init__()
+        self.office, self.peers = create_office(directory / "event"), []
+        self.run("venue", "bars", "set", "Main")
+        for bar in ("Beach", "Truck"):
+            self.run("venue", "bars", "set", bar, "--takes=cash", "--takes=card")
+        publish_list(self.office, CATALOGUE, PRICES)
+        self.run("traders", "assign", "Marie", "Truck", "--commission=0")
+
+    def run(self, *words):
+        return run_ok(TAPMESH, *words, "--venue", self.office, "--no-mdns", "--interface", HOST, *self.peers)
+
+    def add(self, name, *kind, options=()):
+        directory = self.office.with_name(name)
+        run_ok(VENUE, "enrol", name, *kind, "--venue", self.office, "--device", directory)
+        reader = Reader(directory, self)
+        self.peers.append(peer_option(reader.start("--card-terminal", "by hand", *options)))
+        return reader
+
+    def report(self, *command):
+        self.run("venue", "publish")
+        return json.loads(run_ok(TAPMESH, *command, self.office / "manager", "--json"))
+
+    def sold(self):
+        return {one["bar"]: sum(one["by_method"].values()) for one in self.report("settlement", "takings")["bars"]}
+
+
+@pytest.fixture
+def festival(tmp_path):
+    with Festival(tmp_path) as event:
+        yield event
+
+
+def sell(reader, order):
+    reader.request(f"order {order}", "amber")
+    reader.request("card", "amber")
+    return reader.request("charged", "paid")["amount_minor"]
+
+
+def test_move_leaves_earlier_sales_and_waits_for_the_night_if_the_seller_changes(festival):
+    first, second = (festival.add(name, "--kind=bar", "--bar=main") for name in ("One", "Two"))
+    assert [sell(first, "beer"), sell(second, "cola")] == [500, 300]
+    assert "One is in Beach from now on" in festival.run("venue", "bars", "set", "Beach", "One")
+    assert sell(first, "2 beer") == 1000
+    assert "from night 2, and sells for Marie" in festival.run("venue", "bars", "set", "Truck", "Two")
+    assert sell(second, "cola") == 300
+    second.request("close", "closed")
+    second.request("open", "opened")
+    assert sell(second, "cola") == 350
+    assert festival.sold() == {"Beach": 1000, "Main": 1100, "Truck": 350}
+    (marie,) = festival.report("traders", "list")["traders"]
+    assert marie["sales_minor"] == 350
+    journals = run_ok(TAPMESH, "report", festival.office / "manager", "--of", "Truck")
+    assert "Two, amounts" in journals and "One, amounts" not in journals
+
+
+def test_bar_without_cash_refuses_it_but_refunds_and_counts_what_it_took(festival):
+    register = festival.add("One", "--kind=bar", "--bar=Beach")
+    register.request("float 50", "drawer")
+    register.request("order beer", "amber")
+    register.request("cash", "paid")
+    festival.run("venue", "bars", "set", "Beach", "--takes=wristband")
+    register.request("order beer", "amber")
+    for command, reason in {"cash": "cash", "put in 5": "cash", "card": "bank cards", "voucher 1": "vouchers"}.items():
+        assert f"this bar takes no {reason}" in register.request(command)["reason"]
+    register.request("back 1", "amber")
+    assert register.request("cash")["event"] == "paid"
+    register.request("count 50", "report")
+    for command in ("float 50", "count 0", "take out 5"):
+        assert "this bar takes no cash" in register.request(command)["reason"]
+
+
+def test_pages_follow_the_bar_and_a_desk_stays_on_top_ups(festival, require_program, tmp_path):
+    publish_list(festival.office, STOCK, "bar;product;number\nTruck;Cola;4\n")
+    desk = festival.add("Desk", "--kind=both", options=("--screen", "0"))
+    register = festival.add("One", "--kind=bar", "--bar=Main", options=("--screen", "0"))
+    with Chromium(require_program("chromium"), tmp_path / "profile") as browser:
+        staff = Fingers(browser.open(register.program.first("screen")["address"], 800, 480))
+        staff.touch("Cola", "Pay")
+        staff.sees("plain", "TO PAY")
+        staff.reads("Card")
+        assert "3.00" in staff.text(".guest .sum") and "Cash" not in staff.text(".actions")
+        staff.choose("Cancel")
+        festival.run("venue", "bars", "set", "Truck", "One", "--from-night=1")
+        staff.reads("Taco")
+        staff.reads("4 left")
+        assert "Cola3.50" in staff.text(".keys") and "Beer" not in staff.text(".keys")
+
+        staff = Fingers(browser.open(desk.program.first("screen")["address"], 800, 480))
+        for balance in (2000, 4000):
+            staff.touch("20")
+            desk.present()
+            assert desk.program.until("green", "red")["balance_minor"] == balance
+            desk.remove_wristband()
+            eventually(lambda: staff.text("[data-do=pay]") == "Top up")
+        staff.touch("More", "Sale")
+        staff.type("3")
+        staff.touch("Pay")
+        desk.present()
+        assert desk.program.until("green", "red")["balance_minor"] == 3700
+
+
+def test_enrolment_asks_on_a_terminal_what_the_device_is(tmp_path):
+    office = create_office(tmp_path / "event")
+    status, output = on_terminal(f"venue enrol Gate --venue {office} --device {tmp_path / 'gate'}", "desk\n")
+    assert status == 0 and "What is Gate?" in output and "till" in output and "reader" not in output
