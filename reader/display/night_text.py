@@ -22,16 +22,17 @@ def night_status(night: ReaderNight, now_ms: int, *, is_counted: bool) -> NightS
     number = night.number
     if night.is_event_over:
         return NightStatus(_("Event ended"), _("Sales are recorded as corrections."))
+    choice = _open_label(night), _("Still night {number}").format(number=number)
     if night.closed_ms is None:
         step = (_("Close night {number}").format(number=number), CLOSE) if is_counted or night.is_archived else None
         label = _("Night {number}").format(number=number)
         if night.is_archived:
-            return NightStatus(label, _NEW_EVENING, step, _open_label(night))
+            return NightStatus(label, _NEW_EVENING, step, *choice)
         return NightStatus(label, step=step)
-    label, opening = _("Night {number} closed").format(number=number), _open_label(night)
+    label = _("Night {number} closed").format(number=number)
     if now_ms - night.closed_ms < OLD_CLOSE_MS:
-        return NightStatus(label, _("A sale reopens it."), opening=opening)
-    return NightStatus(label, _NEW_EVENING, (opening, OPEN), opening)
+        return NightStatus(label, _("A sale reopens it."), None, *choice)
+    return NightStatus(label, _NEW_EVENING, (choice[0], OPEN), *choice)
 
 
 def night_text(night: ReaderNight) -> str:

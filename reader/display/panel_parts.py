@@ -146,6 +146,8 @@ class NightStatus:
     """The label and command of the likely next step."""
     opening: str = ""
     """The label of the command `open`; empty while the night is open."""
+    staying: str = ""
+    """The label of the alternative to `opening`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,7 +48,7 @@ from reader.screen.dates import StatementTimes
 from reader.screen.displays import DisplayGroup, LineDisplay
 from reader.screen.help import checkout_help, register_help
 from reader.screen.live import LiveScreen
-from reader.screen.night_commands import NightCommands
+from reader.screen.night_commands import NightCommands, closing_obstacle
 from reader.screen.page_info import PageInfo
 from reader.screen.page_server import PageServer, open_loopback_endpoint
 from reader.screen.staff_input import StaffInput
@@ -187,6 +187,7 @@ class _ReaderApp:
             lambda: register.drawer.state.is_open,
             on_change=self._live.refresh,
             on_closed_by_office=register.cashiers.sign_out_all,
+            end_shift=register.end_shift,
         )
         self.tap_loop.around_late_credit = self._night.staying_closed
         self._night_commands: NightCommands = NightCommands(
@@ -267,7 +268,8 @@ class _ReaderApp:
         nursery.start_soon(antenna.run, self._on_antenna_changed)
         nursery.start_soon(self._catch_up.run, self._live.refresh)
         nursery.start_soon(publish_latency, self.tap_loop.recorder, device)
-        nursery.start_soon(self._night.follow, self.displays.show_reply, self._console.show_reply)
+        displays = self.displays.show_reply, self._console.show_reply
+        nursery.start_soon(self._night.follow, *displays, lambda: closing_obstacle(self.tap_loop.machine))
         nursery.start_soon(self._input.follow_staff_list)
         nursery.start_soon(verify_acknowledgements, device)
         nursery.start_soon(monitor_disk, self._journal.storage, device, self.displays.show_rejection)

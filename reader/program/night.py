@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from typing import Final
+from typing import Final, TypeAlias
 
 import trio
 
@@ -31,6 +31,7 @@ from reader.display.night_text import closed_text, night_text
 from reader.display.panel_parts import Light, Panel
 from reader.orders.intent import OpenIntent
 from reader.program.closing import unfinished_taps
+from reader.register.drawer import COUNT_FIRST
 from reader.register.reply import RegisterReply, notice_reply
 
 POLL_S: Final = 0.2
@@ -41,6 +42,7 @@ CLOSED_S: Final = 15.0
 """Display time of the reply to a close, which has two sentences."""
 FOLLOW_QUOTA_SHARE_MAX: Final = 0.5
 """Each night costs a money log. Beyond this share of its quota, a reader moves on only at its staff's command."""
+_Display: TypeAlias = Callable[[RegisterReply], None]
 
 
 async def resume_night(device: Device) -> None:
@@ -50,7 +52,7 @@ async def resume_night(device: Device) -> None:
 
 
 class NightKeeper:
-    """`night` is the reader's night, and `on_change` is called after each change of it."""
+    """`night` is the reader's night. `on_change` follows each change of it, and `end_shift` precedes each close."""
 
     def __init__(
         self,
@@ -60,16 +62,18 @@ class NightKeeper:
         *,
         on_change: Callable[[], None],
         on_closed_by_office: Callable[[], Awaitable[None]],
+        end_shift: Callable[[], Awaitable[object]],
     ) -> None:
         self._device, self._open_intents, self._is_drawer_open = device, open_intents, is_drawer_open
         self._lock = trio.Lock()
         self.night = device.night = reader_night(device.views, device.certificate)
-        self._on_change, self._on_closed_by_office = on_change, on_closed_by_office
+        self._on_change, self._on_closed_by_office, self._end_shift = on_change, on_closed_by_office, end_shift
+        self._last_step: Step | None = None
 
     async def close(self) -> RegisterReply:
         """Carry out the command `close`, or raise `LocalError`."""
         if self._is_drawer_open():
-            raise LocalError(_("count the drawer first, then close the night. Nothing was changed"))
+            raise LocalError(COUNT_FIRST)
         async with self._lock:
             await self._follow()
             closed = night_to_close(self._device.views, self._device.certificate)
@@ -104,23 +108,27 @@ class NightKeeper:
             raise LocalError(text.format(number=self.night.number))
         return notice_reply("opened", _("NIGHT OPEN"), night_text(self.night), **night_fields(self.night))
 
-    async def follow(self, show: Callable[[RegisterReply], None], announce: Callable[[RegisterReply], None]) -> None:
-        """Move on whenever the entries of other devices call for it. Run this as a background task.
+    async def follow(self, show: _Display, announce: _Display, is_busy: Callable[[], object] = bool) -> None:
+        """Move on whenever the entries of other devices call for it, unless `is_busy`. Run this as a background task.
 
-        A close goes to `show`. Other changes go to `announce`, which must not hide the result of a sale.
+        A close that ends the evening goes to `show`, and signs everyone out. Other changes may come during service, so
+        they go to `announce`, which must not hide the result of a sale.
         """
         views, seen = self._device.views, None
         if self.night != ReaderNight(1):
             announce(_night_reply(self.night))
         while True:
             pause_s = POLL_S
-            if seen != (seen := (views.closes.version, views.trust.version)):
+            if not is_busy() and seen != (seen := (views.closes.version, views.trust.version)):
                 await self._device.precedence.yield_to_tap()
                 async with self._lock:
                     began, before, step = trio.current_time(), self.night, await self._follow()
-                if step is not None and step.close is not None:
+                closed = None if step is None or step.confirms else step.close
+                if closed is not None and (self.night.is_closed or self.night.is_event_over):
                     await self._on_closed_by_office()
-                    show(_closed_reply(step.close, self.night, by_office=True))
+                    show(_closed_reply(closed, self.night, by_office=True))
+                elif closed is not None:
+                    announce(_closed_reply(closed, self.night))
                 elif self.night != before:
                     announce(
                         _night_reply(self.night, is_reopened=before.is_closed and before.number == self.night.number)
@@ -137,7 +145,11 @@ class NightKeeper:
         """Sign the step, if there is one. History that peers have returned can change the night without one."""
         device = self._device
         if (step := decide(device.views, device.certificate)) is not None:
-            await self._sign(step)
+            if step.close is not None and not step.confirms:
+                await self._end_shift()
+            if not step.confirms or step != self._last_step:  # A confirmation in a forked log has no effect.
+                await self._sign(step)
+            self._last_step = step
         before, self.night = self.night, reader_night(device.views, device.certificate)
         device.night = self.night
         if self.night.number != before.number:

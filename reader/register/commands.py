@@ -23,10 +23,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
+from mesh.errors import LocalError
 from mesh.limits import TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
 from mesh.messages import _
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import NONCE_BYTES
+from mesh.payments.entries.staff import NO_CASHIER
 from mesh.payments.entries.till import TillAction
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import Device
@@ -101,6 +103,14 @@ class Register:
     def payment_methods(self) -> frozenset[PaymentMethod]:
         """Return the methods that this register's bar takes."""
         return own_methods(self._device)
+
+    async def end_shift(self, cashier: int = NO_CASHIER, screen: str = CONSOLE) -> RegisterReply | None:
+        """Sign the Z report of a shift without cash. None if it is empty, needs a count or has an unfinished order."""
+        await self.drawer.follow_history()
+        try:
+            return await self._reports.close_day(None, cashier, screen)
+        except LocalError:  # The night closes regardless, and the next Z report covers this shift.
+            return None
 
     def handles(self, line: str) -> bool:
         return _REGISTER_COMMAND.match(line) is not None

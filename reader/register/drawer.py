@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import Final
 
 import trio
 
@@ -20,7 +21,7 @@ from mesh.limits import AMOUNT_MINOR_MAX, TOTAL_MINOR_MAX
 from mesh.messages import _
 from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
 from mesh.payments.entries.supplement import Supplement
-from mesh.payments.entries.till import TillAction, TillBody, decode_till
+from mesh.payments.entries.till import NOT_COUNTED, TillAction, TillBody, decode_till
 from mesh.payments.running.device import Device
 from mesh.payments.views.register.day import BusinessDay, business_days, days_of_shifts
 from mesh.payments.views.register.replay import replay_days
@@ -33,6 +34,8 @@ from reader.orders.giveaways import giveaway_drafts
 from reader.orders.saved_order import REGISTER_KEY, split_intent_rows
 from reader.register.own_sales import scan_own_entries, take_supplement
 from reader.register.state import RegisterState, SignIns, read_register_state
+
+COUNT_FIRST: Final = _("count the drawer first, then close the night. Nothing was changed")
 
 
 class RegisterError(LocalError):
@@ -78,17 +81,21 @@ class Drawer:
         before: Callable[[], Awaitable[object]] | None = None,
     ) -> None:
         """Record the opening float and start accepting cash. `before` runs only if the float is accepted."""
+        self._require_closed()
+        cashier, drafts = _authorise_float(await self.day(), authorise)
+        if before is not None:
+            await before()  # Outside the lock, because it may end the previous night's shift.
         async with self._lock:
-            if self.state.is_open:
-                text = _("the drawer is already open: add cash with 'put in 20'. Nothing was changed").vary(
-                    on_page="the drawer is already open: to add cash, touch Cash in. Nothing was changed"
-                )
-                raise RegisterError(text)
-            cashier, drafts = _authorise_float(await self.day(), authorise)
-            if before is not None:
-                await before()
+            self._require_closed()
             body = TillBody(TillAction.FLOAT, cashier, amount_minor)
             await self._append(body, replace(self.state, is_open=True), drafts)
+
+    def _require_closed(self) -> None:
+        if self.state.is_open:
+            text = _("the drawer is already open: add cash with 'put in 20'. Nothing was changed").vary(
+                on_page="the drawer is already open: to add cash, touch Cash in. Nothing was changed"
+            )
+            raise RegisterError(text)
 
     async def move(
         self, action: TillAction, amount_minor: int, note: str, authorise: Callable[[Amounts], Giveaway]
@@ -120,17 +127,20 @@ class Drawer:
         """Return the totals of Z report number `z`, or of the latest for None; None if there is no such report."""
         return await scan_own_entries(self._device, partial(_find_closed_day, z, self._device.history.money_logs()))
 
-    async def close(self, counted_minor: int, cashier: int) -> BusinessDay:
-        """Close the day with the counted cash and return its totals (the Z report)."""
+    async def close(self, counted_minor: int | None, cashier: int) -> BusinessDay:
+        """Close the day and return its totals (the Z report). Only a day without any cash needs no count."""
         async with self._lock:
             while True:
                 head = await self._device.with_pen(lambda writer: writer.head(Lane.MONEY))
                 version, day = self._device.history.version, await self.day()
-                body = TillBody(TillAction.CLOSE, cashier, counted_minor, closing=day.closing)
+                if counted_minor is None and (self.state.is_open or day.has_moved_cash):
+                    raise RegisterError(COUNT_FIRST)
+                amount_minor, note = (day.expected_minor, NOT_COUNTED) if counted_minor is None else (counted_minor, "")
+                body = TillBody(TillAction.CLOSE, cashier, amount_minor, note, day.closing)
                 if await self._device.with_pen(partial(self._close_if_unchanged, head, version, day, body)):
                     break
             self.state = replace(self.state, is_open=False)
-        day.drawer.counted_minor, day.closed_by = counted_minor, cashier
+        day.drawer.counted_minor, day.drawer.is_unused, day.closed_by = amount_minor, counted_minor is None, cashier
         day.closed_ms = self._device.surroundings.unix_ms()
         return day
 

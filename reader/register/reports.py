@@ -44,7 +44,7 @@ class RegisterReports:
     async def show_open_day(self) -> RegisterReply:
         return self._sheet_reply(await self._drawer.day(), await self._heading())
 
-    async def close_day(self, counted_minor: int, cashier: int, screen: str) -> RegisterReply:
+    async def close_day(self, counted_minor: int | None, cashier: int, screen: str) -> RegisterReply:
         """Close the day, show its Z report, and print it if there is a printer."""
         heading = await self._heading()  # First, so that no error can follow the close.
         day = await self._drawer.close(counted_minor, cashier)

@@ -1,4 +1,4 @@
-"""The commands `open` and `close`, and what `float` and `count` mean for the night."""
+"""The commands `open` and `close`, and what `float`, `count` and `sign in` mean for the night."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from reader.tap.machine import TapState
 from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge
 
 _VERBS: Final = {f"{verb}{noun}": verb for verb in (OPEN, CLOSE) for noun in ("", " night", " the night")}
+_CORRECTING: Final = _("finish or cancel the top-up correction first. Nothing was changed")
 
 
 class Keeper(Protocol):
@@ -49,8 +50,8 @@ class NightCommands:
 
     async def execute(self, line: str, screen: str) -> RegisterResult | None:
         """Execute a normalised line, as :meth:`Register.execute` does."""
-        if _VERBS.get(line) == CLOSE or line.split()[:1] == ["count"]:
-            self._refuse_during_correction()
+        if line.split()[:1] == ["count"] and _is_correcting(self._machine()):
+            raise RegisterError(_CORRECTING)
         if line in _VERBS:
             return await (self._close(screen) if _VERBS[line] == CLOSE else self._keeper.open_on_request())
         before, result = self._keeper.night.number, await self._register.execute(line, screen)
@@ -60,27 +61,27 @@ class NightCommands:
             case ["count", *_amount], RegisterReply() as reply:
                 await self._register.cashiers.sign_out_all(screen)
                 return await self._after_count(reply)
+            case ["sign", "in", *_pin] | ["signin", *_pin], RegisterReply() as reply if self._is_closed:
+                return _with_note(reply, night_text(self._keeper.night))
             case _:
                 return result
 
-    def _refuse_during_correction(self) -> None:
-        """A top-up can be corrected only within its own shift and night."""
-        if isinstance(phase := self._machine().phase, Armed) and phase.basket.corrects is not None:
-            raise RegisterError(_("finish or cancel the top-up correction first. Nothing was changed"))
+    @property
+    def _is_closed(self) -> bool:
+        return self._keeper.night.is_closed and not self._keeper.night.is_event_over
 
     async def _close(self, screen: str) -> RegisterReply:
-        """An order that nobody has paid for stays, because a close only covers recorded money."""
-        state = self._machine()
-        if isinstance(state.phase, AwaitingTerminal | ConfirmingCharge):
-            raise RegisterError(_("a card payment has no result yet: finish it, then close. Nothing was changed"))
-        if state.partial is not None and not state.partial.order.is_settled:
-            raise RegisterError(_("an order is partly paid: complete or cancel it, then close. Nothing was changed"))
+        if (obstacle := closing_obstacle(self._machine())) is not None:
+            raise RegisterError(obstacle)
+        report = await self._register.end_shift(self._register.cashiers.at(screen), screen)
         reply = await self._keeper.close()
         await self._register.cashiers.sign_out_all(screen)
         self._counted_night = 0
         if isinstance(self._machine().phase, Armed):
-            return _with_note(reply, _("An unpaid order is still waiting: cancel it if the guest has left."))
-        return reply
+            reply = _with_note(reply, _("An unpaid order is still waiting: cancel it if the guest has left."))
+        if report is None and (await self._register.drawer.day()).has_moved_cash:
+            reply = _with_note(reply, _("Count the drawer to get the Z report."))
+        return reply if report is None else _with_close(report, reply)
 
     def _after_float(self, reply: RegisterReply, night_before: int) -> RegisterReply:
         self._counted_night, night = 0, self._keeper.night
@@ -89,14 +90,33 @@ class NightCommands:
 
     async def _after_count(self, reply: RegisterReply) -> RegisterReply:
         if self._is_stall:
-            closed = await self._keeper.close()
-            panel = replace(reply.panel, staff=reply.panel.staff or closed.panel.staff)
-            return replace(reply, panel=panel, followed_by=closed)
+            return _with_close(reply, await self._keeper.close())
         night = self._keeper.night
         if night.is_event_over or night.is_closed:
             return reply
         self._counted_night = night.number
         return _with_note(reply, counted_text(night), separator="\n")
+
+
+def closing_obstacle(state: TapState) -> str | None:
+    """Return why the night cannot close now. An order that nobody has paid for is no reason: it records no money."""
+    if _is_correcting(state):
+        return _CORRECTING
+    if isinstance(state.phase, AwaitingTerminal | ConfirmingCharge):
+        return _("a card payment has no result yet: finish it, then close. Nothing was changed")
+    if state.partial is not None and not state.partial.order.is_settled:
+        return _("an order is partly paid: complete or cancel it, then close. Nothing was changed")
+    return None
+
+
+def _is_correcting(state: TapState) -> bool:
+    """A top-up can be corrected only within its own shift and night."""
+    return isinstance(state.phase, Armed) and state.phase.basket.corrects is not None
+
+
+def _with_close(report: RegisterReply, closed: RegisterReply) -> RegisterReply:
+    panel = replace(report.panel, staff=report.panel.staff or closed.panel.staff)
+    return replace(report, panel=panel, followed_by=closed)
 
 
 def _with_note(reply: RegisterReply, note: str, separator: str = " ") -> RegisterReply:

@@ -152,6 +152,7 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
                 "hint": translate(night.hint),
                 "step": night.step and (translate(night.step[0]), night.step[1]),
                 "opening": translate(night.opening),
+                "staying": translate(night.staying),
             },
             "sound": None if state.sound is None else state.sound.value,
             "last": translate(state.last),

@@ -32,10 +32,9 @@ def register_drawers(report: TakingsReport) -> Iterator[tuple[TillCash, Sequence
 
 
 def _has_drawer(shift: ShiftTotals) -> bool:
-    day, drawer, cash = shift.day, shift.day.drawer, shift.day.tenders[PaymentMethod.CASH]
-    amounts = (drawer.float_minor, drawer.top_ups_minor, drawer.paid_out_minor, drawer.put_in_minor, drawer.taken_out)
-    top_ups = day.card_top_ups_minor, day.ticket_top_ups_minor
-    return shift.signed is not None or any((*amounts, cash.in_minor, cash.back_minor, *top_ups))
+    day = shift.day
+    has_cash = shift.signed is not None or bool(day.drawer.float_minor) or day.has_moved_cash
+    return (has_cash and not day.drawer.is_unused) or any((day.card_top_ups_minor, day.ticket_top_ups_minor))
 
 
 def drawer_fields(report: TakingsReport) -> list[dict[str, object]]:

@@ -225,7 +225,9 @@ class BarNightReader:
         ]
         if not closes:
             return None
-        _, close = min(closes, key=lambda pair: pair[0])
+        number, last = min(closes, key=lambda pair: pair[0])
+        # A close that only confirms an earlier one must not change the statement.
+        close = next(one for at, one in reversed(closes) if (at, one.body.money) == (number, last.body.money))
         missing = count_missing(close.body, night, self.holdings.geneses, excerpts)
         return CloseReference(close.log_id.hex(), close.seq, close.id.hex(), missing)
 

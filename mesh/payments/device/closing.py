@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import KnownHead
@@ -18,6 +19,9 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import Close
 from mesh.payments.views.night.nights import find_nights, opened_night
 from mesh.payments.views.night.record import DeviceRecord
+
+CONFIRMATIONS_MAX: Final = 20
+"""After this many closes of one night, only staff can confirm it. A stolen key could otherwise use up the quota."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +47,8 @@ class Step:
 
     close: int | None = None
     enter: NightMark | None = None
+    confirms: tuple[bytes, ...] = ()
+    """If the close only repeats an earlier one, the logs with which others have reopened the night since."""
 
 
 def reader_night(views: DeviceViews, device: DeviceCertificate) -> ReaderNight:
@@ -56,24 +62,34 @@ def reader_night(views: DeviceViews, device: DeviceCertificate) -> ReaderNight:
 def follow_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
     """Return how a reader moves on by itself, after what it has heard; None if it stays.
 
-    It leaves a night that it has finished and that others have left. It has finished a night that it has closed, that
-    is archived or that a manager has signed for, and any night before its first entry. An archive alone only makes it
-    close, once: a last sale must not begin the next night.
+    It leaves a night that it has finished and that others have left. It has finished a night that it has closed once,
+    that is archived or that a manager has signed for, and any night before its first entry. An archive alone only
+    makes it close, once: a last sale must not begin the next night.
     """
     archived, first = _archived_night(views), views.closes.first_nights().get(device.serial, 1)
-    target = max(opened_night(views), archived, first, min((views.closes.last_night() or 0) + 1, NIGHTS_MAX))
+    opened = opened_night(views)
+    target = max(opened, archived, first, min((views.closes.last_night() or 0) + 1, NIGHTS_MAX))
     if target == 1 and not archived:
         return None
     own, close = _last_night(views, device)
+    record = DeviceRecord(views, device, ())
     if target <= own:
-        is_due = own == archived and close is None and not DeviceRecord(views, device, ()).has_closed(own)
-        return Step(close=own) if is_due else None
+        if own == archived and close is not None:
+            has_room = sum(one.night == own for one in record.closes) < CONFIRMATIONS_MAX
+            return _confirm_step(views, device, own) if has_room else None
+        return Step(close=own) if own == archived and not record.has_closed(own) else None
     enter = NightMark(NightEvent.ENTERED, target)
     if archived >= max(1, own):
         return Step(None if close is not None and own == archived else archived, enter)
     if close is not None or not own:
         return Step(None, enter)
-    return Step(own, enter) if _is_signed_off(views, device.serial, own) else None
+    is_early_sale = record.has_closed(own) and opened > own
+    return Step(own, enter) if is_early_sale or _is_signed_off(views, device.serial, own) else None
+
+
+def _confirm_step(views: DeviceViews, device: DeviceCertificate, night: int) -> Step | None:
+    part = next((one.part_of(device.serial) for one in find_nights(views) if one.number == night), None)
+    return None if part is None or part.is_confirmed else Step(close=night, confirms=part.reopenings)
 
 
 def open_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
@@ -99,7 +115,7 @@ def close_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
     """Return what `close` signs; None if another close would add nothing."""
     night, number = reader_night(views, device), night_to_close(views, device)
     if number == night.number:
-        return None if night.is_closed else Step(close=number)
+        return _confirm_step(views, device, number) if night.is_closed else Step(close=number)
     part = find_nights(views)[number - 1].part_of(device.serial)
     return None if part is None or part.close is not None else Step(close=number)
 
@@ -146,7 +162,7 @@ class StepWriter:
     ) -> None:
         self._step, self._unfinished = step, unfinished
         self._known = DeviceRecord(views, device, ()).known
-        self._seen = b"" if step.close is None else _newest_logs(views, device.serial)
+        self._seen = b"" if step.close is None else b"".join(step.confirms) + _newest_logs(views, device.serial)
 
     def drafts(self, earlier: Sequence[KnownHead], current: KnownHead | None) -> list[EntryDraft]:
         """Return the entries, given the heads of the device's finished logs and of its open money log."""

@@ -3,7 +3,7 @@
 ::
 
     CLOSE body     = [is_final, [[log_id(16), seq, id(32)], ...], was_selling, seen]
-    seen           = (serial suffix(8) || log prefix(8)) for each device
+    seen           = log_id(16) for each reopening, then (serial suffix(8) || log prefix(8)) for each device
     NIGHT_END body = [night, [[serial suffix(8), log prefix(0 or 8), is_closed], ...]]
     WRITE_OFF body = [serial, night, reason]
 """
@@ -44,7 +44,7 @@ class CloseBody:
     was_selling: bool
     """True if this process has recorded money since it started or last closed."""
     seen: bytes
-    """The newest money log of each other device that has closed before, as far as this one knows."""
+    """The reopenings that it confirms, and the newest money log of each other device that has closed before."""
 
     def encode(self) -> bytes:
         """Return the body, with as much of `seen` as fits into an entry."""

@@ -40,6 +40,8 @@ RULES_BARS: Final = 6
 """A device that reports this version follows :mod:`mesh.payments.views.config.bars`."""
 RULES_DEPOSIT_RETURNS: Final = 6
 """Lets a reader credit returned deposits (`Operation.DEPOSIT_RETURN`)."""
+RULES_NIGHTS: Final = 6
+"""Adds the rules of :mod:`mesh.payments.views.night.reopenings`, and renews caps with each night."""
 RULES_LATEST: Final = 6
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
 

@@ -22,6 +22,9 @@ from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TILL_NOTE_CHARS_
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
+NOT_COUNTED: Final = "not counted"
+"""The note of a close without a count, because no cash has moved. Its amount is that of the previous count."""
+
 
 class BadTill(PeerError):
     """Malformed TILL entry body."""

@@ -62,6 +62,8 @@ class BarDescription:
         match progress.state:
             case DeviceState.WRITTEN_OFF:
                 return self._written_off()
+            case state if state in OPEN_STATES and part.close is not None:
+                return self._unconfirmed()
             case DeviceState.RETIRED:
                 text = f"{self._name} is retired, but has not closed night {self.night}{self._at_least}."
                 if self.presence.awaits_courier:
@@ -109,6 +111,8 @@ class BarDescription:
             return "When it has stopped selling, close the night there again (type 'close')."
         if self._is_behind:
             return f"It is still in night {part.current_night}: type 'close' there, and again at the end of this night."
+        if not part.has_opened and part.current_night < self.night:  # Readers do not follow an earlier release's sale.
+            return f"If it is still in night {self.night - 1}, type 'open' there. Then close the night."
         return "When it has stopped selling, close the night there."
 
     @property
@@ -138,6 +142,17 @@ class BarDescription:
             return self._blocking("silent", text, advise("Check its power and its connection. ", self._close()))
         remedy = advise(f"Check its power, and close the night there. {self._fetch}. If it is lost, ", self._write_off)
         return self._blocking("silent", text, remedy)
+
+    def _unconfirmed(self) -> Problem:
+        text = (
+            f"{self._name} has not confirmed its close since another bar reopened night {self.night}. If nobody opened "
+            f"the next night, it may have sold more{self._at_least}."
+        )
+        if self.progress.state is DeviceState.ACTIVE:
+            close_for = self.remedies.close_for(self.progress.part.device, self.night)
+            return self._blocking("unconfirmed", text, advise("If it has synced, and still has not, ", close_for))
+        step = "Start it. Connect it, or send a courier there and back."
+        return self._blocking("unconfirmed", text, self._or_write_off(step, "it has sold nothing since"))
 
     def _lacking(self) -> Problem:
         state, missing = self.progress.state, self.progress.missing_entries

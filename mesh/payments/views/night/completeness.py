@@ -83,7 +83,7 @@ class _Gauge:
 
     def _state(self, night: Night, part: DeviceNight, *, is_doubted: bool) -> DeviceState:
         serial = part.device.serial
-        if part.close is not None or night.is_corrections:
+        if (part.close is not None and part.is_confirmed) or night.is_corrections:
             return DeviceState.CLOSED
         if serial in self._holdings.views.trust.revocations:
             return DeviceState.REVOKED
@@ -91,7 +91,7 @@ class _Gauge:
             return DeviceState.ACTIVE
         if serial in self._retired:
             return DeviceState.RETIRED
-        return DeviceState.SILENT if part.has_opened or is_doubted else DeviceState.NOT_OPENED
+        return DeviceState.SILENT if part.has_opened or is_doubted or part.close else DeviceState.NOT_OPENED
 
     def _is_written_off(self, night: Night, progress: DeviceProgress) -> bool:
         """A device that was lost for good is awaited again while it runs, except in the nights that it has left."""

@@ -24,6 +24,12 @@ class Close:
     heads: Mapping[bytes, int]
     time_ms: int
     by_manager: bool = False
+    seen: bytes = b""
+    """That field of a device's own CLOSE entry."""
+
+    def names(self, log_id: bytes) -> bool:
+        """Return True if this close confirms another device's reopening of the night."""
+        return log_id in self.heads or log_id in self.seen
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +62,16 @@ class DeviceNight:
     """False if it finished the previous night, and is not known to have done anything in this one."""
     numbers_nights: bool = True
     """False if it is known to run an earlier release."""
+    reopenings: tuple[bytes, ...] = ()
+    """The logs with which other devices have reopened this archived night, unless it has left that."""
+    is_confirmed: bool = True
+    """False until one of its closes names them all."""
+
+    @property
+    def last_log(self) -> bytes:
+        """Its newest log of this night, or empty. One with only a sign-in since its close may yet reopen the night."""
+        named = self.close.heads if self.close is not None and self.numbers_nights else self.spans
+        return [b"", *(log_id for log_id in self.spans if log_id in named)][-1]
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +94,7 @@ class Night:
     def end_body(self) -> NightEndBody:
         """Return the statement that ends this night with its present devices and logs."""
         rows = (
-            RosterRow(serial_suffix(part.device.serial), [b"", *part.spans][-1][:PREFIX_BYTES], bool(part.close))
+            RosterRow(serial_suffix(part.device.serial), part.last_log[:PREFIX_BYTES], bool(part.close))
             for part in self.devices
         )
         return NightEndBody(self.number, tuple(rows))

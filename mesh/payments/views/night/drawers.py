@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.kinds import Lane
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS, RULES_NIGHTS
 from mesh.payments.views.night.adjustments import NightAdjustment
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
@@ -35,7 +35,8 @@ class DrawerShift(NamedTuple):
 def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightIndex) -> Iterator[DrawerShift]:
     """Yield each counted shift of a register, and then the open one if it has a float or has moved cash.
 
-    While entries may be missing, a count is compared with the amount that the register itself expected.
+    While entries may be missing, a count is compared with the amount that the register itself expected. A shift
+    without any cash has no drawer.
     """
     name, serial = logs[0].genesis.certificate.name, str(logs[0].genesis.certificate.serial)
     expected_minor, used_in, is_whole = 0, set[int](), True
@@ -54,7 +55,8 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
                 if not is_whole or last_seq > holdings.held_seq(log.log_id):
                     expected_minor = signed_expected_minor
                 drawer = Drawer(name, serial, expected_minor, z, found_minor, found_minor - expected_minor)
-                yield DrawerShift(drawer, used_in or nights)
+                if used_in or drawer.difference_minor or holdings.views.money_rules() < RULES_NIGHTS:
+                    yield DrawerShift(drawer, used_in or nights)
             expected_minor, used_in = found_minor, set() if z else used_in | nights
     if used_in:
         yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in)

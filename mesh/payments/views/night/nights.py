@@ -14,10 +14,12 @@ from mesh.core.log_flags import stated_night
 from mesh.limits import NIGHTS_MAX
 from mesh.payments.entries.night import NightEndBody, serial_suffix
 from mesh.payments.entries.night_mark import NightEvent
+from mesh.payments.entries.rules import RULES_NIGHTS
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import WHOLE_LOG, DeviceNight, Night
 from mesh.payments.views.night.inferred import inferred_nights
 from mesh.payments.views.night.record import DeviceRecord, merge_heads
+from mesh.payments.views.night.reopenings import with_reopenings
 from mesh.payments.views.night.unnumbered import UnnumberedHistory
 
 _BETWEEN_NIGHTS_MS: Final = 4 * 3_600_000
@@ -43,6 +45,9 @@ def find_nights(views: DeviceViews) -> list[Night]:
     total = newest if last is None else last + 1
     devices = [_DeviceNights(views, record, unnumbered, newest, total) for record in records]
     nights = [_night(number, devices, archives.get(number, ()), first) for number in range(1, (last or newest) + 1)]
+    if views.money_rules() >= RULES_NIGHTS:
+        by_serial = {record.device.serial: record for record in records}
+        nights = [with_reopenings(one, archives[one.number], by_serial) if one.is_ended else one for one in nights]
     if last is not None and (late := tuple(one.part(total) for one in devices if one.spans[total])):
         nights.append(Night(total, late, total in archives, is_corrections=True))
     return nights

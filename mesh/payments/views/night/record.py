@@ -25,7 +25,7 @@ def merge_heads(heads: Iterable[tuple[bytes, int]]) -> dict[bytes, int]:
 
 
 def close_from(entry: Signed[CloseBody], night: int) -> Close:
-    return Close(night, {head.log_id: head.seq for head in entry.body.money}, entry.time_ms)
+    return Close(night, {head.log_id: head.seq for head in entry.body.money}, entry.time_ms, seen=entry.body.seen)
 
 
 class DeviceRecord:

@@ -36,6 +36,8 @@ def draft_sign_off(
         heads[log_id] = max(heads[log_id], views.receipts.safe_seq(log_id))
     if sign_off_type is SignOffType.LOST:
         heads |= record.control_heads()
+    elif (part := nights[night - 1].part_of(device.serial)) is not None:
+        heads |= dict.fromkeys(part.reopenings, 0)
     return SignOff(sign_off_type, device.serial, night, dict(islice(heads.items(), KNOWN_HEADS_MAX)), reason)
 
 

@@ -22,7 +22,7 @@ from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import DiscountReason, LineKind, decode_sale
 from mesh.payments.entries.tap_body import decode_tap
-from mesh.payments.entries.till import ClosingTotals, TillAction, TillBody
+from mesh.payments.entries.till import NOT_COUNTED, ClosingTotals, TillAction, TillBody
 from mesh.payments.views.sales.journal import Journal, JournalRecord, fields_of, post_shifts
 from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount
 from mesh.payments.views.sales.totals import SalesTotal, Tally, sum_lines, tally
@@ -104,6 +104,8 @@ class DrawerTotals:
     """The net cash that moved before the float was counted, and that the float therefore contains."""
     sales_before_float_minor: int = 0
     """The part of that which is neither top-ups nor payouts."""
+    is_unused: bool = False
+    """True if the day ended without a count, because no cash had moved."""
 
     @property
     def opening_difference_minor(self) -> int | None:
@@ -157,7 +159,7 @@ class BusinessDay:
 
     @property
     def is_closed(self) -> bool:
-        """True once the drawer has been counted."""
+        """True once it has a Z report."""
         return self.drawer.counted_minor is not None
 
     @property
@@ -188,6 +190,12 @@ class BusinessDay:
         drawer, cash = self.drawer, self.tenders[PaymentMethod.CASH]
         given_out = cash.back_minor + drawer.paid_out_minor + sum(amount for amount, _ in drawer.taken_out)
         return cash.in_minor + drawer.top_ups_minor + drawer.put_in_minor + drawer.rounding_minor - given_out
+
+    @property
+    def has_moved_cash(self) -> bool:
+        drawer, cash = self.drawer, self.tenders[PaymentMethod.CASH]
+        moved = (drawer.top_ups_minor, drawer.paid_out_minor, drawer.put_in_minor, drawer.taken_out)
+        return any((*moved, cash.in_minor, cash.back_minor))
 
     @property
     def expected_minor(self) -> int:
@@ -391,5 +399,5 @@ def _add_till(day: BusinessDay, till: TillBody, time_ms: int) -> None:
     elif till.what is TillAction.TAKE_OUT:
         drawer.taken_out.append((till.amount_minor, till.note))
     elif till.what is TillAction.CLOSE:
-        drawer.counted_minor = till.amount_minor
+        drawer.counted_minor, drawer.is_unused = till.amount_minor, till.note == NOT_COUNTED
         day.closed_ms, day.closed_by = time_ms, till.cashier

@@ -184,6 +184,8 @@ class _Sections:
 
     def drawer(self) -> Iterator[ReportRow]:
         drawer, cash = self.day.drawer, self.day.tenders[PaymentMethod.CASH]
+        if drawer.is_unused:
+            return
         yield self._text(_("CASH DRAWER"))
         yield self._amount(_("Float"), drawer.float_minor)
         yield from self._amounts(

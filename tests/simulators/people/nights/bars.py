@@ -40,17 +40,16 @@ class Bar(Station):
         self._take(closing.close_step(self.views, self.certificate))
         return Closed(night)
 
-    def open_night(self) -> None:
-        if not closing.reader_night(self.views, self.certificate).is_event_over:
-            self._take(closing.open_step(self.views, self.certificate))
+    def open_night(self) -> Closed | None:
+        """Type `open`, which also closes an archived night."""
+        is_over = closing.reader_night(self.views, self.certificate).is_event_over
+        return None if is_over else self._take(closing.open_step(self.views, self.certificate))
 
     def follow(self) -> Closed | None:
         """Act on the entries that have arrived."""
-        step = closing.follow_step(self.views, self.certificate)
-        self._take(step)
-        return None if step is None or step.close is None else Closed(step.close)
+        return self._take(closing.follow_step(self.views, self.certificate))
 
-    def _take(self, step: closing.Step | None) -> None:
+    def _take(self, step: closing.Step | None) -> Closed | None:
         logs = self.process.logs
         if step is not None:
             writer = closing.StepWriter(
@@ -59,6 +58,7 @@ class Bar(Station):
             self.append_all(writer.drafts(logs.earlier, self.head(Lane.MONEY)))
             self.finish(Lane.MONEY)
         logs.enter_night(closing.reader_night(self.views, self.certificate).number)
+        return None if step is None or step.close is None else Closed(step.close)
 
     def recover(self) -> None:
         """Make further money follow the device's own logs that peers have returned."""
@@ -96,8 +96,8 @@ class BarWithoutClose(Bar):
     def close_night(self) -> Closed | None:
         return None
 
-    def open_night(self) -> None:
-        pass
+    def open_night(self) -> Closed | None:
+        return None
 
     def recover(self) -> None:
         pass

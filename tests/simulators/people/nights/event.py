@@ -151,6 +151,11 @@ class Event:
         self._mistake()
         reader.opened_in = self.diary.evening
 
+    def nobody_opens(self, step: Step) -> None:
+        self._mistake()
+        for reader in self._bars:
+            reader.opened_in = self.diary.evening
+
     @_at_reader
     def forget_to_close(self, reader: Reader, choice: int) -> None:
         self._mistake()

@@ -76,6 +76,8 @@ class Operator:
             site.start(reader)
             site.sync()
         elif is_at_hand and _CLOSE.search(advice) and (command is None or self._can_close(reader, night)):
+            if "type 'open'" in advice and reader.bar.shown_night() == night - 1:
+                site.open_night(reader)
             closed = site.close_night(reader)
             if closed is not None and (closed.night or 0) > night:
                 site.fail(NightAssertion.REMEDIES_WORK, f"a remedy for night {night} closes night {closed.night}")

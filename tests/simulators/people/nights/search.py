@@ -51,6 +51,8 @@ AFTER_CLOSING: Final[_Themes] = {
     "office": ("write_off", "write_off connect", "close_for", "archive_incomplete", "end_event", "end_event sell"),
 }
 """Episodes of `Event` actions, at one bar unless `@B` names another. Each seed leaves out some themes."""
+UNOPENED: Final = ("move sell sell@B", "sell move@B sell@B", "sell close move@B sell@B", "sell open@B sell", "sell")
+"""How an evening begins on which nobody opens the night."""
 EPISODES: Final = ((AFTERNOON, 0, 2, "open_bars"), (EVENING, 1, 4, "close_bars"), (AFTER_CLOSING, 0, 3, "ask"))
 """The parts of a day: their themes, the least and most episodes, and the step that ends them."""
 
@@ -72,14 +74,22 @@ def draw_history(seed: int) -> History:
     has_spare = len(releases) < 3 and rng.random() < 0.3
     themes = {"routine", *(name for name in EVENING if rng.random() < 0.45)}
     steps: list[Step] = []
+    habits = random.Random(f"habits {seed}")
     for _ in range(rng.choice((1, 2, 2, 2, 3))):
-        steps += [Step("next_evening")] * bool(steps)
+        steps += _draw_steps(habits, _draw_morning(habits) if steps else "")
         for part, least, most, last in EPISODES:
             episodes = [one for name, theme in part.items() if name in themes for one in theme]
             for episode in (*rng.choices(episodes, k=rng.randint(least, most)), last):
                 steps += _draw_steps(rng, episode)
         steps += _draw_steps(rng, "follow_remedies" * (rng.random() < 0.3))
     return History(seed, releases, has_spare, (*steps, Step("finish", choice=rng.randrange(2))))
+
+
+def _draw_morning(rng: random.Random) -> str:
+    """Before one evening in three, all staff forget to open the night. Most such nights are archived."""
+    if rng.random() < 2 / 3:
+        return "next_evening"
+    return f"{'follow_remedies archive' * (rng.random() < 0.8)} next_evening nobody_opens {rng.choice(UNOPENED)} ask"
 
 
 def _draw_steps(rng: random.Random, episode: str) -> Iterator[Step]:

@@ -136,15 +136,29 @@ class Site(Network):
                 self.story.append(f"  {reader.name} closes {_night(closed.night)} by itself")
                 self._check_is_ordered(reader, closed)
                 self._note_close(reader, closed, before)
-            if (night := reader.bar.shown_night()) and night > self.diary.reachable_night:
-                self.fail(NightAssertion.COMPLETE_IS_TRUE, f"{reader.name} is in night {night}, which nobody opened")
+            if (night := reader.bar.shown_night()) is not None:
+                self._note_move(reader, night, before)
+                self._check_night(reader, night)
+
+    def _note_move(self, reader: Reader, night: int, before: Record) -> None:
+        if self.last_record != before:
+            reader.life.moves.append((self.diary.act(self.last_record), night))
+
+    def _check_night(self, reader: Reader, night: int) -> None:
+        if night > self.diary.reachable_night:
+            self.fail(NightAssertion.COMPLETE_IS_TRUE, f"{reader.name} is in night {night}, which nobody opened")
+        heard = holder(reader.bar)
+        for life, act, opened in self.diary.openings:
+            is_trusted = not (life.is_revoked(heard) or reader.life.is_revoked(heard))
+            if opened > night and heard(act.record) and is_trusted and reader.life.has_closed(night, heard):
+                self.fail(NightAssertion.FIGURES_ADD_UP, f"{reader.name} does not follow {life.name} to night {opened}")
 
     def _check_is_ordered(self, reader: Reader, closed: Closed) -> None:
-        """Only a person closes, if need be through an archive or a signature at the office."""
+        """Only a person closes: at the reader, through an archive, or with a signature at the office."""
         life, heard = reader.life, holder(reader.bar)
         orders = [(one.act, one.night) for one in self.diary.archives]
         orders += [(one.act, one.night) for one in life.write_offs]
-        orders += [(one.act, one.night or 0) for one in life.closes if one.by_manager]
+        orders += [(one.act, one.night or 0) for one in life.closes]
         if not any(heard(act.record) and night >= (closed.night or 0) for act, night in orders):
             self.fail(NightAssertion.COMPLETE_IS_TRUE, f"{reader.name} closes a night that no person has closed")
 
@@ -172,11 +186,16 @@ class Site(Network):
             self.stations.remove(reader.bar)
 
     def open_night(self, reader: Reader) -> None:
-        reader.bar.open_night()
+        before = self.last_record
+        if (closed := reader.bar.open_night()) is not None:
+            self._note_close(reader, closed, before)
         night = reader.bar.shown_night()
         self.story.append(f"{reader.name}: open; the screen shows {_night(night)}")
         if night is not None:
             self.diary.begin(night)
+            self._note_move(reader, night, before)
+            if self.last_record != before:
+                self.diary.openings.append((reader.life, self.diary.act(self.last_record), night))
         self.sync()
 
     def close_night(self, reader: Reader) -> Closed | None:

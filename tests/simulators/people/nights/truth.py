@@ -13,6 +13,9 @@ evening* if, in that evening or a later one:
 
 A close vouches for every sale of the device that was stored where it was signed, so not for one that a restore had
 destroyed. An observer answers for each close of the night that it has heard of.
+
+A sale at a closed or written-off device after its night's archive may be a new evening's. An observer that has heard of it must also
+have heard from every other device since, or of a manager's decision about that one.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum
 from itertools import count
+from math import inf
 from typing import TypeAlias
 
 from tests.simulators.people.truth import euros
@@ -88,6 +92,8 @@ class Life:
     closes: list[Close] = field(default_factory=list)
     write_offs: list[WriteOff] = field(default_factory=list)
     signs_of_life: list[Act] = field(default_factory=list)
+    moves: list[tuple[Act, int]] = field(default_factory=list)
+    """Each time that its screen changed to another night."""
     revocation: Close | None = None
     """This vouches for the sales within the cutoff, and gives up the others."""
 
@@ -102,6 +108,18 @@ class Life:
         """Return True if somebody has signed for the device since the sale."""
         is_closed = any(heard(one.act.record) and one.act.moment > sale.act.moment for one in self.closes)
         return is_closed or self.is_revoked(heard) or self.is_given_up(sale, heard)
+
+    def has_closed(self, night: int, heard: Holder, before: float = inf) -> bool:
+        own = (one.act for one in self.closes if one.night == night and not one.by_manager)
+        return any(heard(act.record) and act.moment < before for act in own)
+
+    def is_accounted_for(self, night: int, since: Act, heard: Holder) -> bool:
+        """Return True if it was closed after an act, has left the night, or is given up."""
+        acts = [one.act for one in self.closes if one.act.moment > since.moment or (one.night or 0) > night]
+        acts += [act for act, number in self.moves if number > night]
+        acts += [sale.act for sale in self.sales if (sale.night or sale.act.evening) > night]
+        acts += [one.act for one in self.write_offs if one.is_for_good or one.act.moment > since.moment]
+        return self.is_revoked(heard) or any(heard(act.record) for act in acts)
 
     def has_returned(self, write_off: WriteOff, heard: Holder) -> bool:
         return any(one.moment > write_off.act.moment and heard(one.record) for one in self.signs_of_life)
@@ -120,6 +138,8 @@ class Diary:
         self.evening = 1
         self.lives: list[Life] = []
         self.archives: list[Archive] = []
+        self.openings: list[tuple[Life, Act, int]] = []
+        """Each time that staff opened a night."""
         self.event_ends: list[tuple[Act, int]] = []
         """Each decision to end the event, with the last night."""
         self.is_routine = True
@@ -155,14 +175,29 @@ class Diary:
     def objections(self, night: int, heard: Holder, ledger: Holder) -> Iterator[str]:
         """Yield the reasons why an observer must not call a night complete."""
         archives = [one for one in self.archives if one.night == night and heard(one.act.record)]
+        reopenings = list(self._reopenings(archives, heard))
         for life in self.lives:
             if not heard(life.enrolment) or any(life not in archive.devices for archive in archives):
                 continue
             if (due := self._due_sales(life, night, heard)) is None:
                 yield f"nobody has closed {life.name} for evening {self._evenings.get(night, 'to come')}"
+            for seller, sale in reopenings:
+                if seller is not life and not life.is_accounted_for(night, sale.act, heard):
+                    yield f"it has not heard from {life.name} since {seller.name}'s {sale}, after the archive"
             for sale in sorted(due or (), key=lambda sale: sale.act.moment):
                 if not ledger(sale.act.record) and not life.is_given_up(sale, heard):
                     yield f"the ledger lacks {life.name}'s {sale}"
+
+    def _reopenings(self, archives: list[Archive], heard: Holder) -> Iterator[tuple[Life, Sale]]:
+        for life, sale in self.stored_sales(heard):
+            is_late = any(one.night == sale.night and one.act.moment < sale.act.moment for one in archives)
+            unused = (one.act for one in life.write_offs if one.night == sale.night and not one.is_for_good)
+            is_spare = life.sales[0].act.evening > (sale.night or 0) and any(
+                heard(act.record) and act.moment < life.sales[0].act.moment for act in unused
+            )
+            is_closed = is_spare or life.has_closed(sale.night or 0, heard, sale.act.moment)
+            if is_late and is_closed and not life.is_revoked(heard):
+                yield life, sale
 
     def _due_sales(self, life: Life, night: int, heard: Holder) -> frozenset[Sale] | None:
         """Return the sales that the closes of a night vouch for; None if nobody has signed for the device."""

@@ -13,8 +13,9 @@ from tests.support.inline_threads import run_inline
 
 
 def keep_night(device):
+    nothing = trio.lowlevel.checkpoint
     return night.NightKeeper(
-        device, list, lambda: False, on_change=lambda: None, on_closed_by_office=trio.lowlevel.checkpoint
+        device, list, lambda: False, on_change=lambda: None, on_closed_by_office=nothing, end_shift=nothing
     )
 
 
