@@ -56,6 +56,16 @@ export class Closing {
     ], { wide: true });
   }
 
+  // After a sign-in at a closed register, only staff know whether this is a last sale or a new evening.
+  askWhichNight() {
+    const { app } = this, { desk } = app, { opening, staying } = app.state.night;
+    if (!opening) return;
+    desk.menu(TEXTS.closing.whichNight, () => [
+      { name: opening, act: () => { desk.close(); app.do("open"); } },
+      { name: staying, act: () => { desk.close(); app.dismiss(); } },
+    ], { wide: true });
+  }
+
   // Called when the selling view returns.
   end() {
     this.isCounted = false;

@@ -40,10 +40,11 @@ export function more(app) {
     ...(can("sale") && app.orderCommand === "topup" ? [
       entry(menu.sale, withCashier(() => desk.ask(TEXTS.ask.amount, "amount", TEXTS.pay, (value) => submitAmount(menu.sale, "sale", value)))),
     ] : []),
-    entry(menu.drawer, withCashier(() => desk.menu(menu.drawer, drawer))),
+    hasDrawer() ? entry(menu.drawer, withCashier(() => desk.menu(menu.drawer, drawer))) : night(),
     entry(menu.report, commandAction(app, "report")),
     ...(can("refund") ? [entry(menu.wristbands, withCashier(() => desk.menu(menu.wristbands, wristbands)))] : []),
     entry(menu.screen, () => desk.menu(menu.screen, screen)),
+    ...(hasDrawer() ? [] : printZ()),
     ...(app.about.tablets ? [entry(menu.tablets, () => tablets(app))] : []),
     ...(app.about.has_staff ? [entry(menu.signIn, () => signIn(app))] : []),
     ...(app.about.cashier ? [entry(menu.signOut(app.about.cashier), commandAction(app, "sign out"))] : []),
@@ -64,14 +65,20 @@ export function more(app) {
     act: () => { desk.close(); app.setDiscount(reason); },
   }));
 
-  const drawer = () => (app.about.takes.includes("cash") ? [
-    entry(TEXTS.drawer.putIn, amount(TEXTS.ask.putIn, TEXTS.ok, "put in")),
+  const hasDrawer = () => app.about.takes_cash || app.about.has_open_drawer;
+  const night = () => entry(app.state.night.opening || TEXTS.closeNight, withCashier(commandAction(app, app.state.night.opening ? "open" : "close")));
+  const printZ = () => (app.about.prints ? [entry(TEXTS.drawer.printZ, commandAction(app, "print z"))] : []);
+  const count = entry(TEXTS.drawer.count, () => app.closing.count());
+
+  const drawer = () => (app.about.has_open_drawer ? [
+    ...(app.about.takes_cash ? [entry(TEXTS.drawer.putIn, amount(TEXTS.ask.putIn, TEXTS.ok, "put in"))] : []),
     entry(TEXTS.drawer.takeOut, amount(TEXTS.ask.takeOut, TEXTS.ok, "take out")),
-    entry(TEXTS.drawer.count, () => app.closing.count()),
+    count,
   ] : [
     entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float")),
-    ...(app.about.prints ? [entry(TEXTS.drawer.printZ, commandAction(app, "print z"))] : []),
-    app.state.night.opening ? entry(app.state.night.opening, commandAction(app, "open")) : entry(TEXTS.closeNight, commandAction(app, "close")),
+    ...printZ(),
+    night(),
+    ...(can("topup") ? [count] : []), // A till takes cash even without a float.
   ]);
 
   const wristbands = () => [

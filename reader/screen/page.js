@@ -148,6 +148,7 @@ class App {
   onSignedIn() {
     this.signIns += 1;
     this.about.needs_sign_in = false;
+    this.closing.askWhichNight();
   }
 
   onOutcomes(outcomes) {

@@ -130,6 +130,7 @@ export const TEXTS = {
   closing: {
     next: _("Continue"),
     ask: _("Shift ended. If it was the last one tonight, close the night."),
+    whichNight: _("Which night is it?"),
     stayOpen: _("Keep the night open"),
     print: _("Print Z report"),
   },

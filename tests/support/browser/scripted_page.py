@@ -137,7 +137,9 @@ def still_page(
     catalogue = Catalogue(tuple(products), digest=b"\1" * 32) if products else None
     name = "" if catalogue is None else catalogue.digest.hex()[:16]
     may = (Choice.SALE, Choice.TOP_UP, Choice.REFUND, Choice.PAYOUT, Choice.CORRECT, Choice.ISSUE, Choice.REISSUE)
-    about = about or RegisterInfo("Forest bar", 22 * 60 + 47, False, 41250, "", False, may, ("cash", "card"), list=name)
+    about = about or RegisterInfo(
+        "Forest bar", 22 * 60 + 47, False, 41250, "", False, may, ("cash", "card"), list=name, has_open_drawer=True
+    )
     answers = {
         "/about": encode_about(about),
         "/prices": encode_prices(catalogue, often),

@@ -6,6 +6,7 @@ from mesh.payments.device.closing import StepWriter, archive_drafts, close_step,
 from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
 from mesh.payments.entries.night_mark import NightMark, SignOffType
+from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.completeness import measure_nights
 from mesh.payments.views.night.nights import find_nights
@@ -50,6 +51,10 @@ class Event:
         self.venue, self.logs, self.clock_ms, self.step_ms = Venue(), [], NOON_MS, step_ms
         self.office = self.open(self.venue.device("office", Role.MANAGER), Lane.CONTROL, [])
         self.office.append(Kind.DEVICE, self.venue.device("ledger", Role.SETTLEMENT).certificate.der)
+
+    def configure(self, rules):
+        fields = ConfigFields("Field", "EUR", 2, ("main",), 5000, self.venue.root.venue_id[:4], bytes(16), rules=rules)
+        self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, fields))
 
     def open(self, device, lane, known, **options):
         self.clock_ms += self.step_ms
