@@ -85,8 +85,8 @@ LIMITS: Final = (
     _cap(
         "till_top_ups",
         "--till-top-ups",
-        "Till top-ups per period",
-        "Maximum total of top-ups per till and period (day).",
+        "Till top-ups per night",
+        "Maximum total of top-ups per till and night.",
     ),
     _cap(
         "credit",
@@ -98,8 +98,8 @@ LIMITS: Final = (
     _cap(
         "till_payouts",
         "--till-payouts",
-        "Till payouts per period",
-        "Maximum total of payouts per till and period (day).",
+        "Till payouts per night",
+        "Maximum total of payouts per till and night.",
     ),
     _cap(
         "bar_returns",

@@ -135,13 +135,20 @@ def test_staff_who_forget_to_open(tmp_path, stack):
     assert z_reports(b) == [(1, 100), (2, 4000), (3, 200), (4, 2000)]
 
 
-def test_cash_is_never_counted_by_itself(tmp_path, stack):
+def test_till_needs_a_count_and_gets_a_new_cap_each_night(tmp_path, stack):
     office = create_office(tmp_path / "event")
-    till = Reader(enrol(office, "Till", "till"), stack)
-    load_bootstrap_bundle(office, till.directory)
-    till.start()
+    run_ok(TAPMESH, "venue", "limits", "--venue", office, "--till-top-ups", "20")
+    till, bar = Reader(enrol(office, "Till", "till"), stack), Reader(enrol(office, "Bar", "reader"), stack)
+    load_bootstrap_bundle(office, till.directory, bar.directory)
+    bar.start(peer_option(till.start()), nfc=False)
     assert till.tap("topup 20")["event"] == "green"
     till.request("close", "closed")
     assert z_reports(till) == []
     assert "drawer_not_counted" in {problem["code"] for problem in night_report(till)["problems"]}
     assert till.request("count 20", "report")["drawer"]["difference_minor"] == 0
+
+    assert till.request("float 20", "drawer")["night"] == 2
+    assert "top-up limit" in till.request("topup 20", "refused", "red")["reason"]
+    bar.request("close", "closed")
+    eventually(lambda: any(one["state"] == "closed" for one in night_report(till)["devices"]))
+    assert till.tap("topup 20")["event"] == "green"

@@ -24,7 +24,7 @@ from mesh.payments.formats.currency import Currency, currency_of
     "--venue", type=DIRECTORY, callback=track_venue, help="Event directory [default: found here, or the last one used]."
 )
 @setting_options(*LIMITS)
-@click.option("--next-period", is_flag=True, help="Start the next period now, for example on the second day.")
+@click.option("--next-period", is_flag=True, help="Start the next period, which renews the caps now.")
 @click.option("--suggest", "suggests", is_flag=True, help="Suggest limits from expected spending; changes nothing.")
 @click.option("--spend", default="30", show_default=True, help="With --suggest: daily spend per guest.")
 @click.option("--sale", default="8", show_default=True, help="With --suggest: average sale amount.")
@@ -36,7 +36,7 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
 
     Offline limits cap what a wristband can spend until its taps are settled. Above a limit, the reader asks the
     settlement service for approval, and declines the tap if there is no response. Till caps on top-ups and payouts
-    always apply, and a till that exceeds them is reported. A period is normally one day: see --next-period.
+    always apply, and a till that exceeds them is reported. Their totals start again with each night.
 
     \b
     Examples:

@@ -25,7 +25,7 @@ from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.state import load_office
 from mesh.office.tickets.exposure import ticket_exposure
 from mesh.office.venue import read_config
-from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.entries.rules import RULES_LATEST, RULES_NIGHTS
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import missing_seller_warning
 from mesh.payments.views.config.setting_types import Setting
@@ -44,11 +44,12 @@ def settings(visit: Visit) -> Page:
     with visit.replica() as replica:
         config, tickets = replica.config, ticket_exposure(replica.holdings.views)
         preview = list(preview_rules(replica.holdings))
-    keys = KeySettings.of(config)
+    keys, has_periods = KeySettings.of(config), config.rules < RULES_NIGHTS
     return Page(
         "settings.html",
         config=config,
-        fields=_fields,
+        fields=lambda form: {name: one for name, one in _fields(form).items() if has_periods or name != "periods"},
+        has_periods=has_periods,
         inputs=partial(_inputs, config),
         describe=describe_value,
         exposure=venue_exposure(visit.venue, config, tickets),

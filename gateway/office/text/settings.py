@@ -10,7 +10,7 @@ from mesh.core.text import format_count
 from mesh.office.limits import LIMITS, RATE
 from mesh.office.planning.plan import format_length
 from mesh.office.seller import vat_number_warning
-from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.entries.rules import RULES_LATEST, RULES_NIGHTS
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import missing_seller_warning, seller_lines
@@ -86,5 +86,6 @@ def limit_lines(config: VenueConfig) -> Iterator[str]:
         note = "(default)" if getattr(config.stated, limit.key) is None else ""
         rows.append((limit.label, format_value(limit, config), note, limit.option))
     yield from format_table(rows, "<><")
-    yield f"Current period: {config.limits.period}. Start a new one each day with 'tapmesh venue limits --next-period'."
+    renewal = "Caps renew with each night, and" if config.rules >= RULES_NIGHTS else "Renew the caps each day"
+    yield f"Current period: {config.limits.period}. {renewal} with 'tapmesh venue limits --next-period'."
     yield from chip_limit_lines(config)

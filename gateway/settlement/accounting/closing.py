@@ -11,28 +11,29 @@ from gateway.settlement.accounting.results import PostedLoss, PostedReimbursemen
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.core.log_flags import stated_night
 from mesh.payments.entries.tap_body import DEPOSIT_RETURN_START, decode_taps
 from mesh.payments.entries.tap_validation import validate_taps
 from mesh.payments.views.register.voucher_number import group_digits
 from mesh.payments.views.register.vouchers import VOUCHER_TENDER_PREFIX, Redemption, VouchersView
 from mesh.payments.views.wristbands.account import index_by_record_read, walk_branch
-from mesh.payments.views.wristbands.caps import CapViolation, TillTotalsView
+from mesh.payments.views.wristbands.caps import CapViolation, Renewals, TillTotalsView
 from mesh.payments.views.wristbands.losses import LossReason, explain_losses, untrusted_top_ups_minor
 
 
-def exceeded_caps(rows: LedgerRows, logs: LedgerLogs) -> list[CapViolation]:
+def exceeded_caps(rows: LedgerRows, logs: LedgerLogs, renewals: Renewals) -> list[CapViolation]:
     """Return the caps that tills and readers exceeded. Empty without a venue configuration."""
     config = logs.document.document()
     if config is None:
         return []
-    cash = TillTotalsView()
+    cash = TillTotalsView(renewals=renewals)
     for log in logs.by_id.values():
         if log.lane is Lane.MONEY and log.certificate.roles & SELLING:
             is_till, stored = Role.TILL in log.certificate.roles, rows.entries(log.number)
             entries = [decode_entry(data) for _, data in stored if is_till or DEPOSIT_RETURN_START.search(data)]
             taps = [entry for entry in entries if entry.kind == Kind.TAP]
             decoded = decode_taps([entry.body for entry in taps])
-            cash.open_log(log.log_id, log.certificate)
+            cash.open_log(log.log_id, log.certificate, stated_night(log.genesis))
             cash.fold(log.log_id, [entry.id for entry in taps], decoded, validate_taps(decoded, log.context.author))
     return cash.beyond(config.caps, config.limits.period)
 

@@ -270,7 +270,9 @@ class LedgerReports:
 
     def beyond_caps(self) -> list[CapViolation]:
         """Return the top-up and payout caps that devices exceeded."""
-        return closing.exceeded_caps(self._rows, self._logs)
+        holdings = self.holdings()
+        holdings.fold_closes()
+        return closing.exceeded_caps(self._rows, self._logs, holdings.views.renewals.count)
 
     def holdings(self, tables: Tables | None = None) -> LedgerHoldings:
         """Return the logs as the input of the night report. `tables` may come from a checkpoint."""

@@ -114,8 +114,8 @@ def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currenc
             "Top-ups from a stolen till can be paid out at any time, at most "
             f"{currency.format(stolen.payout_minor(CashSource.TILL))} in one tap. A till pays out other forged "
             f"balances only while it is offline, at most {currency.format(stolen.payout_minor(CashSource.OTHER))}. No "
-            f"till pays out more than {currency.format(stolen.caps.till_payouts_minor)} in a period. A till that tops "
-            f"up more than {currency.format(stolen.caps.till_top_ups_minor)} in a period is flagged."
+            f"till pays out more than {currency.format(stolen.caps.till_payouts_minor)} in a night. A till that tops "
+            f"up more than {currency.format(stolen.caps.till_top_ups_minor)} in a night is flagged."
         ),
         *([of_returns] if stolen.returns_minor else []),
         (

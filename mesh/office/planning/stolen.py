@@ -7,7 +7,7 @@ one exceed its account by the offline ceiling. Only the amount per tap and the b
     taps      = readers x (peak sales per minute x minutes until revocation + 1)
     sales     = taps x per tap
 
-Tills (top-up stations) also pay out forged balances in cash, at the same rate, up to their cap per venue period::
+Tills (top-up stations) also pay out forged balances in cash, at the same rate, up to their cap per night::
 
     payout    = payout cap                          if a stolen till topped up the wristband
                 min(payout cap, offline ceiling)    if another stolen device wrote the balance

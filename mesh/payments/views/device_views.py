@@ -16,6 +16,7 @@ from mesh.core.bundle_key import may_hold_card_key
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.core.log_flags import stated_night
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
@@ -34,6 +35,7 @@ from mesh.payments.views.membership.bundle_keys import BundleKeysView
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.membership.returns import DeviceReturnsView
 from mesh.payments.views.membership.rules_version import RulesView
+from mesh.payments.views.monitoring.cap_renewals import CapRenewals
 from mesh.payments.views.monitoring.closes import NIGHT_KINDS, ClosesView, Signed
 from mesh.payments.views.monitoring.confirmations import ConfirmationsView
 from mesh.payments.views.monitoring.couriers import PickupsView
@@ -79,7 +81,6 @@ class DeviceViews:
         self.root, self.own_logs = root, own_logs
         self.trust = TrustView(tables)
         self.cards = WristbandsView(self.trust, sharing, tables, rules=self.money_rules, judged=self._fold_taps)
-        self.cash = TillTotalsView(tables)
         self.venue = VenueConfigView(self.trust)
         self.devices = DevicesView(root)
         self.returns = DeviceReturnsView(self.trust)
@@ -96,6 +97,8 @@ class DeviceViews:
         self.fiscal_marks = FiscalAcknowledgementsView(root, self.trust.revocations.__contains__, tables)
         self.ends = ShutdownsView()
         self.closes = ClosesView(root, self.trust, tables)
+        self.renewals = CapRenewals(self.closes, self.trust, self.money_rules)
+        self.cash = TillTotalsView(tables, self.renewals.count)
         self.carried = PickupsView(tables)
         self.priority_entries = PriorityEntriesView(tables)
         self.catalogue = CatalogueView(decode_catalogue, self.trust)
@@ -130,7 +133,7 @@ class DeviceViews:
         self.devices.add(genesis.certificate)
         self.ends.open_log(log_id, genesis)
         self.closes.open_log(log_id, genesis)
-        self.cash.open_log(log_id, genesis.certificate)
+        self.cash.open_log(log_id, genesis.certificate, stated_night(genesis))
         self.open_bars.open_log(log_id, genesis)
         self.heartbeats.open_log(log_id, genesis)
 

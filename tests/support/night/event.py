@@ -52,8 +52,8 @@ class Event:
         self.office = self.open(self.venue.device("office", Role.MANAGER), Lane.CONTROL, [])
         self.office.append(Kind.DEVICE, self.venue.device("ledger", Role.SETTLEMENT).certificate.der)
 
-    def configure(self, rules):
-        fields = ConfigFields("Field", "EUR", 2, ("main",), 5000, self.venue.root.venue_id[:4], bytes(16), rules=rules)
+    def configure(self, **settings):
+        fields = ConfigFields("Field", "EUR", 2, ("main",), 5000, self.venue.root.venue_id[:4], bytes(16), **settings)
         self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, fields))
 
     def open(self, device, lane, known, **options):
@@ -89,8 +89,8 @@ class Event:
 
 
 class Bar:
-    def __init__(self, event, name):
-        self.event, self.device = event, event.venue.device(name, Role.READER)
+    def __init__(self, event, name, role=Role.READER):
+        self.event, self.device = event, event.venue.device(name, role)
         self.serial, self.logs, self.money, self.is_offline = self.device.certificate.serial, [], None, False
         self.sold_in = set()
         event.office.append(Kind.DEVICE, self.device.certificate.der)

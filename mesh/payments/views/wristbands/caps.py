@@ -3,19 +3,19 @@
 A till applies these rules before each tap, and other devices apply them to report a till that exceeded its caps.
 
 * Credits are issues, top-ups, refunds and reissues onto another wristband.
-* Credits and payouts each have a cap per tap, and a cap per device and venue period.
+* Credits and payouts each have a cap per tap, and a cap per device and period.
 * Deposit returns have only the second kind of cap.
-* A tap belongs to the period in the record that it wrote. Future periods are treated as the current one; otherwise a
-  stolen till could invent any number of periods.
+* A tap's period is the venue period in the record that it wrote, plus the renewals before the night of its log. Both
+  are limited to what others have signed; otherwise a stolen till could invent any number of periods.
 * Every well-formed tap is included, even if it is no longer valid, so neither a restart nor a second log resets a cap.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Final
+from typing import Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation
@@ -45,7 +45,7 @@ class TillCap(Enum):
 
 @dataclass(frozen=True, slots=True)
 class TillTotals:
-    """One device's credits and payouts in one venue period, in minor units."""
+    """One device's credits and payouts in one period, in minor units."""
 
     top_up_minor: int = 0
     """The largest single credit."""
@@ -110,8 +110,8 @@ class CapViolation:
 _VIOLATION_TEXTS: Final[Mapping[TillCap, str]] = {
     TillCap.TOP_UP: "topped up {signed} in one tap, above the cap of {cap}",
     TillCap.PAYOUT: "paid out {signed} in one tap, above the cap of {cap}",
-    TillCap.TILL_TOP_UPS: "topped up {signed} in period {period}, above the cap of {cap}",
-    TillCap.TILL_PAYOUTS: "paid out {signed} in period {period}, above the cap of {cap}",
+    TillCap.TILL_TOP_UPS: "topped up {signed}, above the cap of {cap} per night",
+    TillCap.TILL_PAYOUTS: "paid out {signed}, above the cap of {cap} per night",
     TillCap.BAR_RETURNS: "returned {signed} in deposits, above the cap of {cap} per night",
 }
 
@@ -120,30 +120,37 @@ def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
     """Describe the violation to an operator, with the recommended action."""
     signed, cap = currency.format(beyond.signed_minor), currency.format(beyond.cap_minor)
     name = beyond.device.name
-    violation = _VIOLATION_TEXTS[beyond.cap].format(signed=signed, cap=cap, period=beyond.period)
+    violation = _VIOLATION_TEXTS[beyond.cap].format(signed=signed, cap=cap)
     advice = "Count its cash drawer. If the till is missing or stolen"
     if beyond.cap is TillCap.BAR_RETURNS:
         advice = "Count its cups. Those wristbands are not paid out until you raise the cap, or revoke the reader"
     return f"{name} {violation}. {advice}: tapmesh venue revoke '{name}'"
 
 
+Renewals: TypeAlias = Callable[[int, int | None], int]
+"""See :meth:`mesh.payments.views.monitoring.cap_renewals.CapRenewals.count`."""
+
+
 class TillTotalsView:
     """Running totals of every till and reader. Folding is idempotent and independent of order."""
 
-    __slots__ = ("_by_log", "_counted", "_totals")
+    __slots__ = ("_by_log", "_counted", "_nights", "_renewals", "_totals")
 
-    def __init__(self, tables: Tables | None = None) -> None:
-        tables = tables or Tables()
+    def __init__(self, tables: Tables | None = None, renewals: Renewals = lambda serial, night: 0) -> None:
+        tables, self._renewals = tables or Tables(), renewals
         self._by_log: dict[bytes, DeviceCertificate] = {}
+        self._nights: dict[bytes, dict[bytes, int]] = {}
+        """The night of each log, by its author's log key and its id."""
         self._totals: Table[dict[int, list[int]]] = tables.open("till totals", cached=True)
-        """The fields of `TillTotals` by log key and period, as lists so that folding can update them in place."""
+        """The fields of `TillTotals` by log key and night, then by venue period, as lists to update in place."""
         self._counted: Table[set[bytes]] = tables.open("till taps", decode=set, encode=sorted)
         """Entry id prefixes of the taps in those totals, in sixteen shards per log."""
 
-    def open_log(self, log_id: bytes, device: DeviceCertificate) -> None:
-        """Register a log's author. Taps of unregistered logs are ignored."""
+    def open_log(self, log_id: bytes, device: DeviceCertificate, night: int | None = None) -> None:
+        """Register a log's author, and the night that it states. Taps of unregistered logs are ignored."""
         if device.roles & SELLING:
             self._by_log[log_id] = device
+            self._nights.setdefault(device.log_key, {})[log_id] = night or 1
 
     def fold(
         self, log_id: bytes, ids: Sequence[bytes], taps: Sequence[TapValues | None], found: Sequence[TapValidation]
@@ -155,7 +162,7 @@ class TillTotalsView:
         till = self._by_log.get(log_id)
         if till is None or not any(values and values[1] in _MOVES_CASH for values in taps):
             return
-        periods = self._totals.edit(till.log_key, dict)
+        periods = self._totals.edit(_night_key(till, self._nights[till.log_key][log_id]), dict)
         shards: dict[int, set[bytes]] = {}
         for identifier, values, result in zip(ids, taps, found, strict=True):
             if values is None or values[1] not in _MOVES_CASH or type(result) is TapRejection:
@@ -180,9 +187,15 @@ class TillTotalsView:
             totals[column + 2] += amount
 
     def signed(self, own_logs: Iterable[bytes], period: int) -> Mapping[int, TillTotals]:
-        """Return the totals by period of the device that owns `own_logs`. `period` is the current venue period."""
+        """Return the totals of the device that owns `own_logs`, by the venue period in which a tap would add to them.
+
+        `period` is the current one. The totals of earlier nights may have negative keys.
+        """
         till = next((self._by_log[log_id] for log_id in own_logs if log_id in self._by_log), None)
-        return {} if till is None else self._up_to(till, period)
+        if till is None:
+            return {}
+        renewals = max(self._renewals(till.serial, one) for one in (None, max(self._nights[till.log_key].values())))
+        return {number - renewals: totals for number, totals in self._up_to(till, period).items()}
 
     def beyond(self, caps: Caps, period: int) -> list[CapViolation]:
         """Return all cap violations, ordered by device name. `period` is the current venue period."""
@@ -195,9 +208,14 @@ class TillTotalsView:
         ]
 
     def _up_to(self, till: DeviceCertificate, period: int) -> Mapping[int, TillTotals]:
-        """Return a till's totals by period, with later periods merged into `period`."""
+        """Return a till's totals by period, with later venue periods merged into `period`."""
         totals: dict[int, TillTotals] = {}
-        for recorded_period, amounts in (self._totals.get(till.log_key) or {}).items():
-            clamped = min(recorded_period, period)
-            totals[clamped] = totals.get(clamped, ZERO_TOTALS) + TillTotals(*amounts)
+        for night in set(self._nights[till.log_key].values()):
+            for recorded_period, amounts in (self._totals.get(_night_key(till, night)) or {}).items():
+                number = min(recorded_period, period) + self._renewals(till.serial, night)
+                totals[number] = totals.get(number, ZERO_TOTALS) + TillTotals(*amounts)
         return totals
+
+
+def _night_key(device: DeviceCertificate, night: int) -> bytes:
+    return device.log_key + night.to_bytes(2, "big")

@@ -19,8 +19,12 @@ def test_refusals_name_controls_and_change_nothing(tmp_path):
         page = browser.get("/settings")
         CliRunner().invoke(main, ["venue", "limits", "--next-period", f"--venue={venue}"])
         before = read_config(venue)
+        assert "period" not in page.text.lower()
+        assert (
+            "Period 1 has begun"
+            in browser.post("/settings/period", page.fields("/settings/limits") | {"period": "0"}).text
+        )
         for form, fields, message in [
-            ("period", {}, "Period 1 has begun"),
             ("limits", {"cap": "0"}, "A per-tap cap of 0 would"),
             ("limits", {"cap": "50", "ceiling": "150"}, "The limits are unchanged"),
             ("limits", {"taps": "99999999999"}, "'Offline taps per wristband' must be from 0"),

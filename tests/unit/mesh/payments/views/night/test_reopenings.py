@@ -11,7 +11,7 @@ from tests.support.night.event import Bar, Event
 
 def closed_night(rules=RULES_NIGHTS):
     event = Event()
-    event.configure(rules)
+    event.configure(rules=rules)
     bars = Bar(event, "A"), Bar(event, "B")
     for bar in bars:
         bar.sell()
