@@ -62,7 +62,7 @@ class NightCommands:
                 await self._register.cashiers.sign_out_all(screen)
                 return await self._after_count(reply)
             case ["sign", "in", *_pin] | ["signin", *_pin], RegisterReply() as reply if self._is_closed:
-                return _with_note(reply, night_text(self._keeper.night))
+                return replace(reply, text=f"{reply.text} {night_text(self._keeper.night)}")  # The page asks instead.
             case _:
                 return result
 

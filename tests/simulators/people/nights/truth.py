@@ -14,8 +14,8 @@ evening* if, in that evening or a later one:
 A close vouches for every sale of the device that was stored where it was signed, so not for one that a restore had
 destroyed. An observer answers for each close of the night that it has heard of.
 
-A sale at a closed or written-off device after its night's archive may be a new evening's. An observer that has heard of it must also
-have heard from every other device since, or of a manager's decision about that one.
+A sale at a closed or written-off device after its night's archive may be a new evening's. An observer that has heard of
+it must also have heard from every other device since, or of a manager's decision about that one.
 """
 
 from __future__ import annotations

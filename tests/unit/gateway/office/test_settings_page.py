@@ -20,10 +20,8 @@ def test_refusals_name_controls_and_change_nothing(tmp_path):
         CliRunner().invoke(main, ["venue", "limits", "--next-period", f"--venue={venue}"])
         before = read_config(venue)
         assert "period" not in page.text.lower()
-        assert (
-            "Period 1 has begun"
-            in browser.post("/settings/period", page.fields("/settings/limits") | {"period": "0"}).text
-        )
+        released_form = page.fields("/settings/limits") | {"period": "0"}
+        assert "Period 1 has begun" in browser.post("/settings/period", released_form).text
         for form, fields, message in [
             ("limits", {"cap": "0"}, "A per-tap cap of 0 would"),
             ("limits", {"cap": "50", "ceiling": "150"}, "The limits are unchanged"),
