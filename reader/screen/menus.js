@@ -76,9 +76,9 @@ export function more(app) {
     count,
   ] : [
     entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float")),
-    ...printZ(),
     night(),
-    ...(can("topup") ? [count] : []), // A till takes cash even without a float.
+    ...(can("topup") ? [count] : []), // A till takes cash even without a float. This keeps its position.
+    ...printZ(),
   ]);
 
   const wristbands = () => [
