@@ -53,8 +53,8 @@ function idleFace(app) {
   const { state } = app;
   if (!app.isOwn && state.open_order) return { staff: TEXTS.otherScreen, actions: cardActions(app) };
   const face = app.isDismissed || !app.isOwn ? { actions: cardActions(app) } : readerFace(app);
-  const first = query(".faces").classList.contains("across") ? `${TEXTS.touch} ${TEXTS.facesGuest}` : TEXTS.touch;
-  const hint = app.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : app.hasPrices ? first : "";
+  const next = app.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : app.hasPrices ? TEXTS.touch : "";
+  const hint = !state.last && query(".faces").classList.contains("across") ? `${next} ${TEXTS.facesGuest}` : next;
   // After the first sale, staff know that they can sell while the reader catches up, and need its result more.
   return !face.staff || (state.behind && !state.ms && state.last) ? { ...face, staff: hint } : face;
 }

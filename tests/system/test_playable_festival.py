@@ -30,7 +30,7 @@ __all__ = ["hold_panels"]
 
 pytestmark = pytest.mark.full
 
-MENUS = {"Main Bar": {"Lager": 550, "Cola": 400, "Pretzel": 350}, "Beach Bar": {"Spritz": 800, "Water": 250}}
+MENUS = {"Main Bar": {"Lager": 550, "Cola": 600, "Pretzel": 350}, "Beach Bar": {"Spritz": 800, "Water": 450}}
 REGISTERS = ("Till", *MENUS)
 SWITCHES = ("network north", "network south", "network uplink", *(f"power {name}" for name in REGISTERS))
 OVERFLOWING = """[...document.querySelectorAll("html, .panel, .row, .heading, #wristbands")]
@@ -252,6 +252,9 @@ def test_keyboard_alone_tops_up_and_starts_again(browser, served):
     assert all(child.process.returncode is not None for child in first.programs.children.values())
     visitor.pay("Till", ("1", "5", "Top up"), "Blue")
     visitor.pay("Main Bar", ("Cola", "Pay"), "Blue")
+    visitor.sees("#sales", "EUR 6.00")
+    visitor.order("Beach Bar", "Cup back", "Refund")
+    assert visitor.present("tap", "Blue", "Beach Bar") == "Approved"
     visitor.sees("#sales", "EUR 4.00")
     visitor.sees(".wristband", "11.00")
 
@@ -280,7 +283,7 @@ def test_ticket_is_loaded_once_and_brings_no_cash(browser, served):
     assert visitor.present("tap", "Pink", "Till") == "Approved"
     visitor.order("Main Bar", "Cola", "Pay")
     assert visitor.present("tap", "Blue", "Main Bar") == "Approved"
-    visitor.sees("#sales", "EUR 4.00")
+    visitor.sees("#sales", "EUR 6.00")
     visitor.click("resend")
     visitor.sees("#resent.unchanged")
     visitor.sees("[data-node='Phone']", "has 3")
@@ -288,7 +291,7 @@ def test_ticket_is_loaded_once_and_brings_no_cash(browser, served):
     ledger = read_ledger(server.festival.programs.site)
     (drawer,) = (one for one in ledger["cash"] if one["device"] == "Till")
     assert (drawer["box_minor"], drawer["ticket_top_ups_minor"]) == (2000, 2500)
-    assert sorted(one["left_minor"] for one in ledger["left"]) == [2000, 2100]
+    assert sorted(one["left_minor"] for one in ledger["left"]) == [1900, 2000]
 
     visitor.page.resize(390, 700)
     visitor.finger("scan")

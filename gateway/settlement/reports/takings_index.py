@@ -46,7 +46,7 @@ from mesh.payments.views.sales.sale_reader import read_sale
 from mesh.payments.views.sales.takings import SUMMED_FIELDS, Takings, sum_takings
 from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, tally
 
-_FORMAT: Final = 4
+_FORMAT: Final = 5
 """Raise this whenever the sales model or the layout of the files changes."""
 _AMOUNTS: Final = attrgetter(*SUMMED_FIELDS)
 _FINGERPRINT_BYTES: Final = 8

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, fields
 from datetime import datetime
@@ -23,7 +22,7 @@ from mesh.payments.views.lists.staff import cashier_label
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.missing_money import unposted_changes
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
-from mesh.payments.views.register.day import AdjustmentGroup
+from mesh.payments.views.register.day import AdjustmentGroup, CashierTotal
 from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
 from mesh.payments.views.register.z_report import CREDIT_LABELS
 from mesh.payments.views.reports.labels import product_title, rate_title, register_labels
@@ -87,12 +86,9 @@ def deposit_lines(report: TakingsReport, money: MoneyFormat) -> list[str]:
 
 def cashier_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int, str]) -> list[str]:
     """Return the amounts that each cashier handled, if anybody signed in."""
-    cashiers, labels = report.by_cashier(), register_labels(report.devices.values())
-    if not any(number for _, number in cashiers):
-        return []
     rows = [
         (
-            f"{cashier_label(names, number) or 'Not signed in'}, {labels[serial]}",
+            label,
             {
                 "Top-ups": total.top_ups_minor,
                 "Payouts": total.paid_out_minor,
@@ -101,28 +97,34 @@ def cashier_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int,
                 "Sales less refunds": total.minor,
             },
         )
-        for (serial, number), total in sorted(cashiers.items(), key=lambda item: (labels[item[0][0]], item[0]))
+        for label, total in _cashiers_by_label(report, names)
     ]
     note = "Note: Sales and refunds are those with a receipt, by all payment methods."
-    return format_section("By cashier", [*format_amounts("Cashier", rows, money), note])
+    return format_section("By cashier", [*format_amounts("Cashier", rows, money), note] if rows else [])
 
 
 def cup_lines(report: TakingsReport, names: Mapping[int, str]) -> Iterable[str]:
     """Return the numbers of deposit items that each bar and each of its cashiers handled."""
-    labels = register_labels(report.devices.values())
-    bars, cashiers = defaultdict[str, Counter[str]](Counter), defaultdict[str, Counter[str]](Counter)
-    for (serial, number), total in report.by_cashier().items():
-        if total.cups_sold or total.cups_returned:
-            cups = {"Sold": total.cups_sold, "Returned": total.cups_returned}
-            cashiers[f"{cashier_label(names, number) or 'Not signed in'}, {labels[serial]}"].update(cups)
-    for (serial, bar), total in report.bar_receipts.items():
-        if total.cups_sold or total.cups_returned:
-            bars[bar or labels[serial]].update(Sold=total.cups_sold, Returned=total.cups_returned)
-    table = partial(format_amounts, money=str, counts=["Sold", "Returned"])
+
+    def table(heading: str, totals: Iterable[tuple[str, Takings | CashierTotal]]) -> list[str]:
+        rows = [(label, {"Sold": one.cups_sold, "Returned": one.cups_returned}) for label, one in totals]
+        return format_amounts(heading, (row for row in rows if any(row[1].values())), str, counts=["Sold", "Returned"])
+
     return join_sections(
-        format_section("Cups by bar and till", table("Bar or till", sorted(bars.items()))),
-        format_section("Cups by cashier", table("Cashier", sorted(cashiers.items())) if names else []),
+        format_section("Cups by bar and till", table("Bar or till", takings_by_label(report))),
+        format_section("Cups by cashier", table("Cashier", _cashiers_by_label(report, names))),
     )
+
+
+def _cashiers_by_label(report: TakingsReport, names: Mapping[int, str]) -> list[tuple[str, CashierTotal]]:
+    """Return the totals of each cashier at each register, or nothing if nobody signed in."""
+    cashiers, labels = report.by_cashier(), register_labels(report.devices.values())
+    if not any(number for _, number in cashiers):
+        return []
+    return [
+        (f"{cashier_label(names, number) or 'Not signed in'}, {labels[serial]}", total)
+        for (serial, number), total in sorted(cashiers.items(), key=lambda item: (labels[item[0][0]], item[0]))
+    ]
 
 
 def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int, str]) -> Iterable[str]:

@@ -60,16 +60,18 @@ class Product(NamedTuple):
     vat: str
     bar: str
     stock: int
+    deposit: str = ""
 
 
+CUP: Final = "Cup"
 PRODUCTS: Final = (
     Product("Lager", "5.50", "19", MAIN_BAR, 1800),
     Product("Pale ale", "6.50", "19", MAIN_BAR, 960),
-    Product("Cola", "4.00", "19", MAIN_BAR, 600),
+    Product("Cola", "4.00", "19", MAIN_BAR, 600, CUP),
     Product("Pretzel", "3.50", "7", MAIN_BAR, 400),
     Product("Mojito", "9.00", "19", BEACH_BAR, 800),
     Product("Spritz", "8.00", "19", BEACH_BAR, 960),
-    Product("Water", "2.50", "19", BEACH_BAR, 720),
+    Product("Water", "2.50", "19", BEACH_BAR, 720, CUP),
     Product("Nachos", "7.00", "7", BEACH_BAR, 400),
 )
 """Four for each bar, which fit on one page of a small screen."""
@@ -96,8 +98,9 @@ async def configure_venue(guest_page: str, venue: Path) -> None:
 def _publish_lists(venue: Path) -> None:
     def ignore(*_: object) -> None: ...
 
-    prices = [(one.name, one.price, one.vat, one.bar) for one in PRODUCTS]
-    import_prices(venue, encode_csv([("product", "price", "vat", "bars"), *prices]), ignore, ignore)
+    prices = [(one.name, one.price, one.vat, one.bar, one.deposit) for one in PRODUCTS]
+    cup = (CUP, "2.00", "19", "", "")
+    import_prices(venue, encode_csv([("product", "price", "vat", "bars", "deposit"), *prices, cup]), ignore, ignore)
     stock = [(one.bar, one.name, one.stock) for one in PRODUCTS]
     import_delivery(venue, encode_csv([("bar", "product", "number"), *stock]), ignore, ignore, again=False)
     shop = read_shop_list(encode_csv([("ticket code", "credit"), *TICKETS]), read_config(venue).card_id_key)

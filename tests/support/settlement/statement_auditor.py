@@ -20,7 +20,15 @@ GOODS, TIP = 0, 3
 WRISTBAND, CARD, CASH, VOUCHER = 0, 1, 2, 3
 WRISTBAND_ID = slice(1, 9)
 BEGINNINGS, EVENT_ENDED, EVENT_RESUMED = {1, 2, 3}, 4, 5
-TAP_EFFECTS = {0: ("held", 1), 1: ("held", 1), 2: ("sales", 1), 3: ("sales", -1), 4: ("sales", -1), 5: ("held", -1)}
+TAP_EFFECTS = {
+    0: ("held", 1),
+    1: ("held", 1),
+    2: ("sales", 1),
+    3: ("sales", -1),
+    4: ("sales", -1),
+    7: ("sales", -1),
+    5: ("held", -1),
+}
 
 
 def audit_traders(root_pem, entries, withheld=(), rules=5):

@@ -16,6 +16,7 @@ from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.sale import LineKind, Order, SaleBody, Tender
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from reader.orders.operations import signed_operation
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import Wristband
@@ -47,7 +48,8 @@ class Stall(Bar):
         """Sign a receipt that a wristband or another payment method pays, and return it."""
         total = sum(one.gross_minor for one in lines)
         if isinstance(payer, Wristband):
-            tap = payer.tap(self.log, Operation.SALE if total > 0 else Operation.REFUND, abs(total))
+            refund = signed_operation(Operation.REFUND, self.device.certificate.roles)
+            tap = payer.tap(self.log, Operation.SALE if total > 0 else refund, abs(total))
             tender = Tender(PaymentMethod.WRISTBAND, total, tap.tap_id)
         else:
             tender = Tender(payer, total, b"")

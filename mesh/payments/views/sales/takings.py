@@ -35,6 +35,9 @@ class Takings:
     """Net sales by the payment methods other than wristbands."""
     ticket_top_ups_minor: int = 0
     """The part of `topped_up_minor` that was bought with tickets."""
+    cups_sold: int = 0
+    cups_returned: int = 0
+    """The numbers of deposit items."""
 
     @property
     def owed_minor(self) -> int:
@@ -57,8 +60,10 @@ class Takings:
                 self.by_method[posting.method] += debit_minor
             case SalesAccount.DEPOSITS_CHARGED:
                 self.deposits_charged_minor -= debit_minor
+                self.cups_sold += posting.quantity * times
             case SalesAccount.DEPOSITS_RETURNED:
                 self.deposits_returned_minor += debit_minor
+                self.cups_returned -= posting.quantity * times
             case SalesAccount.TIPS:
                 self.tips_minor -= debit_minor
             case SalesAccount.TOP_UPS:
