@@ -115,10 +115,9 @@ def independent_amount(wristband: bytes, tx: Transaction) -> PostedAmount:
 def posted_amounts(history: WristbandHistory) -> Iterator[PostedAmount]:
     """Yield the amounts of a wristband's taps, then its reimbursements, then its loss if it may be overdrawn."""
     by_id: defaultdict[bytes, list[Transaction]] = defaultdict(list)
-    # What a later rules version would post differently is left out, because its revision would not rise.
-    current = [tx for tx in history.facts if not is_premature(tx.operation, history.rules)]
-    for tx in current:
-        by_id[posting_id(history.card, tx.author, tx.tap_id)].append(tx)
+    for tx in history.facts:
+        if not is_premature(tx.operation, history.rules):  # Its revision would not rise with the rules version.
+            by_id[posting_id(history.card, tx.author, tx.tap_id)].append(tx)
     full_revision, dependencies = wristband_revision(history), _TapDependencies(history.facts)
     for amount_id, transactions in by_id.items():
         posted = (tx for tx in transactions if _holder_account(history, tx) is not None)
@@ -132,8 +131,7 @@ def posted_amounts(history: WristbandHistory) -> Iterator[PostedAmount]:
     for claim in history.claims:
         if claim.amount_minor:  # A decision may credit nothing.
             yield _reimbursement_amount(history, claim, full_revision)
-    may_have_loss = (history.card and history.managed_entries) or (current and may_be_overdrawn(current, history))
-    if may_have_loss and len(current) == len(history.facts):
+    if (history.card and history.managed_entries) or (history.facts and may_be_overdrawn(history.facts, history)):
         yield _loss_amount(history, full_revision)
 
 
@@ -146,7 +144,7 @@ def may_be_overdrawn(transactions: Collection[Transaction], history: WristbandHi
         len({tx.consumed for tx in transactions}) < len(transactions)
         or len({(tx.author, tx.tap_id) for tx in transactions}) < len(transactions)
         or any(
-            tx.operation in {MOVED_AWAY, CORRECTED}
+            tx.operation in {MOVED_AWAY, CORRECTED, Operation.DEPOSIT_RETURN}
             or history.linked_revision
             or tx.consumed in history.aborts.of_record
             or _entry_revision(history, tx.tap_id, tx) > 1
@@ -255,9 +253,9 @@ def wristband_revision(history: WristbandHistory) -> int:
     subjects = {signed.body.subject for signed in signed_adjustments(history.claims)}
     aborts = [abort for record in consumed | subjects for abort in history.aborts.of_record.get(record, ())]
     aborts += (abort for tap_id in subjects for abort in history.aborts.of_tap.get(tap_id, ()))
-    # The rules version affects only claims, and entries signed by revoked devices. Tills' claims changed in version 4.
+    # The rules version affects only claims, deposit returns and revoked devices. Tills' claims changed in version 4.
     is_decided = any(claim.decision or history.rules >= RULES_ACCOUNTS for claim in history.claims)
-    is_decided |= bool(history.payout_entries)
+    is_decided |= bool(history.payout_entries) or any(tx.operation == Operation.DEPOSIT_RETURN for tx in history.facts)
     rules = history.rules if is_decided or any(history.logs[tx.log].is_revoked for tx in history.facts) else 0
     return (
         rules
