@@ -72,6 +72,12 @@ EPISODES = {
         "top_up@B=50 top_up=30#1 void_top_up buy@C void_sale@C refund split_order@C split_order!cr split_order#1!c "
         "next_night mistype_top_up give_to_guest pay_by_hand give_to_trader pay_trader never_claim"
     ),
+    # Cups
+    "cups_cost_no_trader_anything": "top_up=50 Bob.top_up buy_cups#2 partition@C Bob.return_cups@C#6 return_cups@C#32",
+    "torn_and_voided_returns": "top_up return_cups@C!dcr buy=2 return_cups@C!ac buy=2 return_cups@C void_sale@C",
+    "lost_return_reaches_the_guest": "top_up partition@C return_cups@C lose@C buy write_off",
+    "invented_returns_stop_at_the_cap": "top_up invent_returns@C pay_out",
+    "forged_return_is_not_paid": "top_up steal@C forge_return revoke",
     # Tickets
     "used_ticket_loads_only_what_was_bought_since": f"{TICKET} load friend.load@B {TICKET} load@B",
     "known_duplicate_is_not_paid": (
@@ -104,6 +110,7 @@ EPISODES = {
 }
 COVERING = (
     "every_way_to_pay",
+    "cups_cost_no_trader_anything",
     "copies_share_one_ceiling",
     "till_reimburses_a_clone",
     "manager_unblocks_a_wristband",

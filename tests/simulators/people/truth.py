@@ -81,6 +81,8 @@ class Deal:
     by_owner: bool = True
     cash: int = 0
     """What it put into the drawer, according to the screen."""
+    deposit: int = 0
+    """The part of `cents` that is for cups, which belong to the organiser and not to the trader."""
     is_cancelled: bool = False
     states: tuple[ChipState, ...] = ()
     """The states that the device read and wrote, if the write reached the chip."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 from functools import cache
-from typing import Final
+from typing import Any, Final
 
 from click.testing import CliRunner
 
@@ -49,13 +49,17 @@ _MUST_BE_ZERO: Final = (
 )
 
 
-@cache
 def printed_exposure(layout: Layout, wristbands: int) -> int:
     """Return what `tapmesh exposure` prints for so many copied wristbands, without reimbursements."""
+    return int(printed_report(layout, wristbands)["exposure_minor"])
+
+
+@cache
+def printed_report(layout: Layout, wristbands: int) -> Any:
     options = f"--zone main={layout.tills + layout.bars} --tills {layout.tills} --wristbands {wristbands} --json"
     limits = f"--per-tap-cap {PER_TAP_CAP // 100} --ceiling {layout.ceiling // 100}"
     result = CliRunner().invoke(exposure, f"{options} {limits}", catch_exceptions=False)
-    return int(json.loads(result.stdout)["exposure_minor"])
+    return json.loads(result.stdout)
 
 
 # -- At any time -------------------------------------------------------------------------------------------------------
@@ -251,7 +255,9 @@ def _check_traders(festival: Festival, statements: Iterable[Contents]) -> None:
     for statement in statements:
         deals, stated = truth.deals_at(statement.trader), amount_due(statement.amounts)
         due = truth.promised_to_traders[statement.trader] - truth.paid_to_traders[statement.trader] - total(deals)
+        due += sum(deal.deposit for deal in deals)
         doubt = margin(festival.unprovable(deals)) + _mixed_up(festival, statement.trader)
+        doubt += _unitemised(festival, deals)
         message = f"{statement.trader} is due {euros(due)}, and its statement has {euros(stated)}; {doubt}"
         festival.require(due - stated in doubt, Assertion.TRADER_PAID, message)
         festival.require(not statement.is_provisional, Assertion.BOOKS_CLOSED, f"{statement.trader} is provisional")
@@ -260,6 +266,13 @@ def _check_traders(festival: Festival, statements: Iterable[Contents]) -> None:
         cash = sum(deal.cash for deal in truth.deals_at(name) if deal.moment)
         message = f"{name} has rung up {euros(cash)} in cash, and its drawer should have {euros(expected.get(name, 0))}"
         festival.require(cash == expected.get(name, 0), Assertion.TRADER_PAID, message)
+
+
+def _unitemised(festival: Festival, deals: list[Deal]) -> Bounds:
+    """A wristband does not show what a tap was for, so deposits without a trusted receipt may count as the trader's."""
+    office, unprovable = festival.venue.office.name, festival.unprovable(deals)
+    cents = [one.deposit for one in deals if one in unprovable or not festival.truth.is_trusted(one, office)]
+    return Bounds(sum(min(0, one) for one in cents), sum(max(0, one) for one in cents))
 
 
 def _mixed_up(festival: Festival, device: str) -> Bounds:

@@ -10,7 +10,7 @@ from mesh.core.kinds import Operation
 from mesh.limits import CHECK_TIMEOUT_S
 from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
 from mesh.payments.entries.payment_methods import PaymentMethod
-from mesh.payments.entries.sale import NONCE_BYTES
+from mesh.payments.entries.sale import NONCE_BYTES, LineKind
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from reader.card import BLANK_SLOT
 from reader.orders.intent import Intent
@@ -196,6 +196,8 @@ class Counters:
         by_card = intent.supplement is not None and intent.supplement.method is PaymentMethod.CARD
         deal.wristband, deal.by_owner, deal.moment = chip.wristband, person.is_owner, None
         deal.cash = amount if flow is Flow.MONEY and not by_card else 0
+        lines = () if intent.order is None else intent.order.content.lines
+        deal.deposit = -sum(line.gross_minor for line in lines if line.kind in {LineKind.CUP_OUT, LineKind.CUP_BACK})
         self.deals[intent.tap_id], self.people[deal], self._open[intent.tap_id] = deal, person, station
         return deal
 
@@ -215,7 +217,7 @@ class Counters:
             if (deal := self.deals[tap_id]) not in self.credited or tap_id in posted:
                 deal.moment = self._truth.knowledge.add(station.name)
                 if tap_id not in posted:
-                    deal.cents, deal.cash, deal.is_cancelled = 0, 0, True
+                    deal.cents, deal.cash, deal.deposit, deal.is_cancelled = 0, 0, 0, True
         return screens
 
 
@@ -226,6 +228,8 @@ def is_notice(screen: Screen, notice: TapNotice) -> bool:
 def _name(order: NewOrder | None) -> str:
     if order is None:
         return "void"
+    if order.products is not None:
+        return order.products.summary
     name = "void" if order.corrects else "ticket" if order.credit else order.operation.name.lower()
     return name + f" {euros(order.amount_minor)}" * bool(order.amount_minor)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
@@ -34,7 +35,7 @@ def chip_for_credit(festival: Festival, person: Person) -> Chip:
     return person.chips[-1]
 
 
-def _order(festival: Festival, station: Station, step: Step, order: NewOrder) -> Screen | None:
+def place_order(festival: Festival, station: Station, step: Step, order: NewOrder) -> Screen | None:
     """A guest uses the newest wristband, and a thief mostly does."""
     if not (person := festival.person(step)).chips:
         return None
@@ -78,7 +79,7 @@ def void_top_up(festival: Festival, step: Step) -> None:
 
 @action
 def buy(festival: Festival, step: Step) -> Screen | None:
-    return _order(festival, festival.reader(step), step, NewOrder(Operation.SALE, min(step.amount, PER_TAP_CAP)))
+    return place_order(festival, festival.reader(step), step, NewOrder(Operation.SALE, min(step.amount, PER_TAP_CAP)))
 
 
 @action
@@ -94,7 +95,7 @@ def void_sale(festival: Festival, step: Step) -> None:
         if isinstance(screen, OrderSettled) or is_notice(
             screen, TapNotice.CREDITED
         ):  # The ledger has the refund, and no wristband does.
-            festival.truth.add(person.guest, Flow.GOODS, station.name, -deal.amount)
+            festival.truth.add(person.guest, Flow.GOODS, station.name, -deal.amount).deposit = -deal.deposit
 
 
 @action
@@ -103,7 +104,7 @@ def refund(festival: Festival, step: Step) -> None:
     order = NewOrder(
         Operation.REFUND, step.amount // 10, cashier=_CASHIER, reason=CreditReason.GOODWILL, supervisor=_SUPERVISOR
     )
-    _order(festival, festival.till(step), step, order)
+    place_order(festival, festival.till(step), step, order)
 
 
 @action
@@ -148,7 +149,7 @@ def _cancel_split_order(festival: Festival, step: Step, cash: int) -> list[Scree
 
 @action
 def pay_out(festival: Festival, step: Step) -> None:
-    _order(festival, festival.till(step), step, NewOrder(Operation.PAYOUT, 0))
+    place_order(festival, festival.till(step), step, NewOrder(Operation.PAYOUT, 0))
 
 
 @action
@@ -231,6 +232,14 @@ def spree(festival: Festival, step: Step) -> None:
 
 @action
 def forge(festival: Festival, step: Step) -> None:
+    def order(station: Station) -> NewOrder:
+        operation = Operation.TOP_UP if station.is_till and step.choice % 2 else Operation.SALE
+        return NewOrder(operation, min(step.amount, PER_TAP_CAP))
+
+    forge_order(festival, step, order)
+
+
+def forge_order(festival: Festival, step: Step, order: Callable[[Station], NewOrder]) -> None:
     """Sign a tap on a stolen device, from a record in its logs. The wristband itself is not involved."""
     stolen, owner = [one for one, safe in festival.missing.items() if safe], festival.people[step.guest, ""]
     if (
@@ -238,9 +247,8 @@ def forge(festival: Festival, step: Step) -> None:
         and owner.chips
         and not festival.counters.has_torn_tap(station := pick(stolen, step.device), owner.chips[-1])
     ):
-        operation = Operation.TOP_UP if station.is_till and step.choice % 2 else Operation.SALE
         forger, before = replace(owner, name="A forger", is_owner=False), len(owner.guest.deals)
         record = owner.chips[-1].copy(f"the record of {owner.chips[-1].name}")
-        festival.counters.order(station, forger, record, NewOrder(operation, min(step.amount, PER_TAP_CAP)))
+        festival.counters.order(station, forger, record, order(station))
         for deal in owner.guest.deals[before:]:
-            deal.flow, deal.cents, deal.cash = Flow.FORGERY, 0, 0
+            deal.flow, deal.cents, deal.cash, deal.deposit = Flow.FORGERY, 0, 0, 0

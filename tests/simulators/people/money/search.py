@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from tests.simulators.people import runner
-from tests.simulators.people.money import checks, closing, coverage
+from tests.simulators.people.money import checks, closing, coverage, cups  # noqa: F401  # It registers actions.
 from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
 from tests.simulators.people.money.table import AFTER, DURING, WORDS
