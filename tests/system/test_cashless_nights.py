@@ -146,6 +146,7 @@ def test_till_needs_a_count_and_gets_a_new_cap_each_night(tmp_path, stack):
     assert z_reports(till) == []
     assert "drawer_not_counted" in {problem["code"] for problem in night_report(till)["problems"]}
     assert till.request("count 20", "report")["drawer"]["difference_minor"] == 0
+    assert till.request("close", "report", "closed")["event"] == "closed", "the count has ended the shift"
 
     assert till.request("float 20", "drawer")["night"] == 2
     assert "top-up limit" in till.request("topup 20", "refused", "red")["reason"]
