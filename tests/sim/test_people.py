@@ -78,6 +78,8 @@ EPISODES = {
     "lost_return_reaches_the_guest": "top_up partition@C return_cups@C lose@C buy write_off",
     "invented_returns_stop_at_the_cap": "top_up invent_returns@C pay_out",
     "forged_return_is_not_paid": "top_up steal@C forge_return revoke",
+    # Nights
+    "nobody_opens_the_second_night": "top_up=100 forget_to_open partition@B buy@C=5 buy@B=40 next_night",
     # Tickets
     "used_ticket_loads_only_what_was_bought_since": f"{TICKET} load friend.load@B {TICKET} load@B",
     "known_duplicate_is_not_paid": (

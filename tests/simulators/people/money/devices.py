@@ -8,10 +8,12 @@ from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest,
 from mesh.office.device_history import read_history
 from mesh.office.sign_off import end_event as sign_end_of_event
 from mesh.office.sign_off import sign_off
+from mesh.payments.device.closing import archive_drafts
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
 from mesh.payments.views.night.nights import find_nights
-from tests.simulators.people.money.festival import Festival, Position, action
+from mesh.payments.views.night.provisional import find_finality
+from tests.simulators.people.money.festival import Assertion, Festival, Position, action
 from tests.simulators.people.money.steps import Step, pick
 from tests.simulators.people.nights.bars import Bar
 from tests.simulators.people.station import complete
@@ -77,6 +79,7 @@ def _remove(festival: Festival, step: Step, told: str) -> Bar | None:
 
 
 def _switch_on(festival: Festival, station: Bar) -> None:
+    festival.unopened.pop(station, None)  # It confirms its close now, and nobody can know what it sells later.
     station.zone = 0
     station.restart()
     festival.venue.readers.append(station)
@@ -176,6 +179,40 @@ def _close_night(festival: Festival) -> None:
         station.follow()
         station.close_night()
     festival.venue.sync()
+    _check_unopened_night(festival)
+
+
+def _check_unopened_night(festival: Festival) -> None:
+    """An office that has heard of one of tonight's deals must have them all before it calls its reports final."""
+    office, knows = festival.venue.office, festival.venue.knowledge.knows
+    in_service = ((one.name, since) for one, since in festival.unopened.items() if one in festival.venue.readers)
+    deals = [deal for name, since in in_service for deal in festival.truth.deals_at(name) if (deal.moment or 0) > since]
+    festival.unopened.clear()
+    if any(knows(office.name, deal.moment) for deal in deals) and not find_finality(festival.office).is_provisional:
+        missing = sorted({deal.place for deal in deals if not knows(office.name, deal.moment)})
+        festival.require(not missing, Assertion.COMPLETE_IS_TRUE, f"the night is complete without deals at {missing}")
+
+
+@action
+def forget_to_open(festival: Festival, step: Step) -> None:
+    """Close and archive the night. The next evening's staff just start selling."""
+    venue = festival.venue
+    if venue.office.views.closes.last_night() is None:
+        festival.story.append("The readers close the night, the office archives it, and nobody opens the next")
+        _close_night(festival)
+        venue.office.append_all(archive_drafts(find_nights(venue.office.views)[-1].end_body()))
+        venue.sync()
+        festival.unopened = dict.fromkeys(venue.readers, venue.knowledge.now)
+
+
+@action
+def open_late(festival: Festival, step: Step) -> None:
+    festival.story.append(f"{festival.reader(step).name} opens the night, and those that hear of it follow")
+    festival.unopened.clear()
+    festival.reader(step).open_night()
+    festival.venue.sync()
+    for station in festival.venue.readers:
+        station.follow()
 
 
 @action

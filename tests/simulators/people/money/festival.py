@@ -58,6 +58,7 @@ class Assertion(IntEnum):
     CASE_OPENED = auto()
     GUEST_SERVED = auto()
     FILES_RIGHT = auto()
+    COMPLETE_IS_TRUE = auto()
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")
@@ -93,6 +94,8 @@ class Festival:
         self.resting: list[Bar] = []
         self.missing: dict[Bar, Position | None] = {}
         """Lost and stolen devices. A stolen one has the last position at which the manager believes it was safe."""
+        self.unopened: dict[Bar, int] = {}
+        """The readers at which staff have forgotten to open tonight, each with the moment at which it had closed."""
         self.mistakes: list[Callable[[], object]] = []
         """The corrections of the mistakes that nobody has noticed yet."""
         self.mistyped: dict[Deal, frozenset[int]] = {}

@@ -69,6 +69,13 @@ DURING: Final = {
         "pay_out@A!x lose_wristband ask_at_till@B pay_out@B",
     ),
     "networks": ("partition", "connect", "connect_all", "courier", "toggle_uplink", "rest next_night", "unpack"),
+    "nights": (
+        "forget_to_open partition@B buy@A=5 buy@B next_night",
+        "forget_to_open partition@B top_up@A buy@B forget_to_open buy@A",
+        "partition@A forget_to_open buy@A connect@A partition@B top_up@B next_night",
+        "forget_to_open buy@A open_late@B buy@A",
+        "rest@B forget_to_open buy@A",
+    ),
     "lost devices": (
         "partition@A buy@A lose@A check_balance",
         "partition@A buy@A buy@A lose@A buy write_off find",
