@@ -77,6 +77,7 @@ EPISODES = {
     "torn_and_voided_returns": "top_up return_cups@C!dcr buy=2 return_cups@C!ac buy=2 return_cups@C void_sale@C",
     "lost_return_reaches_the_guest": "top_up partition@C return_cups@C lose@C buy write_off",
     "invented_returns_stop_at_the_cap": "top_up invent_returns@C pay_out",
+    "thiefs_cups_are_credited_to_the_guest": "top_up copy thief.return_cups",
     "forged_return_is_not_paid": "top_up steal@C forge_return revoke",
     # Nights
     "nobody_opens_the_second_night": "top_up=100 forget_to_open partition@B buy@C=5 buy@B=40 next_night",

@@ -238,7 +238,8 @@ def _check_loss(festival: Festival, guest: Guest, forgiven: int) -> None:
 
 def _due(guest: Guest, transfer: Deal, forgiven: int) -> int:
     """Return the most that the bank may have paid up to this transfer, given what its office had heard of."""
-    own = [one for one in guest.deals if one.by_owner and not one.is_cancelled and one.begun < transfer.begun]
+    earlier = [one for one in guest.deals if not one.is_cancelled and one.begun < transfer.begun]
+    own = [one for one in earlier if one.by_owner or (one.deposit and one.amount > 0)]  # Anyone may return cups.
     known = [one for one in own if one.amount > 0 or one.moment in transfer.knew or one.flow is Flow.BY_HAND]
     due = guest.promised + total(one for one in known if one.flow in {Flow.GOODS, Flow.MONEY, Flow.BY_HAND})
     unnoticed = sum(one.risk for one in guest.of(Flow.RETRACTION) if one.moment not in transfer.knew)
