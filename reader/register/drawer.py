@@ -23,7 +23,7 @@ from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.entries.till import NOT_COUNTED, TillAction, TillBody, decode_till
 from mesh.payments.running.device import Device
-from mesh.payments.views.register.day import BusinessDay, DrawerTotals, business_days, days_of_shifts
+from mesh.payments.views.register.day import BusinessDay, business_days, days_of_shifts
 from mesh.payments.views.register.replay import replay_days
 from mesh.payments.views.sales.journal import Journal, fields_of, post_shifts
 from mesh.payments.views.sales.log_order import RegisterLog
@@ -151,8 +151,9 @@ class Drawer:
         if writer.head(Lane.MONEY) != head or self._device.history.version != version:
             return False
         writer.write(_refuse_during_order)
-        own = replace(day, drawer=DrawerTotals()) if body.note == NOT_COUNTED else day  # Without the last count.
-        if own.is_empty and not self.state.is_open:
+        if body.note == NOT_COUNTED:  # The float is only the previous count.
+            day = replace(day, drawer=replace(day.drawer, float_minor=0))
+        if day.is_empty and not self.state.is_open:
             raise RegisterError(_("there have been no transactions since the last count. Nothing was changed"))
         if abs(day.expected_minor) > TOTAL_MINOR_MAX:
             text = _(
