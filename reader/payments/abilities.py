@@ -75,10 +75,10 @@ class Abilities:
         """Explain the limit that rules out a tap for this basket although :meth:`can_tap` is true. Empty if none."""
         if self.terms is None or not self.can_tap(basket.operation) or basket.refund_method is not None:
             return ""
-        tap, totals = next_tap(basket, self.terms), self.till_totals().get(self.terms.limits.period, ZERO_TOTALS)
+        tap, totals = next_tap(basket, self.terms), {} if basket.operation is Operation.SALE else self.till_totals()
         if basket.info is BALANCE_SYNC:  # It credits only the difference.
             tap = replace(tap, amount_minor=max(0, tap.amount_minor - decode_record(basket.about).balance))
-        refusal = check_order(tap, self.terms, self.roles, totals)
+        refusal = check_order(tap, self.terms, self.roles, totals.get(self.terms.limits.period, ZERO_TOTALS))
         return "" if refusal is None else refusal.explanation
 
 

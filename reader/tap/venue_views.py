@@ -253,7 +253,7 @@ def inspect_wristband(
         standing = venue.standing(card, digest, parent, tap_id, writer)
     if isinstance(view, ValidWristband):
         settlement = venue.settlement_status(card, view.record)
-    return PresentedWristband(card, view, standing, settlement, venue.till_totals())
+    return PresentedWristband(card, view, standing, settlement, venue.till_totals)
 
 
 def _record_of_view(view: CardView) -> tuple[bytes, bytes, bytes | None] | None:

@@ -76,8 +76,8 @@ class PresentedWristband:
     standing: WristbandStanding | None
     """Evidence from the logs. None if the wristband is unreadable or there is no venue configuration."""
     settlement: SettlementStatus = UNKNOWN_SETTLEMENT
-    till_totals: Mapping[int, TillTotals] = field(default_factory=dict)
-    """This device's top-up and payout totals so far, by venue period."""
+    till_totals: Callable[[], Mapping[int, TillTotals]] = field(default=dict, compare=False, repr=False)
+    """Looks up this device's totals under its caps, by venue period. A sale does not wait for that."""
     replaced: SettlementStatus = UNKNOWN_SETTLEMENT
     """During a reissue, the status of the wristband whose account is moved."""
     chip_refusal: TapRefusal | None = None
@@ -118,7 +118,8 @@ def authorise(
         if isinstance(record, TapRefusal):
             return record
         record = _reset_limits_if_confirmed(record, presented, terms)
-        refusal = check_order(tap, terms, device.roles, presented.till_totals.get(record.period, ZERO_TOTALS))
+        totals = {} if tap.operation is Operation.SALE else presented.till_totals()
+        refusal = check_order(tap, terms, device.roles, totals.get(record.period, ZERO_TOTALS))
         refusal = refusal or _check_offline_limits(tap, record, presented, terms)
         if tap.is_top_up_void:  # The guest has spent nothing.
             record = replace(record, offline_spent=record.offline_spent - tap.amount_minor)

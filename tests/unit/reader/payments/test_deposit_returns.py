@@ -122,6 +122,13 @@ def test_the_cap_stops_returns_but_not_exchanges(world, bar):
     assert greens(bar.hold(chip))
 
 
+def test_a_sale_does_not_wait_for_the_totals(world, bar, monkeypatch):
+    chip = world.chip()
+    monkeypatch.setattr("tests.support.register.checkout._FakeVenue.till_totals", lambda _: pytest.fail("looked up"))
+    ring(bar, BEER, CUP_BACK)
+    assert greens(bar.hold(chip))
+
+
 @pytest.mark.parametrize("trouble", [{"torn_after": 20}, {"away_after_write": True}])
 def test_a_torn_return_survives_a_cancel_and_a_restart_and_counts_once(world, bar, trouble):
     chip = world.chip(1000)

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
-from mesh.core.kinds import Lane, Role
+from mesh.core.kinds import Lane, Operation, Role
 from mesh.payments.entries.rules import RULES_NIGHTS
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS
@@ -36,6 +36,19 @@ class Till(Bar):
 
     def excesses(self):
         return [one.signed_minor for one in self.event.replica().views.cash.beyond(LIMITS.caps(5000), 0)]
+
+
+def test_a_bars_cap_on_deposit_returns_renews_too():
+    def returned():
+        return bar.views().cash.signed([log.log_id for log in bar.logs], 0).get(0, ZERO_TOTALS).bar_returns_minor
+
+    bar = Bar(Till().event, "Bar")
+    bar.money = bar.open_log(Lane.MONEY)
+    Wristband(bar.event.venue, 99).tap(bar.money, Operation.DEPOSIT_RETURN, 200)
+    bar.close()
+    assert returned() == 200
+    bar.open()
+    assert returned() == 0
 
 
 def test_cap_renews_when_the_till_enters_the_next_night():
