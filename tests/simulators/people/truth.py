@@ -163,7 +163,7 @@ class Guest:
         return [deal for deal in self.deals if deal.wristband is band and not deal.by_owner]
 
     def reimbursable(self, cap: int) -> int:
-        return sum(min(cap, -total(self.thefts(band))) for band in self.wristbands if band.is_disputed)
+        return sum(max(0, min(cap, -total(self.thefts(band)))) for band in self.wristbands if band.is_disputed)
 
     def unreimbursed(self, cap: int) -> int:
         """Return the thefts that no manager was told of, or that exceed the cap."""
