@@ -46,7 +46,7 @@ from reader.tap import events
 from reader.tap.approvals import OutstandingApprovals
 from reader.tap.events import TapNotice
 from reader.tap.machine import TapContext, TapState, handle, has_timed_out, is_confirmed_by_tap, start
-from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle
+from reader.tap.phases import Armed, AwaitingTerminal, ConfirmingCharge, Idle, Unfinished
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
 from reader.tap.recovery import ReturnedEntries, apply_returned_entries, ask_about_card_refund, is_at_rest
 from reader.tap.state import order_notice
@@ -285,9 +285,10 @@ class Checkout:
             self.pending += effects
             return
         phase = self.machine.phase
+        if isinstance(phase, Armed | Idle | Unfinished):  # A torn tap may never get an entry that has the record.
+            self._log_sightings()
         if not isinstance(phase, Armed | Idle):
             return
-        self._log_sightings()
         if isinstance(phase, Armed) and (check := self._venue.poll_check(phase.basket.tap_id)) is not None:
             notice = TapNotice.CHECK_ANSWERED if check is OnlineCheckState.ANSWERED else TapNotice.CHECK_UNANSWERED
             self.pending.append(events.Show(order_notice(notice, phase.basket)))

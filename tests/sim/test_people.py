@@ -56,6 +56,7 @@ EPISODES = {
     "lost_top_up_is_no_balance_sync": (
         "top_up=100 copy partition thief.buy@C=50!ac thief.buy@C top_up=50 lose check_balance@B ceiling:15000"
     ),
+    "torn_tap_shows_a_missing_sale": "top_up@B=100 partition buy buy@C=50!dcr debit_wrong_guest",
     "spare_shows_a_lost_sale": "top_up=50 partition@B buy@B=30 lose@B check_balance@C",
     # Replacements and corrections
     "late_top_up_follows_the_guest": "top_up partition@B top_up@B=50 lose_wristband ask_at_till",

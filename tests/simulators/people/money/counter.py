@@ -108,6 +108,7 @@ class Counters:
         if mishap.tear is not None and is_notice(screen, TapNotice.HOLD_AGAIN):
             notes.append(f"torn {mishap.tear.name.lower()} the write" + ", restart" * ("r" in mishap))
             if "r" in mishap:
+                self._tick(station)
                 station.restart()
             if "c" not in mishap:
                 screen = self.tap(station, person, chip)
