@@ -58,7 +58,7 @@ def test_new_event_insists_on_a_backup_that_restores(tmp_path):
     assert "restored from a backup" in shown and "Event: <Lake> Per-tap cap: EUR 40.00" in shown
     with running_office(tmp_path / "restored/event") as browser:
         assert "restored from a backup or moved" in browser.get("/sales").text
-        refused = browser.submit(browser.get("/devices"), "/devices/add", name="Bar A")
+        refused = browser.submit(browser.get("/devices"), "/devices/add", name="Bar A", kind="bar")
         assert "Sync with a device first" in refused.text and refused.links.count("/lists#bars") == 2
         assert "tapmesh venue" not in refused.text and "/lists#bars" in browser.get("/payouts").links
         assert "restored from a backup" not in browser.submit(refused, "/devices/moved").text
