@@ -163,6 +163,7 @@ class Counters:
         """Return False if the guest leaves meanwhile."""
         venue, leaves = self._venue, mishap.tear is None and ("c" in mishap or "r" in mishap)
         notes.append("online check" + ", cut off" * ("x" in mishap) + ", restart" * (leaves and "r" in mishap))
+        station.tick()  # While it waits, the reader notes what it has read.
         if "x" in mishap or not leaves:
             venue.sync()
         if "x" in mishap:
