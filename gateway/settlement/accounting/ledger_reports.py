@@ -268,11 +268,9 @@ class LedgerReports:
         """Return (wristband id, balance) for the `limit` largest balances."""
         return self._rows.creditors(limit)
 
-    def beyond_caps(self) -> list[CapViolation]:
-        """Return the top-up and payout caps that devices exceeded."""
-        holdings = self.holdings()
-        holdings.fold_closes()
-        return closing.exceeded_caps(self._rows, self._logs, holdings.views.renewals.count)
+    def beyond_caps(self, overview: LedgerOverview | None = None) -> list[CapViolation]:
+        """Return the caps that devices exceeded. Pass a current overview to save reading the closes again."""
+        return closing.exceeded_caps(self._rows, self._logs, (overview or self.overview()).renewals.count)
 
     def holdings(self, tables: Tables | None = None) -> LedgerHoldings:
         """Return the logs as the input of the night report. `tables` may come from a checkpoint."""

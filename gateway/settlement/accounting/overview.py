@@ -22,7 +22,7 @@ class LedgerOverview:
         holdings.fold_closes()
         holdings.fold_activity()
         self._views = views = holdings.views
-        self.finality = find_finality(holdings)
+        self.finality, self.renewals = find_finality(holdings), views.renewals
         self.heard_ms: dict[int, int] = {}
         """The time of each device's newest entry by its own clock, by serial."""
         for log_id, time_ms in holdings.last_ms.items():

@@ -120,7 +120,7 @@ def warning_lines(
         if bar.runs_twice:
             yield f"TWO MACHINES RUN AS {bar.device.name}: stop the copy, and keep both directories"
     if config is not None:
-        yield from (describe_cap_violation(violation, config.currency) for violation in ledger.reports.beyond_caps())
+        yield from (describe_cap_violation(one, config.currency) for one in ledger.reports.beyond_caps(overview))
         yield from _reimbursement_warnings(reimbursements, config)
     for device in ledger.reports.named_devices(LISTED_MAX):
         if device.alone > ACCUSATIONS_PER_READER_MAX:

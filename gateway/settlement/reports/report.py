@@ -25,7 +25,7 @@ LISTED_MAX: Final = 1000
 
 def ledger_report(ledger: VenueLedger) -> dict[str, object]:
     """Return totals, heads, takings and anomalies. Amounts are in minor units, with debits positive."""
-    totals, conflicts = ledger.totals(), ledger.reports.conflicts(ENTRY_SEQ_MAX)
+    totals, conflicts, overview = ledger.totals(), ledger.reports.conflicts(ENTRY_SEQ_MAX), ledger.reports.overview()
     return {
         **ledger_counts(totals),
         "epoch": ledger.epoch.hex(),
@@ -45,8 +45,8 @@ def ledger_report(ledger: VenueLedger) -> dict[str, object]:
         **_trust_section(ledger),
         "up_to_date": ledger.is_up_to_date,
         **_takings_section(ledger),
-        **_anomalies_section(ledger),
-        **_devices_section(ledger.reports.overview()),
+        **_anomalies_section(ledger, overview),
+        **_devices_section(overview),
     }
 
 
@@ -126,7 +126,7 @@ def _takings_section(ledger: VenueLedger) -> dict[str, object]:
     }
 
 
-def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
+def _anomalies_section(ledger: VenueLedger, overview: LedgerOverview) -> dict[str, object]:
     return {
         "beyond_caps": [
             {
@@ -137,7 +137,7 @@ def _anomalies_section(ledger: VenueLedger) -> dict[str, object]:
                 "signed_minor": violation.signed_minor,
                 "cap_minor": violation.cap_minor,
             }
-            for violation in ledger.reports.beyond_caps()
+            for violation in ledger.reports.beyond_caps(overview)
         ],
         "losses": [
             {
