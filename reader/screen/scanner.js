@@ -41,7 +41,8 @@ export class Scan {
 
   // `key` is the event's character. Return the finished scan at Enter, and otherwise null.
   add(event, key) {
-    const gapMs = event.timeStamp - this.lastMs, isBurst = Math.abs(gapMs) < BURST_MS;
+    const gapMs = event.timeStamp - this.lastMs;
+    const isBurst = Math.abs(gapMs) < BURST_MS;
     if (gapMs > PAUSE_MS || !(this.text || isBurst)) this.clear();
     this.lastMs = event.timeStamp;
     const { text, keys, hasParts } = this;

@@ -73,7 +73,8 @@ def _check_shift(report, shift, register_tally):
         for method, amount in receipt.payments.items()
     )
     assert sum(total["minor"] for total in report["not_paid"].values()) == tally.accounts["gifts"]
-    assert flatten(report["cashiers"]) == flatten({name: cashier(part) for name, part in tally.by("cashier").items()})
+    cashiers = {name: cashier(part) | _cups(part) for name, part in tally.by("cashier").items()}
+    assert flatten(report["cashiers"]) == flatten(cashiers)
     assert Counter(report["credits_by_reason"], void=report["voided_top_ups_minor"]) == tally.adjustments
     _check_cash_movements(report["drawer"], tally)
     stated = [report["drawer"][f"{name}_minor"] for name in ("expected", "counted", "difference")]
@@ -130,6 +131,11 @@ def cashier(tally):
         "refunds_minor": tally.refunded,
         "minor": tally.total,
     }
+
+
+def _cups(tally):
+    quantities = add_up((line.account, line.quantity) for line in tally.lines)
+    return {"cups_sold": quantities["deposits_charged"], "cups_returned": -quantities["deposits_returned"]}
 
 
 def _check_cash_movements(drawer, tally):
