@@ -63,6 +63,8 @@ _DATE: Final = re.compile(
 """Not the dates that databases and spreadsheets show for an empty cell, such as 00.01.1900."""
 _NEUTRAL_CELL: Final = re.compile(rf"[0.,]+|{_DATE.pattern}|[A-Z]{{2}}[0-9]{{2}}[A-Z0-9 ]{{11,38}}")
 """Zero, a date or an IBAN."""
+_BOOKING_HEADING: Final = re.compile(r"buchungs(?:tag|datum)|booking date|date de comptabilisation|boekdatum")
+"""Only an account's statement has these. It marks its debits, so an unmarked amount is a credit."""
 _BOOKED: Final = ("booked", "gebucht", "umsatz gebucht")
 _ALL_RETURNED: Final = option("add --all-returned", "tick 'Every row in the list came back'")
 _ID_LABEL: Final = re.compile(rf"(?:\be?ref\W*)?{PAYMENT_ID.pattern}", re.IGNORECASE)
@@ -182,6 +184,8 @@ def _read_row(payment: str, cells: list[str], columns: Sequence[tuple[str, Colle
 def _names_return(heading: str, cell: str, *, has_id: bool) -> bool:
     """Words count only under a known heading: "rejected" under "recall status" means the opposite."""
     words = words_of(cell)
+    if _BOOKING_HEADING.fullmatch(heading):
+        return bool(_DATE.fullmatch(cell))
     if _RETURN_HEADING.fullmatch(heading) and (_DATE.fullmatch(cell) or parse_flag(cell)):
         return True
     is_known = (status := _STATUS_HEADING.fullmatch(heading)) and status[1] in {None, "payment ", "transaction "}

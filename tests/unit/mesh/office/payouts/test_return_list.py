@@ -39,6 +39,7 @@ def read(text, encoding="utf-8", *, is_confirmed=False):
         (f"payment id,note\n{FIRST},account closed\n{SECOND},AC01", "utf-8"),
         (f"payment id,returned on\n{FIRST},3 July 2031\n{SECOND},4.7.31", "utf-8"),
         (f"EREF,Counterparty name,Amount,Memo\n{FIRST},Erika,+20.00,x\n{SECOND},Ann,+1.00,", "utf-8"),
+        (f"Buchungstag;End-to-End-Referenz;Betrag\n1.8.2031;{FIRST};20,00\n2.8.2031;{SECOND};1,00", "cp1252"),
         (f"EREF;Buchungsstatus;Haben\n{FIRST};gebucht;20\n{SECOND};gebucht;1", "utf-8"),
         (f"EREF;Bank Code;Money in\n{FIRST};COBADEFF;20\n{SECOND};COBADEFF;1", "utf-8"),
         (f"EREF;Text;Amount\n{FIRST};Fest;+20.00\n{SECOND};Fest;1.00 CR", "utf-8"),
