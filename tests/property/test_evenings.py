@@ -47,9 +47,9 @@ SITUATIONS = {
 }
 
 
-def check_evening(ledgers, seed, directory, steps):
+def check_evening(ledgers, seed, directory, steps, **weights):
     """Play an evening, compare every report with its tally, and return the situations that occurred."""
-    evening = play_evening(seed, directory / str(seed), steps)
+    evening = play_evening(seed, directory / str(seed), steps, **weights)
     outcome = Outcome(evening, ledgers)
     for check in CHECKS:
         check(outcome)
@@ -67,8 +67,9 @@ def test_cash_receipts_and_reports_agree(postgresql_ledgers, tmp_path, seed):
 @pytest.mark.full
 @pytest.mark.proves("S3.12")
 def test_they_agree_in_every_situation(sqlite_ledgers, tmp_path):
-    seeds = (0, 2, 4, 7)  # Together, they reach even the rarest situations.
+    seeds = (0, 2, 9)  # With an evening of corrections, they reach even the rarest situations.
     seen = sum((check_evening(sqlite_ledgers, seed, tmp_path, steps=90) for seed in seeds), Counter())
+    seen += check_evening(sqlite_ledgers, 20, tmp_path, steps=30, corrections=1000)
     assert not SITUATIONS - seen.keys()
 
 

@@ -36,6 +36,10 @@ def spellings(patterns):
     return [f"{word} {rest}".strip() for word in literals for rest in spellings(patterns[1:]) or [""]]
 
 
+def has_sequence(pattern):
+    return any(isinstance(node, ast.MatchSequence) for node in ast.walk(pattern))
+
+
 def every_command():
     """Collect the commands from their parsers, so that a new one appears here by itself."""
     found = {*command_parser._FIXED_COMMANDS, *night_commands._VERBS, *access_codes.COMMANDS, CLOCK_WAS_WRONG}
@@ -43,7 +47,7 @@ def every_command():
     found |= {handler.prompt for handler in HANDLERS_BY_COMMAND.values() if handler.prompt}
     for module in (command_parser, commands, reissue, staff_input, night_commands):
         for node in ast.walk(ast.parse(inspect.getsource(module))):
-            if isinstance(node, ast.MatchSequence) and not isinstance(node.patterns[0], ast.MatchSequence):
+            if isinstance(node, ast.MatchSequence) and not has_sequence(node.patterns[0]):
                 found.update(spellings(node.patterns))
     assert {"take out", "payout override", "top-up", "back", "sign in", "not-kept"} <= found
     return sorted(found)

@@ -42,12 +42,12 @@ class Evening:
     def tally(self):
         return Tally(record for station in self.stations for record in station.tally.records)
 
-    async def play(self, steps):
+    async def play(self, steps, corrections):
         weights = {
             self.order: 30,
             self.refund: 20,
             self.top_up: 6,
-            self.correct_top_up: 7,
+            self.correct_top_up: corrections,
             self.pay_out: 2,
             self.credit: 2,
             self.change_shift: 5,
@@ -292,12 +292,15 @@ def check_refunds(sale, refunds, *, is_whole):
         assert vat[rate, sign] == amount - net, (sale, refunds)
 
 
-def play_evening(seed, directory, steps):
-    """Play an evening, leave the devices' stores in `directory`, and return it."""
+def play_evening(seed, directory, steps, corrections=7):
+    """Play an evening, leave the devices' stores in `directory`, and return it.
+
+    `corrections` is the weight of correcting a top-up, against 74 for all other steps.
+    """
     with ExitStack() as resources:
         evening = Evening(seed, Venue(seed, directory, resources))
         try:
-            run_deterministically(partial(evening.play, steps), seed=seed)
+            run_deterministically(partial(evening.play, steps, corrections), seed=seed)
         except Exception as error:
             error.add_note("\n".join(["The last screens:", *evening.venue.transcript[-40:]]))
             raise
