@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Final, TypeAlias
 
 import trio
@@ -77,7 +78,7 @@ class NightKeeper:
         async with self._lock:
             await self._follow()
             closed = night_to_close(self._device.views, self._device.certificate)
-            await self._take(close_step)
+            await self._take(partial(close_step, unfinished=unfinished_taps(self._open_intents())))
             await self._follow()
         return _closed_reply(closed, self.night)
 

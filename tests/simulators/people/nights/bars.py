@@ -37,7 +37,8 @@ class Bar(Station):
     def close_night(self) -> Closed | None:
         """Type `close`."""
         night = closing.night_to_close(self.views, self.certificate)
-        self._take(closing.close_step(self.views, self.certificate))
+        unfinished = unfinished_taps(self.checkout.machine.open_intents)
+        self._take(closing.close_step(self.views, self.certificate, unfinished))
         return Closed(night)
 
     def open_night(self) -> Closed | None:

@@ -12,10 +12,10 @@ from tests.support.factory import Venue
 from tests.support.inline_threads import run_inline
 
 
-def keep_night(device):
+def keep_night(device, open_intents=list):
     nothing = trio.lowlevel.checkpoint
     return night.NightKeeper(
-        device, list, lambda: False, on_change=lambda: None, on_closed_by_office=nothing, end_shift=nothing
+        device, open_intents, lambda: False, on_change=lambda: None, on_closed_by_office=nothing, end_shift=nothing
     )
 
 
@@ -52,3 +52,17 @@ async def test_late_entry_leaves_the_night_as_staff_left_it(tmp_path, world, bar
             await device.append(Lane.MONEY, Kind.TAP, top_up.tap_body(device.certificate.roles))
             assert not reader_night(device.views, device.certificate).is_closed
         assert reader_night(device.views, device.certificate).is_closed == is_closed
+
+
+async def test_closing_again_lists_a_tap_that_was_torn_since_the_close(tmp_path, world, bar):
+    directory = bar.signer.write_directory(tmp_path / "till")
+    async with open_device(directory, surroundings=Runtime(in_thread=run_inline)) as device:
+        await night.resume_night(device)
+        keeper = keep_night(device, lambda: bar.machine.open_intents)
+        await keeper.close()
+        bar.ring(Operation.TOP_UP, 5000)
+        bar.hold(world.chip(0), away_after_write=True)
+        for _ in range(2):
+            await keeper.close()
+            ends = device.views.closes.in_order(device.views.closes.shutdowns(device.certificate.serial))
+            assert [[tap.amount_minor for tap in end.body.unfinished] for end in ends] == [[], [5000]]
