@@ -23,6 +23,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from mesh.core.entry import decode_entry
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import BLANK, CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
@@ -65,7 +66,7 @@ class AccountStatement:
     provisional_minor: int
     missing: tuple[MissingWrite, ...]
     newest: bytes
-    """The newest known 42-byte record; empty if there is none."""
+    """The newest known 42-byte record, other than a disputed one without an entry; empty if there is none."""
     movable_minor: int
     """The amount that a till may reissue onto another wristband now."""
     available_minor: int = 0
@@ -148,7 +149,10 @@ def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[Witn
         else:
             provisional += [spent + min(0, gap.posted_minor), max(0, gap.posted_minor) - credited]
     shown = {gap.witness.sealed[:RECORD_BYTES] for gap in gaps}
-    newest = _newest(shown.union(written for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY))
+    # A reissue that named an undeducted write would make it count as known, should it prove to be the guest's.
+    undeducted = (gap for gap in gaps if gap.is_disputed and account.rules >= RULES_GUEST_ACCOUNTS)
+    deducted = shown.difference(gap.witness.sealed[:RECORD_BYTES] for gap in undeducted)
+    newest = _newest(deducted.union(written for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY))
     provisional_minor, withheld_minor = _net_of_credited(provisional, account), _net_of_credited(withheld, account)
     proven = balance = account.balance_minor - provisional_minor
     if missing:
