@@ -32,7 +32,7 @@ from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_ga
 from mesh.payments.views.wristbands.losses import suspense_transactions
 from mesh.payments.views.wristbands.overview import scan_wristbands
 from mesh.payments.views.wristbands.statement import direct_amounts
-from mesh.payments.views.wristbands.witnesses import WriterProof
+from mesh.payments.views.wristbands.witnesses import WitnessedRecord, WriterProof
 
 
 class Doubt(StrEnum):
@@ -137,7 +137,7 @@ class TapSearch:
         unfinished = list(unfinished_top_ups(self._views, with_posted=with_posted))
         if cards is None:
             overview = scan_wristbands(self._views.tables, self._views.trust, {}, self._views.money_rules())
-            cards = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.cards()}
+            cards = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.all_cards()}
             cards |= {one.tap.card for one in unfinished}
         wanted = set(cards)
         found = [one for card in sorted(wanted) for one in self._search(card, with_posted=with_posted)]
@@ -151,7 +151,7 @@ class TapSearch:
         synced_minor = sum(txn.amount_minor for txn in account.counted if txn.operation == CORRECTED)
         shortfall_minor = sum(direct_amounts(account)) - synced_minor
         cancelled = Counter[int]()
-        for gap in search_history(cards, card, self._source.witnesses(card)):
+        for gap in search_history(cards, card, self._witnesses(card)):
             is_wanted = not gap.is_filled or (with_posted and gap.record.hash in posted)
             shortfall_minor -= gap.change_minor if gap.is_cancelled else 0
             on_copies_minor = cancelled[gap.extent.last_seq]  # A write with the same counter is on another chip.
@@ -165,6 +165,13 @@ class TapSearch:
         for txn in suspense_transactions(account, set(filter(cards.is_aborted, account.uncounted))):
             if with_posted or txn.written not in posted:
                 yield self._of_untrusted(card, account, txn)
+
+    def _witnesses(self, card: bytes) -> list[WitnessedRecord]:
+        """Add what revoked devices saw after their cutoff, if a trusted device signed it: no thief can forge that."""
+        cards = self._views.cards
+        applies = cards.rules() >= RULES_GUEST_ACCOUNTS and card in cards.cards()
+        seen = map(self._source.verify, cards.sightings.uncounted_records(card) if applies else ())
+        return [*self._source.witnesses(card), *(one for one in seen if one.log_key is not None)]
 
     def _of_gap(self, gap: HistoryGap, credit_minor: int) -> Iterator[UnpostedTaps]:
         doubt = self._doubt(gap)

@@ -10,9 +10,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from mesh.payments.entries.manager_adjustment import GapExtent, Reason
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, is_writer, key_id
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.adjustments import settled_records
 from mesh.payments.views.wristbands.disputes import disputes_missing_writes
 from mesh.payments.views.wristbands.gaps import (
     BLANK_WRISTBAND,
@@ -76,7 +78,7 @@ def search_history(
         return
     account, taps, trusted = cards.account(card), cards.taps(card), cards.trusted_records(card)
     logged = {data: known_record(decode_record(data)) for txn, data in taps if txn.operation != MOVED_AWAY}
-    valid = [one for one in witnesses if one.tap is None or one.tap in account.counted]
+    valid = [one for one in witnesses if _is_valid(cards, account, one)]
     best = _best_witnesses(valid if trusted_only else witnesses, {decode_record(data).event for _, data in taps})
     ends = {data: known_record(decode_record(data)) for data in best.keys() - trusted}
     records = logged | ends
@@ -105,6 +107,14 @@ def search_history(
             is_filled=open_seq > extent.last_seq or (is_aborted and extent.first_seq < open_seq == extent.last_seq),
             posted_minor=posted_minor,
         )
+
+
+def _is_valid(cards: Wristbands, account: WristbandAccount, witness: WitnessedRecord) -> bool:
+    """An untrusted tap that a manager has decided may show an aborted write, which no adjustment would ever fill."""
+    if (tap := witness.tap) is None or tap in account.counted:
+        return True
+    is_decided = account.rules >= RULES_GUEST_ACCOUNTS and tap.written in settled_records(account)
+    return is_decided and _is_aborted(witness, cards.given_up_by(tap.consumed))
 
 
 def _best_witnesses(witnesses: Iterable[WitnessedRecord], events: Collection[bytes]) -> dict[bytes, WitnessedRecord]:

@@ -30,3 +30,11 @@ class SightingsView:
         """Return the records in trusted entries, with their signatures or MACs. Their taps may have arrived since."""
         seen = self._by_card.get(card) or {}
         return sorted({sealed for position, sealed in seen.items() if self._counts(position)})
+
+    def all_cards(self) -> list[bytes]:
+        """Like :meth:`cards`, but with the entries that do not count."""
+        return list(self._by_card)
+
+    def uncounted_records(self, card: bytes) -> list[bytes]:
+        """Return the records that only such entries have."""
+        return sorted(set((self._by_card.get(card) or {}).values()).difference(self.records(card)))
