@@ -114,6 +114,7 @@ class WristbandAccounts:
                     wristband,
                     transactions,
                     postings.account,
+                    cards=self.wristbands(),
                     has_gaps=postings.has_holes,
                     is_reissued_twice=self._reissues.is_reissued_twice(wristband, self.account, self._transactions),
                     tap_minor_max=cap_minor,

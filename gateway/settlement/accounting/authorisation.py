@@ -34,8 +34,10 @@ from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import settled_records
+from mesh.payments.views.wristbands.carry import spent_from_invalid_reissues
 from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.payments.views.wristbands.payouts import in_doubt_minor, paid_out_minor
+from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,9 +124,10 @@ def decide_check(
     return CheckDecision(CheckVerdict.ALLOWED, max(0, min(account.balance_minor - reserved_minor, tap_minor_max)))
 
 
-def decide_reissue(account: WristbandAccount, reserved_minor: int) -> CheckDecision:
+def decide_reissue(cards: Wristbands, card: bytes, reserved_minor: int) -> CheckDecision:
     """Decide how much of an account a till may move to a new wristband."""
-    reserved_minor += in_doubt_minor(account.payouts)
+    account = cards.account(card)
+    reserved_minor += in_doubt_minor(account.payouts) + spent_from_invalid_reissues(cards, card)
     return CheckDecision(CheckVerdict.ALLOWED, max(0, min(account.balance_minor - reserved_minor, AMOUNT_MINOR_MAX)))
 
 

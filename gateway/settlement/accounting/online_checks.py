@@ -44,6 +44,7 @@ from mesh.payments.formats.online_check import (
 from mesh.payments.views.settlement.approvals import is_used
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
+from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
 class OnlineCheckTable:
@@ -152,6 +153,7 @@ class OnlineCheckTable:
         transactions: Sequence[Transaction],
         account: WristbandAccount,
         *,
+        cards: Wristbands,
         has_gaps: bool,
         is_reissued_twice: bool,
         tap_minor_max: int,
@@ -168,7 +170,7 @@ class OnlineCheckTable:
                 continue
             decision: CheckDecision | None
             if row.approval is not None and row.approval.is_reissue:
-                decision = decide_reissue(account, reserved_minor)
+                decision = decide_reissue(cards, wristband, reserved_minor)
             else:
                 decision = decide_check(
                     row.record_hash,

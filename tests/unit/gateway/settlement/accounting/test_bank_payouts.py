@@ -117,10 +117,11 @@ def test_a_ledger_of_the_previous_version_without_payouts_needs_no_rebuild(tmp_p
 def test_online_checks_approve_nothing_that_was_or_may_have_been_paid_out():
     scene, nothing = PayoutScene(), CheckDecision(CheckVerdict.ALLOWED, 0)
     scene.pay(scene.guest, by=scene.deputy)
-    account, record = scene.replica().account(scene.guest), record_hash(scene.guest.sealed[:RECORD_BYTES])
-    assert decide_check(record, 8000, account, has_gaps=True) == decide_reissue(account, 0) == nothing
+    cards, card = scene.replica().views.cards, scene.guest.card
+    record = record_hash(scene.guest.sealed[:RECORD_BYTES])
+    assert decide_check(record, 8000, cards.account(card), has_gaps=True) == decide_reissue(cards, card, 0) == nothing
     scene.revoke_deputy(0)
-    assert decide_reissue(scene.replica().account(scene.guest), 0) == nothing
+    assert decide_reissue(scene.replica().views.cards, card, 0) == nothing
 
 
 @pytest.fixture
