@@ -99,7 +99,8 @@ def plan_notes(plan: AdjustmentPlan) -> Iterator[str]:
         ticket = option("add --count-as ticket", "count it as ticket credit")
         cause = "Check that till's drawer and ask its staff. Accept a top-up that was paid. For a ticket, "
         yield advise(cause, ticket, ", but reject it if that ticket was loaded again.")
-        yield advise("Accept a replacement, and move the old wristband's balance to that till: ", CorrectAmount(), ".")
+        moves = "move its amount from the old wristband to that till, and any remainder to the new wristband: "
+        yield advise("Accept a replacement, and ", moves, CorrectAmount(), ".")
     if doubts - {Doubt.IN_SERVICE, Doubt.UNKNOWN_NIGHT, Doubt.UNKNOWN_OPERATION}:
         choices = option(" with --decide accept, sales-only or reject", " with a decision")
         yield advise("For the taps in doubt, ", SettleMissingTaps(), choices, ".")

@@ -29,8 +29,8 @@ from mesh.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advi
 
 _NAMED_MAX: Final = 20
 _MAY_BE_REPLACEMENTS: Final = advise(
-    "A new wristband's first top-up may really be a replacement. Ask the till's staff. To move the old wristband's "
-    "balance to that till, ",
+    "A new wristband's first top-up may really be a replacement. Ask the till's staff. To move its amount from the old "
+    "wristband to that till, and any remainder to the new wristband, ",
     CorrectAmount(),
     ".",
 )
