@@ -41,6 +41,12 @@ EPISODES = {
     "till_posts_a_torn_credit_that_was_paid": "top_up=50 pay_out copy top_up!ac thief.buy@C buy@C=5",
     "till_reimburses_a_clone": "top_up=50 copy partition@C thief.buy@C buy connect_all ask_at_till",
     "manager_unblocks_a_wristband": "top_up=50 copy partition@C thief.buy@C buy connect_all ask_at_office#1 buy",
+    "own_unsynced_purchase_is_charged_after_a_dispute": (
+        "top_up copy partition buy=5 thief.buy@B ask_at_office ask_at_till@B"
+    ),
+    "ledger_deducts_what_an_untrusted_replacement_spent": (
+        "top_up partition@B lose_wristband ask_at_till@B lose@B buy revoke find"
+    ),
     # Lost readers
     "wristband_that_only_a_till_has_seen": "partition top_up=50 Bob.top_up=40 lose check_balance Bob.check_balance",
     "cancelled_sales_in_a_row": (
@@ -49,6 +55,8 @@ EPISODES = {
     "three_cancelled_sales_in_a_row": "top_up=50 buy@C!ac buy@C!ac buy@C!ac buy@C",
     "top_up_returned_after_a_cutoff": "top_up=50 partition top_up=50#2!ac buy@C=8 lose revoke find",
     "cancelled_sale_after_an_untrusted_one": "top_up=30 partition@B buy@B lose@B revoke buy@C!acr find top_up=90",
+    "untrusted_top_up_after_a_cancelled_sale": "top_up@B buy@C=5!ac top_up@B steal@B#2 top_up",
+    "cancelled_split_order_after_a_missing_top_up": "top_up pay_by_hand partition@B top_up@B split_order!c",
     "lost_top_up_after_cancelled_sales": (
         "Bob.top_up=150 Bob.buy@C!ac Bob.buy@B=30!ac Bob.buy@C!ac Bob.buy@B partition Bob.top_up=90#1 lose revoke "
         "Bob.buy@B=30"
@@ -57,9 +65,19 @@ EPISODES = {
         "top_up=100 copy partition thief.buy@C=50!ac thief.buy@C top_up=50 lose check_balance@B ceiling:15000"
     ),
     "torn_tap_shows_a_missing_sale": "top_up@B=100 partition buy buy@C=50!dcr debit_wrong_guest",
+    "stolen_reader_shows_a_signed_lost_sale": "top_up=50 partition@C buy@C lose@C check_balance steal",
+    "stolen_reader_proves_no_unsigned_sale": "Bob.top_up=50 partition@C Bob.buy@C lose@C Bob.check_balance steal",
+    "copys_cancelled_payout_lacks_its_abort": "top_up@B=300 copy thief.pay_out!acrx thief.buy@B lose",
+    "only_a_revoked_till_has_read_a_sale": (
+        "top_up=300 partition debit_wrong_guest partition@B buy@B return_cups lose revoke find"
+    ),
     "spare_shows_a_lost_sale": "top_up=50 partition@B buy@B=30 lose@B check_balance@C",
     # Replacements and corrections
     "late_top_up_follows_the_guest": "top_up partition@B top_up@B=50 lose_wristband ask_at_till",
+    "credit_follows_a_lost_tills_replacement": (
+        "top_up copy thief.buy@B=5 partition ask_at_till ask_at_office lose check_balance@B"
+    ),
+    "finder_reads_the_guests_missing_sale": "top_up=50 partition@C buy@C lose_wristband thief.buy@B=5 ask_at_office",
     "finder_is_written_off": "top_up=50 partition@C lose_wristband ask_at_till thief.buy@C connect_all write_off_cases",
     "own_late_purchase_is_charged": "top_up=50 partition@C buy@C lose_wristband ask_at_till",
     "charge_passes_through_a_wristband_with_a_case": (
@@ -82,6 +100,8 @@ EPISODES = {
     "forged_return_is_not_paid": "top_up steal@C forge_return revoke",
     # Nights
     "nobody_opens_the_second_night": "top_up=100 forget_to_open partition@B buy@C=5 buy@B=40 next_night",
+    "credit_torn_after_the_close_is_listed": "top_up rest@B unpack top_up@B!ac",
+    "credit_torn_after_the_event_is_listed": "Bob.top_up end_event Bob.refund@B!ac",
     # Tickets
     "used_ticket_loads_only_what_was_bought_since": f"{TICKET} load friend.load@B {TICKET} load@B",
     "known_duplicate_is_not_paid": (

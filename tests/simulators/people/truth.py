@@ -56,10 +56,16 @@ class Wristband:
     """A serial number, which all copies of a wristband share."""
 
     name: str
+    is_signed: bool = True
+    """False if its records have only a MAC, which every reader can compute."""
     is_copied: bool = False
-    is_replaced: bool = False
+    replaced_by: Wristband | None = None
     is_disputed: bool = False
     """True once a till or manager has been asked to reimburse purchases made with it."""
+
+    @property
+    def is_replaced(self) -> bool:
+        return self.replaced_by is not None
 
 
 @dataclass(slots=True, eq=False)
@@ -84,6 +90,8 @@ class Deal:
     deposit: int = 0
     """The part of `cents` that is for cups, which belong to the organiser and not to the trader."""
     is_cancelled: bool = False
+    is_voided_off_chip: bool = False
+    """True for a sale that was cancelled afterwards, and credited only to the account."""
     states: tuple[ChipState, ...] = ()
     """The states that the device read and wrote, if the write reached the chip."""
     previous: Deal | None = None
@@ -196,10 +204,12 @@ class Knowledge:
 
     def __init__(self) -> None:
         self.now = 0
+        self.authors: dict[int, str] = {}
         self._known: defaultdict[str, set[int]] = defaultdict(set)
 
     def add(self, device: str) -> int:
         self.now += 1
+        self.authors[self.now] = device
         self._known[device].add(self.now)
         return self.now
 
@@ -221,6 +231,8 @@ class Truth:
         self.promised_to_traders, self.paid_to_traders = Counter[str](), Counter[str]()
         self.cutoffs: dict[str, int] = {}
         """The last moment of each revoked device that the manager trusts."""
+        self.last_readings: dict[str, int] = {}
+        """Likewise for what each has read. A cutoff that names an entry also excludes the readings since that entry."""
 
     def add(self, guest: Guest, flow: Flow, place: str, cents: int, amount: int | None = None) -> Deal:
         """Record a deal that is complete."""
@@ -240,6 +252,11 @@ class Truth:
         cutoff = self.cutoffs.get(deal.place, self.knowledge.now)
         return self.knowledge.knows(office, deal.moment) and (deal.moment or 0) <= cutoff
 
+    def has_trusted_reading(self, deal: Deal, office: str) -> bool:
+        """Return True if the office has heard that a reader read the deal's result, before any cutoff."""
+        known = (moment for moment in deal.seen if self.knowledge.knows(office, moment))
+        return any(one <= self.last_readings.get(self.knowledge.authors[one], one) for one in known)
+
     def unprovable(self, deals: Iterable[Deal], office: str, in_service: set[str]) -> list[Deal]:
         """Return the taps that the books may miscount. Every other deal must be counted to the cent."""
 
@@ -247,7 +264,10 @@ class Truth:
             return deal.place not in in_service and not self.knowledge.knows(office, deal.moment)
 
         def is_seen(deal: Deal) -> bool:
-            return any(self.knowledge.knows(office, moment) for moment in deal.seen)
+            # A stolen reader can invent any record that lacks the signature of a trusted device.
+            is_proof = deal.wristband is not None and deal.wristband.is_signed and deal.place not in self.cutoffs
+            is_known = any(self.knowledge.knows(office, moment) for moment in deal.seen)
+            return (is_proof and is_known) or self.has_trusted_reading(deal, office)
 
         return [
             deal

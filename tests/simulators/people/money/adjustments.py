@@ -119,6 +119,13 @@ def repay_till(festival: Festival, guest: Guest, till: str, cents: int, wristban
         guest.borne_for_tills += cents
 
 
+def move_remainder(festival: Festival, guest: Guest, reissue: Deal) -> None:
+    """Give a lost till's replacement what is left on the wristband that it replaced."""
+    for band in (band for band in guest.wristbands if band.replaced_by is reissue.wristband):
+        if reissue.wristband is not None and (cents := festival.payable(band).amount_minor):
+            _correct(festival, cents, _wristband(festival, band), _wristband(festival, reissue.wristband))
+
+
 @action
 def pay_by_hand(festival: Festival, step: Step) -> partial[AdjustmentPlan] | None:
     """Pay a part of a balance that nothing holds back. Return the command that records it."""

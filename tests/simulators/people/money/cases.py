@@ -105,8 +105,13 @@ class Case:
     def _first_disowned_taps(self) -> list[Transaction]:
         stored = (tap.transaction for tap in list_taps(self._source, self.card))
         taps = [tap for tap in stored if tap.tap_id in self._counters.deals]
-        disowned = {tap.written: tap for tap in taps if not self._counters.is_by_owner(tap.tap_id)}
+        disowned = {tap.written: tap for tap in taps if self._is_disowned(tap)}
         return [tap for tap in disowned.values() if tap.consumed not in disowned]
+
+    def _is_disowned(self, tap: Transaction) -> bool:
+        """A missing tap is listed under the id of the tap that read it, but may be the guest's own."""
+        deal = self._counters.deals[tap.tap_id]
+        return not (deal.by_owner or (tap.is_stand_in and deal.previous is not None and deal.previous.by_owner))
 
     def _dispute(self, first: Transaction, action: CaseAction) -> None:
         """Keep the guest's branch if the tap starts another one. Otherwise name the taps with `--from` and `--to`."""

@@ -84,8 +84,16 @@ def check_readers(festival: Festival, person: Person) -> None:
         one for one in person.guest.deals if one.wristband is chip.wristband and one.place in festival.truth.cutoffs
     ]
     on_copies = sum(one.risk for one in {*doubted, *revoked} if one not in writes)
+    # The office deducts a copy's cancelled debit until the abort arrives, and no debit that only a revoked device read.
+    missing = [one for one in doubted if not festival.truth.is_trusted(one, venue.office.name)]
+    on_copies -= sum(min(0, one.amount) for one in missing if one.is_cancelled and one not in writes)
+    unread = [
+        one for one in missing if one in writes and not festival.truth.has_trusted_reading(one, venue.office.name)
+    ]
+    uncounted = {one for one in doubted if one.is_cancelled or one in revoked or one in unread}
+    uncounted |= {one for one in writes if one.is_voided_off_chip and missing}
     most = min(on_chip, owed + on_copies + sum(max(0, one.amount) for one in doubted if one in writes))
-    least = min(on_chip, owed + sum(min(0, one.amount) for one in doubted if one.is_cancelled or one in revoked))
+    least = min(on_chip, owed + sum(min(0, one.amount) for one in uncounted))
     if Hold.PAYOUT_IN_DOUBT in payable.holds:  # A revoked manager's word stops the office, but no reader.
         most = on_chip
     for reader in (one for one in venue.readers if not one.zone):
@@ -138,7 +146,7 @@ def _check_totals(festival: Festival) -> None:
     for _, band in festival.wristbands():
         card, payable = festival.counters.cards[band], festival.payable(band)
         if not payable.holds and not payable.is_replaced and card in office.views.cards.cards():
-            allowed = decide_reissue(ledger.reports.cases().account(card), 0).allowed_minor
+            allowed = decide_reissue(ledger.reports.cases().wristband_source().cards, card, 0).allowed_minor
             owed = payable.amount_minor + payable.held_back_minor
             message = f"for {band.name}, the ledger approves {euros(allowed)}, and the office has {euros(owed)}"
             festival.require(allowed == owed, Assertion.BALANCES_AGREE, message)

@@ -84,6 +84,7 @@ def _correct_drawers(festival: Festival) -> None:
             if is_lost and deal.states and not deal.states[0].writes and not festival.unprovable([deal]):
                 replaced = [band for band in guest.wristbands if band is not deal.wristband]
                 adjustments.repay_till(festival, guest, deal.place, deal.amount, replaced)
+                adjustments.move_remainder(festival, guest, deal)
 
 
 def _follow_up_claims(festival: Festival) -> None:

@@ -56,8 +56,8 @@ class Counters:
 
     def new_chip(self, person: Person) -> Chip:
         guest = person.guest
-        band = Wristband(f"{guest.name[0]}{len(guest.wristbands) + 1}")
-        blank = BLANK_SLOT if guest.name == GUESTS[0] else bytes(MAC_RECORD_BYTES)
+        band = Wristband(f"{guest.name[0]}{len(guest.wristbands) + 1}", is_signed=guest.name == GUESTS[0])
+        blank = BLANK_SLOT if band.is_signed else bytes(MAC_RECORD_BYTES)
         chip = Chip(band.name, band, SimWristband(band.name, band.name.encode().ljust(7), [blank, blank]))
         guest.wristbands.append(band)
         person.wristbands.append(band)

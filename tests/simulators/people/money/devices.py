@@ -150,15 +150,18 @@ def revoke_device(festival: Festival, station: Bar, safe: Position | None) -> No
     """Run `venue revoke`, with the cutoff `safe` if the office has that entry, and otherwise `held`."""
     office, serial = festival.venue.office, station.certificate.serial
     request: CutoffRequest = CutoffPreset.HELD
-    known = (one.moment for one in festival.truth.deals_at(station.name) if one.moment)
-    cutoff = max((one for one in known if festival.venue.knowledge.knows(office.name, one)), default=0)
+    knowledge, deals = festival.venue.knowledge, festival.truth.deals_at(station.name)
+    known = [one.moment for one in deals if one.moment and knowledge.knows(office.name, one.moment)]
+    cutoff = max(known, default=0)
+    last_reading = max((one for one in knowledge.of(office.name) if knowledge.authors[one] == station.name), default=0)
     if safe is not None and safe.head is None:
-        request, cutoff = CutoffPreset.NONE, 0
+        request, cutoff, last_reading = CutoffPreset.NONE, 0, 0
     elif safe is not None and safe.head is not None and complete(office.read_entry(safe.head.log_id, safe.head.seq)):
         request, cutoff = [CutoffPosition(safe.head.log_id.hex(), safe.head.seq)], safe.moment
+        last_reading = max((one for one in known if one <= cutoff), default=0)
     current = next((dict(statement.cut) for statement in office.trust.revocations.holding(serial)), None)
     cut = plan_cutoff(complete(read_history(office, serial)), request, current).cutoff
-    festival.truth.cutoffs[station.name] = cutoff
+    festival.truth.cutoffs[station.name], festival.truth.last_readings[station.name] = cutoff, last_reading
     festival.story.append(f"Office revokes {station.name}, with the cutoff {'held' if safe is None else 'LOG:SEQ'}")
     number = office.trust.revocations.number(serial) + 1
     office.publish(Kind.REVOCATION, station.enrolled.venue.revoke(station.enrolled, cut, number=number))

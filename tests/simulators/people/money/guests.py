@@ -96,6 +96,7 @@ def void_sale(festival: Festival, step: Step) -> None:
             screen, TapNotice.CREDITED
         ):  # The ledger has the refund, and no wristband does.
             festival.truth.add(person.guest, Flow.GOODS, station.name, -deal.amount).deposit = -deal.deposit
+            deal.is_voided_off_chip = True
 
 
 @action
@@ -132,7 +133,7 @@ def split_order(festival: Festival, step: Step) -> None:
 def _cancel_split_order(festival: Festival, step: Step, cash: int) -> list[Screen]:
     """Tap the wristband if the guest is still there. Staff return the cash only if the screen says so."""
     person, station, counters = festival.person(step), festival.reader(step), festival.counters
-    screens = counters.enter(station, Cancel())
+    sale, screens = person.guest.deals[-1], counters.enter(station, Cancel())
     if "r" in step.mishap:
         station.restart()
     if step.choice % 2:
@@ -141,6 +142,7 @@ def _cancel_split_order(festival: Festival, step: Step, cash: int) -> list[Scree
         screens += counters.enter(station, Cancel())
     if any(is_notice(screen, TapNotice.PART_CREDITED) for screen in screens):
         festival.truth.add(person.guest, Flow.GOODS, station.name, 2 * cash)
+        sale.is_voided_off_chip = True
     ends = (one for one in screens if is_notice(one, TapNotice.PART_CREDITED) or is_notice(one, TapNotice.CANCELLED))
     if not any(isinstance(one, Amber) and one.order and one.order.payments for one in ends):
         festival.truth.add(person.guest, Flow.MONEY, station.name, cash)
@@ -196,7 +198,7 @@ def _reissue(festival: Festival, step: Step, band: Wristband, suffix: str = "") 
         chip, before = festival.counters.new_chip(person), len(person.guest.deals)
         festival.counters.order(till, person, chip, order, step.mishap)
         if any(not deal.is_cancelled for deal in person.guest.deals[before:]):
-            band.is_replaced = True
+            band.replaced_by = chip.wristband
             person.chips[:] = [*(other for other in person.chips if other.wristband is not band), chip]
         else:
             person.wristbands.pop()
