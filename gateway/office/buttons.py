@@ -43,6 +43,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.CloseFor: Button("Close the night for it", "/closing?decision=closed", "/closing?decision=closed&device="),
     remedies.SettleMissingTaps: Button("Post missing taps", "/adjustments#missing-taps", "/adjustments?device="),
     remedies.ListAdjustments: Button("Open the adjustments", "/adjustments"),
+    remedies.CancelAdjustment: Button("Open the adjustments", "/adjustments"),
     remedies.CorrectAmount: Button("Correct an amount", "/adjustments#correct"),
     remedies.EndEvent: Button("End the event", "/closing"),
     remedies.SetGuestPage: Button("Open the settings", "/settings#venue"),
