@@ -223,10 +223,10 @@ def test_ntag215_handles_payments_torn_writes_and_rollbacks(bar: Reader, band: P
     whole = bar.present(band)
     assert outcome(reader)["balance_minor"] == 1250
     whole.kill()
-    other = bar.present(band.with_name("other"), "--chip", "iso-dep")
+    bar.present(band.with_name("other"), "--chip", "iso-dep")
     reader.type("topup 5.00")
     assert outcome(reader)["balance_minor"] == 500, "the other kind, at the same antenna"
-    other.kill()
+    bar.remove_wristband()
     run_ok(WRISTBAND, "rollback", band, "--to", "1")
     bar.present(band)
     reader.type("sale 1.00")
