@@ -50,7 +50,8 @@ def _check_drawer(cash, station):
     assert {key: cash[key] for key in expected} == expected
     assert cash["taken_out_minor"] - cash["put_in_minor"] == accounts["cash_movements"]
     rows = cash.get("shifts", [])
-    uses_drawer = station.is_open or station.shift.tally.moved_cash
+    # A till without a float whose top-ups were all voided has nothing to report.
+    uses_drawer = station.is_open or (station.shift.tally.moved_cash and any(expected.values()))
     shifts = station.shifts if uses_drawer or len(rows) == len(station.shifts) else station.shifts[:-1]
     for row, shift in zip(rows, shifts, strict=True):
         assert (row["z"], row["ties_out"]) == (None if shift is station.shift else shift.z, True)
