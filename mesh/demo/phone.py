@@ -8,14 +8,13 @@ from __future__ import annotations
 import shutil
 import socket
 import subprocess
-from functools import partial
 from pathlib import Path
 from typing import Final
 
 import trio
 
 from mesh.demo.event import LOOPBACK
-from mesh.demo.processes import DemoFailed
+from mesh.demo.processes import STOP_S_MAX, ChildProcess, DemoFailed
 from mesh.shell.system.process import user_id
 
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "microsoft-edge")
@@ -54,6 +53,16 @@ async def browse(program: str, address: str, profile: Path, size: tuple[int, int
     if user_id() == 0:
         options.append("--no-sandbox")  # Chromium's sandbox does not run as root.
     command = [program, *options, f"--user-data-dir={profile}", f"--window-size={size[0]},{size[1]}", address]
-    run = partial(trio.run_process, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False)
-    await run(command)
-    raise DemoFailed(f"{program} exited unexpectedly")
+    process = await trio.lowlevel.open_process(
+        command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE
+    )
+    browser = ChildProcess(program, process, lambda *_: None)
+    try:
+        await browser.read_output()
+    finally:
+        # The browser's subprocesses outlive it, and still write to the profile. The pipes close with the last of them.
+        with trio.CancelScope(shield=True):
+            await browser.stop()
+            with trio.move_on_after(STOP_S_MAX):
+                await browser.read_output()
+    raise DemoFailed(f"{program} exited unexpectedly. {browser.stderr}".strip())
