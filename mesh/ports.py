@@ -8,10 +8,10 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Protocol
 
-from mesh.core.chain import EntryBatch, Genesis, PackedBatch
+from mesh.core.chain import EntryBatch, Genesis, KnownHead, PackedBatch
 from mesh.core.entry import Position
 from mesh.core.revocation import RevocationStatement
-from mesh.core.signing import Domain
+from mesh.core.signing import Contents, Domain
 from mesh.core.tables import Tables
 from mesh.replication.close_reasons import CloseReason
 from mesh.replication.contacts import Contact
@@ -80,6 +80,10 @@ class EntrySigner(Protocol):
 
     def sign_entry(self, *, log_id: bytes, seq: int, prev: bytes, time_ms: int, kind: int, body: bytes) -> bytes:
         """Sign and return the next entry of a log, or raise `RefusedToSign`. Seq 0 opens a new log."""
+        ...
+
+    def sign_batch(self, head: KnownHead, time_ms: int, contents: Contents) -> EntryBatch:
+        """Sign the entries that follow `head`, or raise `RefusedToSign`."""
         ...
 
     def next_seq(self, log_id: bytes) -> int | None:

@@ -14,11 +14,22 @@ The guard's state need not be durable, because every process opens new logs (doc
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, cast
 
-from mesh.core.entry import LOG_ID_BYTES, NO_PREV, SIGNATURE_DOMAIN, Position, encode_payload, entry_id
+from mesh.core.chain import EntryBatch, Fields, KnownHead
+from mesh.core.codec import Value, encode
+from mesh.core.entry import (
+    ENTRY_VERSION,
+    LOG_ID_BYTES,
+    NO_PREV,
+    SIGNATURE_DOMAIN,
+    Position,
+    check_fields,
+    encode_payload,
+    entry_id,
+)
 from mesh.core.kinds import Kind
 from mesh.errors import LocalError
 from mesh.limits import LOGS_PER_SIGNER_MAX
@@ -45,6 +56,8 @@ class Domain(Enum):
 
 RawSign: TypeAlias = Callable[[bytes], bytes]
 """Returns the 64-byte Ed25519 signature (RFC 8032) of any message. A signer never exposes this."""
+Contents: TypeAlias = Sequence[tuple[int, bytes]]
+"""The kind and body of each of several entries."""
 SignStatement: TypeAlias = Callable[[Domain, bytes], bytes]
 """Returns the 64-byte signature of a message under a domain, like `mesh.ports.StatementSigner.sign`."""
 
@@ -111,27 +124,43 @@ class EquivocationGuard:
         Refusals happen before `sign` is called, except for a repeated genesis, whose id depends on the signature.
         Invalid fields raise `BadField` and change nothing. An exception from `sign` propagates and closes the log.
         """
+        if seq != 0:
+            return self.sign_batch(sign, KnownHead(log_id, seq - 1, prev), time_ms, [(kind, body)]).entries[0]
         payload = encode_payload(log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body)
-        if seq == 0:
-            self._require_genesis(prev, kind)
-        else:
-            self._claim_seq(log_id, seq, prev, kind)
+        self._require_genesis(prev, kind)
         entry = payload + sign(SIGNATURE_DOMAIN + payload)
-        identifier = entry_id(entry)
-        if seq == 0:
-            log_id = identifier[:LOG_ID_BYTES]
-            self._open(log_id)
-        self._heads[log_id] = Position(seq, identifier)
+        self._open(entry_id(entry))
         return entry
 
-    def _open(self, log_id: bytes) -> None:
+    def sign_batch(self, sign: RawSign, head: KnownHead, time_ms: int, contents: Contents) -> EntryBatch:
+        """Like :meth:`sign_next`, for the entries that follow `head`. If one is refused, none is signed."""
+        log_id, prev = head.log_id, head.id
+        rows: list[list[Value]] = [
+            [ENTRY_VERSION, log_id, seq, prev, time_ms, kind, body]
+            for seq, (kind, body) in enumerate(contents, head.seq + 1)
+        ]
+        for row in rows:
+            check_fields(row)
+        self._claim_seq(log_id, head.seq + 1, prev, [kind for kind, _ in contents])
+        entries, ids = [], []
+        for row in rows:
+            row[3] = prev  # Known only once the previous entry is signed.
+            payload = encode(row)
+            entries.append(entry := payload + sign(SIGNATURE_DOMAIN + payload))
+            ids.append(prev := entry_id(entry))
+        self._heads[log_id] = Position(head.seq + len(rows), prev)
+        return EntryBatch(log_id, entries, cast("list[Fields]", rows), ids)
+
+    def _open(self, genesis_id: bytes) -> None:
         """Register a new log. Reopening one would allow seq 1 to be signed again."""
+        log_id = genesis_id[:LOG_ID_BYTES]
         if log_id in self._opened:
             raise SeqAlreadySigned(
                 f"refusing to open log {log_id.hex()} again with the same genesis: that would fork it. "
                 "Restart the program"
             )
         self._opened.add(log_id)
+        self._heads[log_id] = Position(0, genesis_id)
 
     def _require_genesis(self, prev: bytes, kind: int) -> None:
         if kind != Kind.GENESIS or prev != NO_PREV:
@@ -141,7 +170,7 @@ class EquivocationGuard:
                 f"this process has opened {LOGS_PER_SIGNER_MAX} logs; up to four is normal. {_ADVICE}"
             )
 
-    def _claim_seq(self, log_id: bytes, seq: int, prev: bytes, kind: int) -> None:
+    def _claim_seq(self, log_id: bytes, seq: int, prev: bytes, kinds: Sequence[int]) -> None:
         head = self._heads.get(log_id)
         if head is None:
             raise NotOurLog(
@@ -163,7 +192,8 @@ class EquivocationGuard:
                 f"refusing to sign seq {seq} of log {log_id.hex()} whose prev is not the last signed entry: "
                 f"the chain would break and all later entries would be invalid. {_ADVICE}"
             )
-        if kind == Kind.GENESIS:
+        if Kind.GENESIS in kinds:
+            seq += kinds.index(Kind.GENESIS)
             raise NoGenesis(f"refusing to sign a genesis at seq {seq} of log {log_id.hex()}. {_ADVICE}")
         # Close the log until signing succeeds, so that a retry after a key failure cannot sign this seq twice.
         del self._heads[log_id]

@@ -11,10 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, Literal, TypeAlias, cast
+from typing import Final, Literal, TypeAlias
 
-from mesh.core.chain import NONCE_BYTES, EntryBatch, Fields, KnownHead, encode_genesis, validate_batch
-from mesh.core.entry import ENTRY_VERSION, LOG_ID_BYTES, NO_PREV, entry_id
+from mesh.core.chain import NONCE_BYTES, EntryBatch, KnownHead, encode_genesis, validate_batch
+from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind, Lane
 from mesh.core.lineage import Lineage
 from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, LogFlag, flagged_nonce, numbered_nonce
@@ -142,23 +142,16 @@ class OpenLogs:
     def _sign_batch(
         self, slot: LogSlot, drafts: Sequence[EntryDraft], time_ms: int, random_bytes: Callable[[int], bytes]
     ) -> EntryBatch:
-        """The signer checks each entry's fields and link, so they are not decoded again."""
-        entries: list[bytes] = []
-        fields: list[Fields] = []
-        ids: list[bytes] = []
-        if (head := self._usable_head(slot)) is None:
-            self.prepare(slot, time_ms, random_bytes)
-            entries.append(self._prepared.pop(slot)[1])
-            ids.append(entry_id(entries[0]))
-            head = KnownHead(ids[0][:LOG_ID_BYTES], 0, ids[0])
-            fields += validate_batch(head.log_id, entries).fields
-        log_id, prev, sign = head.log_id, head.id, self._signer.sign_entry
         contents = [(int(draft.kind), draft.body) for draft in drafts if draft.kind != Kind.GENESIS]
-        for seq, (kind, body) in enumerate(contents, head.seq + 1):
-            entries.append(sign(log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body))
-            fields.append(cast("Fields", [ENTRY_VERSION, log_id, seq, prev, time_ms, kind, body]))
-            ids.append(prev := entry_id(entries[-1]))
-        return EntryBatch(log_id, entries, fields, ids)
+        if (head := self._usable_head(slot)) is not None:
+            return self._signer.sign_batch(head, time_ms, contents)
+        self.prepare(slot, time_ms, random_bytes)
+        _, genesis = self._prepared.pop(slot)
+        first = validate_batch(entry_id(genesis)[:LOG_ID_BYTES], [genesis])
+        rest = self._signer.sign_batch(KnownHead(first.log_id, 0, first.tip_id), time_ms, contents)
+        return EntryBatch(
+            first.log_id, [genesis, *rest.entries], [*first.fields, *rest.fields], [*first.ids, *rest.ids]
+        )
 
     def _usable_head(self, slot: LogSlot) -> KnownHead | None:
         """Return the head to append to, or None if the slot needs a new log."""

@@ -11,8 +11,9 @@ import threading
 from typing import NoReturn, Protocol
 
 from mesh.advice import Advice
+from mesh.core.chain import EntryBatch, KnownHead
 from mesh.core.entry import SIGNATURE_BYTES
-from mesh.core.signing import Domain, EquivocationGuard, RefusedToSign, encode_statement
+from mesh.core.signing import Contents, Domain, EquivocationGuard, RefusedToSign, encode_statement
 from mesh.errors import LocalError
 
 
@@ -57,6 +58,12 @@ class LogSigner:
             return self._memory.sign_next(
                 self._sign_raw, log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body
             )
+
+    def sign_batch(self, head: KnownHead, time_ms: int, contents: Contents) -> EntryBatch:
+        """Like :meth:`sign_entry`, for the entries that follow `head`."""
+        with self._lock:
+            self._require_own_process()
+            return self._memory.sign_batch(self._sign_raw, head, time_ms, contents)
 
     def next_seq(self, log_id: bytes) -> int | None:
         """Return the only seq that may be signed next in this log, or None if there is none."""

@@ -21,11 +21,12 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from nacl.signing import SigningKey
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
+from mesh.core.chain import EntryBatch, KnownHead
 from mesh.core.entry import Position
 from mesh.core.issuance import issue_device, issue_root
 from mesh.core.kinds import Role
 from mesh.core.revocation import sign_revocation
-from mesh.core.signing import Domain, EquivocationGuard, encode_statement
+from mesh.core.signing import Contents, Domain, EquivocationGuard, encode_statement
 
 
 def derive_seed(*parts: object) -> bytes:
@@ -122,6 +123,9 @@ class InMemorySigner:
         return self._memory.sign_next(
             self._key, log_id=log_id, seq=seq, prev=prev, time_ms=time_ms, kind=kind, body=body
         )
+
+    def sign_batch(self, head: KnownHead, time_ms: int, contents: Contents) -> EntryBatch:
+        return self._memory.sign_batch(self._key, head, time_ms, contents)
 
     def next_seq(self, log_id: bytes) -> int | None:
         return self._memory.next_seq(log_id)

@@ -5,6 +5,7 @@ import hashlib
 import pytest
 
 from mesh.core import signing
+from mesh.core.chain import KnownHead, validate_batch
 from mesh.core.entry import BadField, encode_payload
 from mesh.core.kinds import Kind
 from mesh.errors import LocalError
@@ -205,3 +206,33 @@ def test_only_a_domain_is_a_domain(domain):
 )
 def test_refusal_explains_its_consequences(signer, error, fields):
     signer.refuses(error, "Nothing was signed, and earlier signatures remain valid", **fields)
+
+
+def test_batch_is_the_chain_that_a_peer_decodes_and_spends_all_its_seqs(signer):
+    log_id, genesis_id = signer.open()
+    contents = [(SALE + number % 2, bytes(number)) for number in range(30)]
+    batch = signer.memory.sign_batch(signer.key.sign, KnownHead(log_id, 0, genesis_id), 77, contents)
+    assert batch == validate_batch(log_id, batch.entries)
+    assert (batch.prev, [(kind, body) for *_, kind, body in batch.fields]) == (genesis_id, contents)
+    assert signer.key.asked[1:] == [OURS + entry[:-64] for entry in batch.entries]
+    signer.refuses(signing.SeqAlreadySigned, "seq 30", log_id=log_id, seq=30, prev=batch.ids[-2])
+    signer.sign(log_id=log_id, seq=31, prev=batch.tip_id)
+
+
+@pytest.mark.parametrize(("last", "error"), [((GENESIS, b""), signing.NoGenesis), ((SALE, "text"), BadField)])
+def test_batch_with_a_refused_entry_signs_nothing(signer, last, error):
+    log_id, genesis_id = signer.open()
+    with pytest.raises(error):
+        signer.memory.sign_batch(signer.key.sign, KnownHead(log_id, 0, genesis_id), 1, [(SALE, b""), last])
+    assert (len(signer.key.asked), signer.memory.next_seq(log_id)) == (1, 1)
+
+
+def test_key_that_fails_within_a_batch_closes_the_log(signer):
+    def sign_once(message):
+        signature, signer.key.gone = signer.key.sign(message), True
+        return signature
+
+    log_id, genesis_id = signer.open()
+    with pytest.raises(KeyGone):
+        signer.memory.sign_batch(sign_once, KnownHead(log_id, 0, genesis_id), 1, [(SALE, b"")] * 2)
+    assert signer.memory.next_seq(log_id) is None
