@@ -51,11 +51,7 @@ class SignIn:
         known = [] if credentials is None else self.ledger.find_wristbands(credentials[0])
         if credentials and (matches := [one for one in known if is_access_code(self.access_key, one, credentials[1])]):
             return Attempt(matches)
-        if credentials and not known and number and code:
-            # It may be genuine, and its top-up still on the way, so it must not lock anybody else out.
-            client += b"unknown"
-            if wait_s := self.attempts.wait_s(client, now_s):
-                return Attempt(wait_s=wait_s)
+        # An unknown number counts like a wrong code. Any difference would reveal which wristbands exist.
         self.attempts.record_failure(client, now_s)
         return Attempt()
 

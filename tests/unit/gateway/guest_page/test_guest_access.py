@@ -159,14 +159,19 @@ def test_address_is_normalised_and_can_be_removed(tmp_path):
     assert "Guest page" not in edit("")
 
 
-def test_genuine_codes_lock_nobody_out_before_their_top_ups_arrive(event, guest):
+def test_scanned_codes_lock_nobody_out_before_their_top_ups_arrive(event, guest):
     for number in range(10, 10 + 2 * FAILURES_IN_A_BURST):
         band = Wristband(event.venue, number)
         scanned = guest.post({"number": access_link(None, event.settings.access_key, band.card)})
         assert scanned.status == 404 and "Your code is right" in scanned.text
-        typed = guest.sign_in(band)
-    assert typed.status == 429, "numbers cannot be searched without limit"
     assert guest.sign_in().status == 200
+
+
+def test_lockout_does_not_reveal_which_numbers_exist(event, guest):
+    unknown = Wristband(event.venue, 10)
+    assert {guest.sign_in(unknown).status for _ in range(FAILURES_IN_A_BURST)} == {403}
+    real_number = event.credentials() | {"code": event.credentials(unknown)["code"]}
+    assert (guest.sign_in(unknown).status, guest.post(real_number).status) == (429, 429)
 
 
 def test_qr_code_and_reloading_work_during_a_lockout(event, guest):
@@ -187,7 +192,8 @@ def test_printed_code_is_subject_to_the_limit_and_never_counts(event, guest):
     assert guest.post(event.credentials() | {"code": "K7M2XW4Q9B"}).status == 200
     assert guest.post({"number": "0000-0000", "code": "K7M2XW4Q9B"}).status == 403, "that would bypass the limit"
     statuses = [guest.post({"code": "AAAAAAAAAAAAAAAAAA"}).status for _ in range(FAILURES_IN_A_BURST + 1)]
-    assert statuses == [403] * FAILURES_IN_A_BURST + [429] and guest.post({"code": "K7M2XW4Q9B"}).status == 429
+    assert statuses == [403] * (FAILURES_IN_A_BURST - 1) + [429] * 2, "the wrong number has counted too"
+    assert guest.post({"code": "K7M2XW4Q9B"}).status == 429
 
 
 def test_link_with_an_encoded_fragment_is_redirected(guest):
