@@ -28,7 +28,7 @@ from gateway.office.replica import StillLoading
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX, TICKET_FILE_BYTES_MAX, WORKBOOK_BYTES_MAX
 from mesh.payments.service.status_text import format_duration
 from mesh.web.connection_limit import ConnectionLimit
-from mesh.web.http import Request, Response
+from mesh.web.http import BodyRefused, Request, Response
 from mesh.web.origin import is_own_host, is_same_origin
 from mesh.web.pages import PAGE_HEADERS, load_files
 from mesh.web.server import serve_client
@@ -73,16 +73,30 @@ class OfficeServer:
         )
         await trio.serve_listeners(serve, list(listeners))
 
-    def _reserve(self, body_bytes: int) -> AbstractAsyncContextManager[object]:
-        return self._uploading if body_bytes > TEXT_BYTES_MAX else nullcontext()
+    def _reserve(self, request: Request, body_bytes: int) -> AbstractAsyncContextManager[object]:
+        """Let no stranger use the memory or the turn of an upload."""
+        if body_bytes <= TEXT_BYTES_MAX:
+            return nullcontext()
+        if refusal := self._check_sender(request, needs_session=True):
+            raise BodyRefused(refusal)
+        return self._uploading
 
-    async def _respond(self, request: Request) -> Response:
+    def _check_sender(self, request: Request, *, needs_session: bool) -> Response | None:
+        """Return a refusal if the headers call for one."""
         if not is_own_host(request):
             return self._refuse(HTTPStatus.MISDIRECTED_REQUEST, "open the office at 127.0.0.1")
         if request.method not in {"GET", "POST"}:
             return replace(self._refuse(HTTPStatus.METHOD_NOT_ALLOWED, "unsupported method"), allow="GET, HEAD, POST")
         if not is_same_origin(request):
             return self._refuse(HTTPStatus.FORBIDDEN, "this request came from another site. Nothing was changed")
+        if needs_session and not self._access.is_signed_in(request):
+            return self._sign_in_page("The office was restarted, or you are not signed in. Nothing was changed.")
+        return None
+
+    async def _respond(self, request: Request) -> Response:
+        is_action = request.method == "POST" and request.path != "/sign-in"
+        if refusal := self._check_sender(request, needs_session=is_action):
+            return refusal
         if request.method == "POST":
             try:
                 return self._post(request)
@@ -99,8 +113,6 @@ class OfficeServer:
         return await trio.to_thread.run_sync(self._page, request, abandon_on_cancel=True)
 
     def _post(self, request: Request) -> Response:
-        if request.path != "/sign-in" and not self._access.is_signed_in(request):
-            return self._sign_in_page("The office was restarted, or you are not signed in. Nothing was changed.")
         data = parse_form(request.headers.get("content-type", ""), request.body)
         if request.path == "/sign-in":
             if (cookie := self._access.sign_in(data.text("token"))) is None:

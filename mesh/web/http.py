@@ -32,7 +32,6 @@ SEND_BYTES: Final = 16 * 1024
 """Size of one write. Each completed write extends the inactivity timeout."""
 _FILE_READ_BYTES: Final = 1024 * 1024
 _QUERY_FIELDS_MAX: Final = 8
-_OVERLOAD_HEADERS: Final = {"retry-after": "1", "connection": "close"}
 _LINGER_S: Final = 2.0
 """Time spent discarding a rejected body, so that the client can read the error before the connection is reset."""
 
@@ -73,7 +72,19 @@ class ProtocolSwitch:
 
 
 Handler = Callable[[Request], Awaitable[Response | ProtocolSwitch]]
-Reserve = Callable[[int], AbstractAsyncContextManager[object]]
+Reserve = Callable[[Request, int], AbstractAsyncContextManager[object]]
+
+
+class BodyRefused(PeerError):
+    """A request is answered from its headers alone, and its connection is closed."""
+
+    def __init__(self, response: Response) -> None:
+        super().__init__(f"the body was refused with status {response.status}")
+        self.response = response
+
+
+def reserve_nothing(request: Request, body_bytes: int) -> AbstractAsyncContextManager[object]:
+    return nullcontext()
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +100,7 @@ async def serve_connection(
     refuse: Callable[[int, str], Response],
     *,
     body_bytes_max: int,
-    reserve: Reserve = nullcontext,
+    reserve: Reserve = reserve_nothing,
     slot: Slot | None = None,
 ) -> Callable[[], Awaitable[None]] | None:
     """Serve requests until the client disconnects, times out or violates the protocol. Call inside `ConnectionGuard`.
@@ -99,7 +110,8 @@ async def serve_connection(
         handle: Returns the response to a complete request.
         refuse: Builds the response to a malformed, oversized or excess request from a status and a reason.
         body_bytes_max: The largest request body accepted.
-        reserve: Entered with the size of each body before it is read, and exited when `handle` has returned.
+        reserve: Entered with each request and the size of its body before that is read, and exited when `handle` has
+            returned. It may raise :class:`BodyRefused`.
         slot: The connection's place in a limit, if there is one.
 
     Returns:
@@ -132,13 +144,15 @@ async def _serve_one(
         response = await (_with_keepalives(client, respond) if wants_keepalives(head) else respond())
         if isinstance(response, ProtocolSwitch):
             return response
-    except (TooLarge, Overloaded) as error:
-        if isinstance(error, TooLarge):
+    except (BodyRefused, TooLarge, Overloaded) as error:
+        if isinstance(error, BodyRefused):
+            refusal = error.response
+        elif isinstance(error, TooLarge):
             refusal = refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, str(error))
-            refusal = replace(refusal, headers={**refusal.headers, "connection": "close"})
         else:
             refusal = refuse(HTTPStatus.SERVICE_UNAVAILABLE, str(error))
-            refusal = replace(refusal, headers={**refusal.headers, **_OVERLOAD_HEADERS})
+            refusal = replace(refusal, headers={**refusal.headers, "retry-after": "1"})
+        refusal = replace(refusal, headers={**refusal.headers, "connection": "close"})
         await _send_response(client, refusal, with_body=with_body)
         client.slot.mark_idle()
         await _linger(client.stream)
@@ -165,16 +179,16 @@ async def _respond(
     client: _Client, head: h11.Request, handle: Handler, body_bytes_max: int, reserve: Reserve
 ) -> Response | ProtocolSwitch:
     """Read the body and call the handler. The body is freed on return, because sending the response may take long."""
-    body_bytes = _body_bytes(head, body_bytes_max)
+    request, body_bytes = _make_request(head), _body_bytes(head, body_bytes_max)
     client.slot.admit(is_complete=len(client.connection.trailing_data[0]) >= body_bytes)
     async with AsyncExitStack() as stack:
         with client.slot.protect():
-            await stack.enter_async_context(reserve(body_bytes))
+            await stack.enter_async_context(reserve(request, body_bytes))
         with trio.fail_after(HTTP_SILENCE_S_MAX) as idle_scope:
             body = await _read_body(client, head, body_bytes_max, idle_scope)
         started = trio.current_time()
         with client.slot.protect():
-            response = await handle(_make_request(head, body))
+            response = await handle(replace(request, body=body))
     return response if isinstance(response, ProtocolSwitch) else replace(response, busy_s=trio.current_time() - started)
 
 
@@ -184,8 +198,8 @@ def _body_bytes(head: h11.Request, body_bytes_max: int) -> int:
     return body_bytes_max if b"transfer-encoding" in headers else int(headers.get(b"content-length", 0))
 
 
-def _make_request(head: h11.Request, body: bytes) -> Request:
-    """Build a `Request`. Handlers see HEAD as GET, and the response body is dropped later (RFC 9110, 9.3.2)."""
+def _make_request(head: h11.Request) -> Request:
+    """Leave the body empty. Handlers see HEAD as GET, and the response body is dropped later (RFC 9110, 9.3.2)."""
     try:
         url = urlsplit(head.target.decode("ascii"))
         query = dict(parse_qsl(url.query, keep_blank_values=True, max_num_fields=_QUERY_FIELDS_MAX))
@@ -193,7 +207,7 @@ def _make_request(head: h11.Request, body: bytes) -> Request:
         raise BadHttp(f"invalid request target ({error})") from error
     method = head.method.decode("ascii")
     headers = {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
-    return Request("GET" if method == "HEAD" else method, url.path, query, body, headers)
+    return Request("GET" if method == "HEAD" else method, url.path, query, b"", headers)
 
 
 def extend_deadline(idle_scope: trio.CancelScope, seconds: float) -> None:

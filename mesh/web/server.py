@@ -9,7 +9,7 @@ import trio
 
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.web.connection_limit import ConnectionLimit
-from mesh.web.http import Handler, Reserve, Response, serve_connection
+from mesh.web.http import Handler, Reserve, Response, reserve_nothing, serve_connection
 
 
 async def serve_client(
@@ -19,7 +19,7 @@ async def serve_client(
     *,
     body_bytes_max: int,
     limit: ConnectionLimit | None = None,
-    reserve: Reserve = nullcontext,
+    reserve: Reserve = reserve_nothing,
 ) -> None:
     """Serve an accepted connection and close it. Only cancellation and storage errors propagate to the caller.
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
-from functools import partial
 from http import HTTPStatus
 from typing import Final
 
@@ -146,7 +145,11 @@ async def _serve_requests(
         except PeerError as error:
             return error_response(HTTPStatus.BAD_REQUEST, str(error))
 
-    reserve = partial(admission.reserve_body, peer.serial)
     await serve_connection(
-        stream, handle, error_response, body_bytes_max=UPSTREAM_BATCH_BYTES_MAX, reserve=reserve, slot=slot
+        stream,
+        handle,
+        error_response,
+        body_bytes_max=UPSTREAM_BATCH_BYTES_MAX,
+        reserve=lambda _, body_bytes: admission.reserve_body(peer.serial, body_bytes),
+        slot=slot,
     )

@@ -58,7 +58,7 @@ class Server:
         return Response(200, "text/plain", b"")
 
     @asynccontextmanager
-    async def reserve(self, size):
+    async def reserve(self, request, size):
         await trio.sleep(self.admission_s)
         yield
 

@@ -2,6 +2,8 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.client import HTTPConnection
 
 import httpx2
 import pytest
@@ -113,6 +115,17 @@ def test_long_job_shows_progress_then_streams_its_file(browser, monkeypatch, tmp
 def test_oversized_upload_is_refused(browser, runs):
     assert browser.post("/test", fresh_form(browser), {"list": ("big", bytes(BODY_BYTES_MAX))}).status == 413
     assert runs == []
+
+
+@pytest.mark.parametrize("size", [{"content-length": BODY_BYTES_MAX}, {"transfer-encoding": "chunked"}])
+@pytest.mark.parametrize(("path", "is_foreign"), [("/test", False), ("/sign-in", False), ("/test", True)])
+def test_strangers_upload_is_refused_before_its_body_is_sent(browser, path, is_foreign, size):
+    cookie = "; ".join(map("=".join, browser.http.cookies.items()))
+    sender = {"origin": "http://example.org", "cookie": cookie} if is_foreign else {"origin": browser.origin}
+    with closing(HTTPConnection(browser.origin.removeprefix("http://"), timeout=DEADLINE_S)) as connection:
+        connection.request("POST", path, headers=sender | size)
+        with connection.getresponse() as response:
+            assert response.status == 403 and b"Nothing was changed" in response.read()
 
 
 def test_multipart_keeps_binary_files_whole():

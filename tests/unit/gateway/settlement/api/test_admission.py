@@ -38,7 +38,7 @@ async def test_stalled_uploads_are_bounded_and_do_not_delay_polls(nursery, mock_
                 handle,
                 error_response,
                 body_bytes_max=10**6,
-                reserve=lambda size: admission.reserve_body(serial, size),
+                reserve=lambda _, size: admission.reserve_body(serial, size),
             )
         )
         await client.send_all(b"POST / HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\n%s\r\n\r\n" % headers)
