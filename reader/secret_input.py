@@ -29,8 +29,17 @@ def without_secrets(line: str) -> str:
     >>> without_secrets("reissue 3f9a-77c2 cod 7K2M0-XW4Q1")
     'reissue 3f9a-77c2 cod ...'
     """
-    secrets = _find_secrets(line)
-    return _AFTER_KEYWORD.sub(r"\1...", " ".join("..." if word.lower() in secrets else word for word in line.split()))
+    return _AFTER_KEYWORD.sub(r"\1...", without_codes(line))
+
+
+def without_codes(text: str) -> str:
+    """Like :func:`without_secrets`, for free text, in which no keyword announces a secret.
+
+    >>> without_codes("ticket refund #12 for 7K2M0-XW4Q1")
+    'ticket refund #12 for ...'
+    """
+    secrets = _find_secrets(text)
+    return " ".join("..." if word.lower() in secrets else word for word in text.split())
 
 
 def without_pins(line: str) -> str:

@@ -57,6 +57,7 @@ from reader.register.reports import RegisterReports
 from reader.register.sightings import Sightings
 from reader.register.state import CONSOLE
 from reader.register.top_up_receipt import TopUpReceipts
+from reader.secret_input import without_codes
 from reader.tap.commands import RefundOrder
 
 _REGISTER_COMMAND: Final = re.compile(
@@ -178,7 +179,8 @@ class Register:
 
     async def _move_cash(self, action: TillAction, example: str, rest: Sequence[str], screen: str) -> RegisterReply:
         match = _AMOUNT_AND_NOTE.fullmatch(" ".join(rest))
-        minor, note = self._amount(match[1] if match else "", example), (match[2] or "") if match else ""
+        amount, note = match.groups("") if match else ("", "")
+        minor, note = self._amount(amount, example), without_codes(note)
         if not minor:
             raise RegisterError(
                 _("enter an amount above zero, like {example}. Nothing was changed").format(example=repr(example))
