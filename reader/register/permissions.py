@@ -160,6 +160,12 @@ class Permissions:
         if needs_cashier and self._cashiers.needs_sign_in(screen):
             raise PinNeeded(permission.refusal.format(sign_in=SIGN_IN), "sign in")
 
+    def may_pair_tablets(self, screen: str) -> bool:
+        """A tablet sees guests' access codes, so pairing needs a supervisor, or a cashier where there are none."""
+        if self.has_supervisors:
+            return self._cashiers.is_supervisor_at(screen)
+        return not self._cashiers.needs_sign_in(screen)
+
     def require_same_subject(self, screen: str, subject: bytes) -> None:
         """Refuse an approval if "the last sale" or "the last top-up" is another one by the time that it is given."""
         request = self._requests[screen]

@@ -45,7 +45,7 @@ export function more(app) {
     ...(can("refund") ? [entry(menu.wristbands, withCashier(() => desk.menu(menu.wristbands, wristbands)))] : []),
     entry(menu.screen, () => desk.menu(menu.screen, screen)),
     ...(hasDrawer() ? [] : printZ()),
-    ...(app.about.tablets ? [entry(menu.tablets, () => tablets(app))] : []),
+    ...(app.about.tablets ? [entry(menu.tablets, withCashier(() => tablets(app)))] : []),
     ...(app.about.has_staff ? [entry(menu.signIn, () => signIn(app))] : []),
     ...(app.about.cashier ? [entry(menu.signOut(app.about.cashier), commandAction(app, "sign out"))] : []),
     ...(app.isOwn && app.state.choices.includes("voucher number") ? [
@@ -165,6 +165,7 @@ export function signIn(app) {
 async function tablets(app, payload) {
   const { desk } = app, response = await fetchJson("/tablets", payload);
   if (!response) return;
+  if (!response.may_pair) return desk.menu(TEXTS.tablets.supervisorsOnly, () => [{ name: TEXTS.menu.signIn, act: () => signIn(app) }]);
   if (response.qr) return desk.code(TEXTS.tablets.scan, response.qr);
   desk.menu(TEXTS.menu.tablets, () => [
     { name: TEXTS.tablets.letIn, act: () => tablets(app, "in") },

@@ -145,6 +145,10 @@ class PageInfo:
 
         self._newest_entry_id, self._sold_here, self._low_stock = await self._scan_sales(find_low_stock)
 
+    def tablet_manager(self, screen: str) -> str | None:
+        """Return who is signed in at a screen that may pair tablets, or None if it may not."""
+        return self._register.cashiers.name_at(screen) if self._register.permissions.may_pair_tablets(screen) else None
+
     async def expected_cash(self) -> int:
         return await self._register.expected_cash()
 

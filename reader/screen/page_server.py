@@ -199,12 +199,11 @@ class PageServer:
         elif tablet is None:
             return error_response(HTTPStatus.FORBIDDEN, "only the reader's own page may connect")
         elif request.path == page_protocol.TABLETS_PATH:
-            return await self._manage_tablets(request.body)
+            return await self._manage_tablets(request.body, _screen_of(request, tablet))
         elif info is None:
             return error_response(HTTPStatus.SERVICE_UNAVAILABLE, "this reader is closed")
         elif request.path == page_protocol.ABOUT_PATH:
-            browser_id = page_protocol.request_screen(request)
-            about = info.about(screen_name(tablet, browser_id) if browser_id else CONSOLE)
+            about = info.about(_screen_of(request, tablet))
             text = page_protocol.encode_about(replace(about, tablets=self._tablets is not None))
         elif request.path == page_protocol.DRAWER_PATH:
             text = page_protocol.encode_drawer(await info.expected_cash())
@@ -212,25 +211,28 @@ class PageServer:
             text = page_protocol.encode_receipts(await info.receipts())
         return Response(HTTPStatus.OK, JSON, text.encode("utf-8"), headers=PAGE_HEADERS)
 
-    async def _manage_tablets(self, command: bytes) -> Response:
+    async def _manage_tablets(self, command: bytes, screen: str) -> Response:
         """List the paired tablets, after an optional command: `in` creates a QR code, and `out 3` unpairs tablet 3."""
         if self._tablets is None:
             return error_response(
                 HTTPStatus.FORBIDDEN, "tablets can only be paired on the bar's own screen, with --tablets"
             )
-        qr = ""
+        qr, manager = "", "" if self._info is None else self._info.tablet_manager(screen)
+        if command and manager is None:
+            return error_response(HTTPStatus.FORBIDDEN, "a supervisor must sign in, or a cashier if there is none")
         match command.split():
             case [b"in"]:
                 try:
-                    qr = self._tablets.invite()
+                    qr = self._tablets.invite(manager)
                 except LocalError as error:
                     return error_response(HTTPStatus.CONFLICT, str(error))
             case [b"out", number] if number.isdigit():
-                await self._tablets.unpair(int(number))
+                await self._tablets.unpair(int(number), manager)
             case _:
                 pass
         response = {
             "qr": qr,
+            "may_pair": manager is not None,
             "tablets": [{"number": tablet.number, "since": tablet.since} for tablet in self._tablets.paired()],
         }
         return Response(HTTPStatus.OK, JSON, json.dumps(response).encode("utf-8"), headers=PAGE_HEADERS)
@@ -261,3 +263,8 @@ class PageServer:
             yield
         finally:
             self._viewers.remove(viewer)
+
+
+def _screen_of(request: Request, tablet: int) -> str:
+    browser_id = page_protocol.request_screen(request)
+    return screen_name(tablet, browser_id) if browser_id else CONSOLE

@@ -64,11 +64,18 @@ class TabletEndpoint:
 
     scheme = "https"
 
-    def __init__(self, directory: Path, listeners: list[trio.SSLListener[trio.SocketStream]], host: str) -> None:
-        self._directory, self._listeners = directory, listeners
+    def __init__(
+        self,
+        directory: Path,
+        listeners: list[trio.SSLListener[trio.SocketStream]],
+        host: str,
+        report: Callable[[str], None],
+    ) -> None:
+        self._directory, self._listeners, self._report = directory, listeners, report
         self.hosts = frozenset({host})
         self._address = f"https://{host}/"
-        self._invitation: tuple[str, float] | None = None
+        self._invitation: tuple[str, float, str | None] | None = None
+        """The secret, its deadline, and the cashier who asked for it."""
         self._tablets = {tablet.number: tablet for tablet in _load_tablets(directory)}
         self.on_unpaired: Callable[[int], None] = lambda number: None
         """Callback with which the page server closes an unpaired tablet's connections."""
@@ -78,12 +85,12 @@ class TabletEndpoint:
     def paired(self) -> list[Tablet]:
         return sorted(self._tablets.values(), key=lambda tablet: tablet.number)
 
-    def invite(self) -> str:
+    def invite(self, cashier: str | None = None) -> str:
         """Return an SVG QR code that pairs one tablet, invalidating the previous code."""
         if len(self._tablets) >= SCREEN_TABLETS_MAX:
             raise LocalError(f"{SCREEN_TABLETS_MAX} tablets are already paired: unpair one first")
         secret = new_token()
-        self._invitation = secret, trio.current_time() + SCREEN_INVITED_S_MAX
+        self._invitation = secret, trio.current_time() + SCREEN_INVITED_S_MAX, cashier
         return qr_svg(f"{self._address}#{secret}")
 
     def identify(self, key: str) -> int | None:
@@ -100,7 +107,7 @@ class TabletEndpoint:
             or trio.current_time() > self._invitation[1]
         ):
             return None
-        self._invitation = None
+        cashier, self._invitation = self._invitation[2], None
         number, new_key = max(self._tablets, default=0) + 1, new_token()
         since = datetime.now(UTC).astimezone().strftime("%a %H:%M")
         self._tablets[number] = tablet = Tablet(number, _digest(new_key), since)
@@ -110,16 +117,21 @@ class TabletEndpoint:
         await trio.to_thread.run_sync(
             partial(write_new_file, self._directory / _key_file_name(number), stored, private=True)
         )
+        self._log(f"tablet {number} was paired", cashier)
         return AdmittedBrowser(number, new_key)
 
     async def serve(self, connection: Callable[[trio.abc.Stream], Awaitable[None]]) -> None:
         await trio.serve_listeners(connection, self._listeners)
 
-    async def unpair(self, number: int) -> None:
+    async def unpair(self, number: int, cashier: str | None = None) -> None:
         if self._tablets.pop(number, None) is not None:
             (self._directory / _key_file_name(number)).unlink(missing_ok=True)
             self.on_unpaired(number)
+            self._log(f"tablet {number} was unpaired", cashier)
             await self.forget(number)
+
+    def _log(self, change: str, cashier: str | None) -> None:
+        self._report(f"{change} by {cashier}" if cashier else change)
 
     def _tablet(self, key: str) -> Tablet | None:
         digest = _digest(key)
@@ -139,7 +151,8 @@ async def open_tablets(
 ) -> TabletEndpoint:
     """Listen for tablets. `name` becomes the certificate's common name.
 
-    An address that the machine lacks is passed to `report` and opened later. Raise `LocalError` if the port is taken.
+    `report` gets each pairing and unpairing, and an address that the machine lacks, which is opened later.
+    Raise `LocalError` if the port is taken.
     """
     check_tablets(directory, endpoint)
     try:
@@ -152,7 +165,7 @@ async def open_tablets(
     context = self_signed_context(directory / CERTIFICATE_FILE, endpoint.host, name)
     host = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host
     secured = [trio.SSLListener(listener, context, https_compatible=True) for listener in listeners]
-    return TabletEndpoint(directory, secured, f"{host}:{port}")
+    return TabletEndpoint(directory, secured, f"{host}:{port}", report)
 
 
 async def _forget_nothing(number: int) -> None:

@@ -106,6 +106,7 @@ export const TEXTS = {
     tablets: _("Tablets"),
   },
   tablets: {
+    supervisorsOnly: _("Supervisors only"),
     letIn: _("Pair a tablet"),
     scan: _("Scan this with the tablet's camera, and accept the browser's security warning. The code works once, within five minutes."),
     out: (number, since) => _("Unpair tablet {number} (paired {since})", { number, since }),

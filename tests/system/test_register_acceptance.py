@@ -92,7 +92,10 @@ def read_csv(path):
 def open_tablets_menu(tab, gallery):
     screen = InspectedScreen(tab, gallery)
     screen.reads("Enter your PIN")
-    screen.touch("Back", "More", "Tablets")
+    screen.type(PINS["Anna"])
+    screen.touch("Sign in")
+    screen.reads("Anna is signed in.")
+    screen.touch("More", "Tablets")
     return screen
 
 

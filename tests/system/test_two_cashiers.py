@@ -49,7 +49,8 @@ class Page:
         with self._connect() as connection:
             headers = {"x-tapmesh-key": self._key, "x-tapmesh-screen": self._id}
             connection.request("POST" if body else "GET", path, body, headers)
-            return json.load(connection.getresponse())
+            response = connection.getresponse()
+            return json.load(response) if response.status == 200 else response.status
 
     @property
     def cashier(self):
@@ -91,6 +92,26 @@ def tap(bar):
 
 
 @pytest.mark.full
+def test_access_codes_reach_neither_a_cashiers_tablet_nor_a_drawer_note(tmp_path):
+    office = create_office(tmp_path / "event")
+    publish_list(office, STAFF, "name;pin;supervisor\nAnna;4711;no\nSam;826403;yes\n")
+    with ExitStack() as stack:
+        bar = Reader(enrol(office, "Bar A", "reader"), stack)
+        bar.start("--screen", "0", "--tablets", f"{HOST}:{free_tcp_ports(1)[0]}")
+        screen = bar.program.first("screen")
+        cashier, supervisor = (Page(bar, screen["port"], screen["address"].partition("#")[2], 16 * one) for one in "ab")
+        cashier.do("sign in 4711")
+        supervisor.do("sign in 826403")
+        assert (cashier.fetch("/tablets")["may_pair"], cashier.fetch("/tablets", "in")) == (False, 403)
+        assert "<svg" in supervisor.fetch("/tablets", "in")["qr"]
+
+        supervisor.do("float 50")
+        assert supervisor.do("take out 1 ticket refund 7K2M0-XW4Q1")["note"] == "ticket refund ..."
+    stored = b"".join(path.read_bytes() for path in bar.directory.glob("own.db*")).lower()
+    assert b"ticket refund" in stored and b"7k2m0-xw4q1" not in stored
+
+
+@pytest.mark.full
 @pytest.mark.proves("S3.13")
 def test_each_screen_books_to_its_own_cashier_across_restarts(tmp_path):
     office = create_office(tmp_path / "event")
@@ -110,6 +131,7 @@ def test_each_screen_books_to_its_own_cashier_across_restarts(tmp_path):
 
         pair_tablet(bar, "first")
         anna, ben = start("first")
+        assert (anna.fetch("/tablets", "in"), anna.fetch("/tablets", "out 1")) == (403, 403)
         anna.do("sign in 4711")
         for command in ("order beer", "topup 20", "void", "float 50", "close"):
             assert "nobody is signed in here" in ben.do(command)["reason"], command

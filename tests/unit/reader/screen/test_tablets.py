@@ -81,7 +81,7 @@ async def test_tablet_pairs_once_sells_and_is_unpaired(tmp_path, invited, requir
 
 
 async def test_pairing_code_is_single_use_and_expires_and_keys_are_hashed(tmp_path, invited, autojump_clock):
-    endpoint = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
+    endpoint = TabletEndpoint(tmp_path, [], "192.0.2.7:7481", print)
     endpoint.invite()
     secret = invited[0].removeprefix("https://192.0.2.7:7481/#")
     await trio.sleep(SCREEN_INVITED_S_MAX + 1)
@@ -92,14 +92,14 @@ async def test_pairing_code_is_single_use_and_expires_and_keys_are_hashed(tmp_pa
     assert guest is not None and await endpoint.admit(secret) is None, "used up"
     key_file = tmp_path / "tablet-1.key"
     assert guest.new_key not in key_file.read_text() and stat.S_IMODE(key_file.stat().st_mode) == 0o600
-    again = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
+    again = TabletEndpoint(tmp_path, [], "192.0.2.7:7481", print)
     assert [again.identify(key) for key in (guest.new_key, secret, "")] == [1, None, None]
     await again.unpair(1)
     assert again.identify(guest.new_key) is None and not key_file.exists()
 
 
 async def test_register_forgets_a_tablet_number_before_it_is_reused_and_when_it_is_unpaired(tmp_path, invited):
-    endpoint, forgotten = TabletEndpoint(tmp_path, [], "192.0.2.7:7481"), []
+    endpoint, forgotten = TabletEndpoint(tmp_path, [], "192.0.2.7:7481", print), []
 
     async def forget(number):
         forgotten.append((number, (tmp_path / f"tablet-{number}.key").exists()))
@@ -112,7 +112,7 @@ async def test_register_forgets_a_tablet_number_before_it_is_reused_and_when_it_
 
 
 async def test_pairing_is_bounded_and_needs_a_reachable_address(tmp_path, invited):
-    endpoint = TabletEndpoint(tmp_path, [], "192.0.2.7:7481")
+    endpoint = TabletEndpoint(tmp_path, [], "192.0.2.7:7481", print)
     for _ in range(SCREEN_TABLETS_MAX):
         endpoint.invite()
         assert await endpoint.admit(invited[-1].rpartition("#")[2]) is not None
@@ -121,3 +121,12 @@ async def test_pairing_is_bounded_and_needs_a_reachable_address(tmp_path, invite
     with pytest.raises(LocalError, match="the address at which tablets reach"):
         await open_tablets(tmp_path, Endpoint("0.0.0.0", 0), "Bar A")
     assert not (tmp_path / CERTIFICATE_FILE).exists()
+
+
+async def test_pairing_and_unpairing_are_logged_with_the_cashier(tmp_path, invited):
+    log = []
+    endpoint = TabletEndpoint(tmp_path, [], "192.0.2.7:7481", log.append)
+    endpoint.invite("Anna")
+    await endpoint.admit(invited[0].rpartition("#")[2])
+    await endpoint.unpair(1, "Ben")
+    assert log == ["tablet 1 was paired by Anna", "tablet 1 was unpaired by Ben"]
