@@ -20,7 +20,8 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_BARS
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.automerge_document import ConfigEdit
-from mesh.payments.views.config.bars import OPTIONAL_METHODS, Bar, Bars, Placement
+from mesh.payments.views.config.bars import NO_BARS, OPTIONAL_METHODS, Bar, Bars, Placement
+from mesh.payments.views.lists.bar_names import BarNames
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.remedies import Refusal, UseNewestRules, advise, option
@@ -90,16 +91,20 @@ async def remove_bar(venue: Path, name: str) -> list[str]:
     return edit.lines
 
 
-class _Edit:
-    """The changes of one action."""
+class BarEdit:
+    """The changes of one action, before they are signed."""
 
-    def __init__(self, office: OfficeState, holdings: Holdings, now_ms: int) -> None:
-        self.bars, self.registers = office.config.bars, office.read_register_names()
+    def __init__(self, holdings: Holdings, registers: BarNames, now_ms: int) -> None:
+        self.bars, self.registers = holdings.views.venue.bars(), registers
         self.records, self.lines = list[Bar](), list[str]()
         self.placements: dict[str, tuple[Placement, ...]] = {}
         self._views, self._book, self._now_ms = holdings.views, TraderBook.read(holdings), now_ms
         night = current_night(find_nights(self._views))
         self._night, self._spans = night.number, night.spans
+
+    def changes(self) -> Bars:
+        moved = ((name, moves) for name, moves in self.placements.items() if moves != self.bars.history(name))
+        return Bars(tuple(self.records), tuple(moved))
 
     def find_bar(self, name: str) -> Bar:
         if (bar := self.bars.get(plain_name(name))) is None:
@@ -151,16 +156,15 @@ class _Edit:
 
 
 @asynccontextmanager
-async def _editing(venue: Path) -> AsyncIterator[_Edit]:
+async def _editing(venue: Path) -> AsyncIterator[BarEdit]:
     """Record the collected changes as one edit of the venue configuration."""
     async with open_manager(venue) as manager:
         office = OfficeState.of(venue, manager)
         if office.config.rules < RULES_BARS:
             raise Refusal("older registers would ignore bars. Update every device, then ", UseNewestRules())
         with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
-            yield (edit := _Edit(office, holdings, manager.surroundings.unix_ms()))
-        moved = tuple((name, moves) for name, moves in edit.placements.items() if moves != edit.bars.history(name))
-        if edit.records or moved:
-            await append_edit(manager, ConfigEdit(bars=Bars(tuple(edit.records), moved)))
+            yield (edit := BarEdit(holdings, office.read_register_names(), manager.surroundings.unix_ms()))
+        if (changes := edit.changes()) != NO_BARS:
+            await append_edit(manager, ConfigEdit(bars=changes))
         else:
             edit.lines = ["This was already recorded. Nothing was changed."]

@@ -11,7 +11,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import Enum, IntEnum, auto
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+SELLERS: Final = {"Main": "Marie", "Garden": "Marie", "Truck": "Ben", "Foyer": ""}
+"""The trader of each bar; the organiser runs the last. A register that is in no bar has a trader of its own name."""
 
 
 class Violation(NamedTuple):
@@ -101,6 +104,13 @@ class Deal:
     is_disputed: bool = False
     is_guessed: bool = False
     """True if a manager had to give one verdict for it and for other taps, and no verdict was true of all."""
+    night: int = 0
+    bar: str = ""
+    """Where its register stood, or the register's name if that was in no bar."""
+
+    @property
+    def trader(self) -> str:
+        return SELLERS.get(self.bar, self.bar)
 
     @property
     def risk(self) -> int:
@@ -229,6 +239,8 @@ class Truth:
         self.passers_by = Guest("Passers-by")
         """Has the payments in cash and by voucher, which concern only the traders."""
         self.promised_to_traders, self.paid_to_traders = Counter[str](), Counter[str]()
+        self.moves = defaultdict[str, list[tuple[int, str]]](list)
+        """By register name, the night from which staff were told to use it at each bar, or 0 for at once."""
         self.cutoffs: dict[str, int] = {}
         """The last moment of each revoked device that the manager trusts."""
         self.last_readings: dict[str, int] = {}
@@ -244,8 +256,14 @@ class Truth:
         """Record that money was promised wrongly, at a time when the office `knew` only these moments."""
         self.add(guest, Flow.RETRACTION, office, 0, -cents).knew = knew
 
+    def deals(self) -> list[Deal]:
+        return [deal for guest in (*self.guests, self.passers_by) for deal in guest.deals]
+
     def deals_at(self, place: str) -> list[Deal]:
-        return [deal for guest in (*self.guests, self.passers_by) for deal in guest.deals if deal.place == place]
+        return [deal for deal in self.deals() if deal.place == place]
+
+    def bar_of(self, register: str, night: int) -> str:
+        return next((bar for first, bar in reversed(self.moves[register]) if first <= night), register)
 
     def is_trusted(self, deal: Deal, office: str) -> bool:
         """Return True if the office has the deal's entry, from before any cutoff."""

@@ -42,8 +42,9 @@ def _enrol() -> dict[str, EnrolledDevice]:
     roles |= {f"Till {letter}": (Role.READER, Role.TILL) for letter in "ABC"} | {"Spare": (Role.READER, Role.TILL)}
     roles |= {f"Bar {letter}": (Role.READER,) for letter in "ABC"}
     roles |= {f"Manager {letter}": (Role.MANAGER,) for letter in "AB"}
+    roles |= {f"{name}/2": held for name, held in roles.items() if Role.READER in held}  # Replacements.
     authority = VenueAuthority("People")
-    return {name: authority.device(name, *held) for name, held in roles.items()}
+    return {name: authority.device(name.removesuffix("/2"), *held) for name, held in roles.items()}
 
 
 def publish_configuration(office: Station, limits: ConfiguredLimits, mac_key: bytes | None = None) -> None:

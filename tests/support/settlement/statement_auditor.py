@@ -1,4 +1,4 @@
-"""An independent audit of traders' statements, from docs/spec/statement.md. It imports no product code.
+"""An independent audit of traders' statements, from docs/spec/statement.md and bars.md. It imports no product code.
 
 The product starts from what the ledger owes the bars. This starts from what a trader has earned, and subtracts the
 money that is already in its hands. The ledger's independent audit supplies the authentic entries, the posted taps
@@ -10,12 +10,13 @@ from decimal import ROUND_HALF_UP, Decimal
 from hashlib import sha256
 
 import cbor2
+from automerge.core import ROOT, Document
 
 from tests.support.settlement.auditor import AUDITOR
 
 CONTROL, MONEY = 0, 1
 TAP, SALE, NIGHT_MARK, TRADER, TRADER_PAYMENT = 16, 23, 42, 50, 51
-DEVICE, UNTRUSTED_TAP, CLOSED = 4, 1, 2
+VENUE_CHANGE, DEVICE, UNTRUSTED_TAP, CLOSED = 3, 4, 1, 2
 GOODS, TIP = 0, 3
 WRISTBAND, CARD, CASH, VOUCHER = 0, 1, 2, 3
 WRISTBAND_ID = slice(1, 9)
@@ -68,11 +69,13 @@ def audit_traders(root_pem, entries, withheld=(), rules=5):
         parts.append((one.serial, min(one.night, newest), {"sales": one.sales, "held": one.top_ups}))
         if one.due and one.trader.casefold() in names:
             takings[names[one.trader.casefold()], min(one.night, newest)]["corrections"] += one.due
+    registers, placements = _register_names(logs, root_key), _placements(logs, trusted)
     for serial, night, sums in parts:
+        outlets = _outlets(serial, min(night, last_night), registers, placements)
         holders = [
             name
             for _, name, _, _, _, first, last, serials in assignments
-            if first <= min(night, last_night) <= last and serial in (int.from_bytes(one) for one in serials)
+            if first <= min(night, last_night) <= last and outlets.intersection(map(int.from_bytes, serials))
         ]
         if holders and holders[-1]:
             takings[holders[-1], min(night, last_night + 1)].update(sums)
@@ -88,6 +91,29 @@ def audit_traders(root_pem, entries, withheld=(), rules=5):
         if (name, day, amount, repeat, True) not in payments:
             results[name].update({"due": -amount, "paid": amount})
     return dict(results)
+
+
+def _register_names(logs, root_key):
+    announced = (AUDITOR.parse_certificate(one.body, root_key) for one, _ in AUDITOR.select_entries(logs, CONTROL, DEVICE))
+    return {one.serial: one.name.casefold() for one in (*announced, *(log.device for log in logs.values()))}
+
+
+def _placements(logs, trusted):
+    """Return each register's placements in the venue configuration, by its folded name."""
+    found = AUDITOR.select_entries(logs, CONTROL, VENUE_CHANGE)
+    changes = [one.body for one, log in found if "manager" in log.device.roles and one.id in trusted]
+    document = Document.load(b"".join(changes))
+    fields = (document.get(ROOT, key) for key in document.keys(ROOT) if key.startswith("device_bar:"))
+    return {name.casefold(): moves for name, moves in (cbor2.loads(bytes(value)) for (_, value), _ in fields)}
+
+
+def _outlets(serial, night, registers, placements):
+    """Return the serials whose assignments decide who gets a register's takings of a night."""
+    if (name := registers.get(serial)) is None:
+        return {serial}
+    *_, bar = name, *(bar.casefold() for _, first, bar in placements.get(name, ()) if first <= night)
+    devices = {serial} if bar == name else {one for one in registers if registers[one] == bar}
+    return devices | {int.from_bytes(sha256(b"tapmesh/bar/1" + bar.encode()).digest()[:16])}
 
 
 def _top_ups(logs, entry_ids, accepted):

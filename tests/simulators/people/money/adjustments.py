@@ -39,8 +39,12 @@ def _wristband(festival: Festival, band: Wristband) -> Party:
     return Party(PartyType.WRISTBAND, festival.number(band))
 
 
-def _correct(festival: Festival, cents: int, source: Party, target: Party) -> AdjustmentPlan | None:
-    plan = partial(plan_correction, amount=_typed(cents), source=source, target=target, note=_note(festival))
+def _correct(
+    festival: Festival, cents: int, source: Party, target: Party, night: int | None = None
+) -> AdjustmentPlan | None:
+    plan = partial(
+        plan_correction, amount=_typed(cents), source=source, target=target, note=_note(festival), night=night
+    )
     return festival.adjust(f"adjust correct {_typed(cents)} --from {source.type} --to {target.type}", plan)
 
 
@@ -53,10 +57,10 @@ def _newest(festival: Festival, step: Step) -> Wristband | None:
 
 
 def assign_traders(festival: Festival) -> None:
-    """Give each reader to a trader of the same name."""
+    """Give each reader to a trader of the same name, for the nights in which it is in no bar."""
     for device in festival.devices:
-        book = TraderBook.read(festival.office)
-        if assignment := draft_assignment(book, name_trader(book, device.name), [device.certificate], None):
+        book = TraderBook.read(festival.office).without_bars()
+        if assignment := draft_assignment(book, name_trader(book, device.certificate.name), [device.certificate], None):
             festival.venue.publish(Kind.TRADER, assignment.encode())
 
 
@@ -69,14 +73,14 @@ def give_to_guest(festival: Festival, step: Step) -> None:
 @action
 def give_to_trader(festival: Festival, step: Step) -> None:
     assign_traders(festival)
-    if _correct(festival, step.amount, _VENUE, Party(PartyType.TRADER, name := festival.reader(step).name)):
+    if _correct(festival, step.amount, _VENUE, Party(PartyType.TRADER, name := festival.reader(step).certificate.name)):
         festival.truth.promised_to_traders[name] += step.amount
 
 
 @action
 def pay_trader(festival: Festival, step: Step) -> None:
     assign_traders(festival)
-    book, name = TraderBook.read(festival.office), festival.reader(step).name
+    book, name = TraderBook.read(festival.office), festival.reader(step).certificate.name
     festival.venue.publish(Kind.TRADER_PAYMENT, draft_payment(book, book.find(name), step.amount, TODAY).encode())
     festival.truth.paid_to_traders[name] += step.amount
     festival.story.append(f"Office pays {_typed(step.amount)} to the trader of {name}")
@@ -105,17 +109,18 @@ def notice_mistakes(festival: Festival, step: Step) -> None:
 def correct_top_up(festival: Festival, deal: Deal) -> None:
     guest, excess = festival.counters.people[deal].guest, deal.amount - deal.cents
     festival.truth.retract(guest, festival.venue.office.name, excess, festival.mistyped.pop(deal))
-    repay_till(festival, guest, deal.place, excess, guest.wristbands)
+    repay_till(festival, guest, deal, excess, guest.wristbands)
 
 
-def repay_till(festival: Festival, guest: Guest, till: str, cents: int, wristbands: list[Wristband]) -> None:
+def repay_till(festival: Festival, guest: Guest, deal: Deal, cents: int, wristbands: list[Wristband]) -> None:
     """Relieve a till of money that it never took. The venue bears what these wristbands no longer have."""
+    till = Party(PartyType.TILL, festival.venue.enrolled[deal.place].certificate.fingerprint)
     for band in wristbands:
         if festival.counters.cards[band] in festival.office.views.cards.known_cards():
             festival.adjust("adjust restore", partial(plan_restoration, wristband=festival.number(band)))
         if part := min(cents, festival.payable(band).amount_minor):
-            cents -= part * bool(_correct(festival, part, _wristband(festival, band), Party(PartyType.TILL, till)))
-    if cents and _correct(festival, cents, _VENUE, Party(PartyType.TILL, till)):
+            cents -= part * bool(_correct(festival, part, _wristband(festival, band), till, deal.night))
+    if cents and _correct(festival, cents, _VENUE, till, deal.night):
         guest.borne_for_tills += cents
 
 
@@ -188,6 +193,8 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
     plan = partial(plan_missing_taps, wristband=festival.number(band))
     office, taps = festival.venue.office.name, [deal for deal in guest.deals if deal.wristband is band]
     doubted = [deal for deal in taps if not festival.truth.is_trusted(deal, office)]
+    if any(one.doubt is Doubt.UNKNOWN_NIGHT for one in plan(festival.office).undecided):
+        plan = partial(plan, night=max((one.night for one in doubted if one.states), default=1))
     doubted += (one for one in guest.thefts(band) if one.place in festival.truth.cutoffs and one not in doubted)
     if any(deal.flow is Flow.FORGERY for deal in doubted):
         festival.adjust(f"adjust missing-taps {band.name} reject", partial(plan, verdict=Verdict.REJECT))

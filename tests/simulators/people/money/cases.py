@@ -47,7 +47,9 @@ def decide_open_cases(festival: Festival) -> None:
         if case.card not in cards.cards():
             continue
         found = find_open_approvals(festival.office.views, festival.number(band))
-        if gone := [one for one in found if any(one.device_name == device.name for device in festival.missing)]:
+        if gone := [
+            one for one in found if any(one.device_name == device.certificate.name for device in festival.missing)
+        ]:
             festival.story.append(f"Office runs 'venue release {band.name}'")
             festival.venue.publish(Kind.APPROVAL_RELEASE, *(one.approval.encode_release() for one in gone))
         replaced = assess_replaced(cards, case.card)

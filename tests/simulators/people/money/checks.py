@@ -33,7 +33,7 @@ from reader.wristbands.authorisation import DeclineReason
 from tests.simulators.people.money import shop
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.festival import Assertion, Festival
-from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, euros, margin, total
+from tests.simulators.people.truth import SELLERS, Bounds, Deal, Flow, Guest, euros, margin, total
 from tests.simulators.people.venue import PER_TAP_CAP, Layout
 
 _BLOCKED: Final = {DeclineReason.HELD, DeclineReason.COPY, DeclineReason.OLDER_STATE}
@@ -187,6 +187,7 @@ def check_books(festival: Festival, statements: Iterable[Contents]) -> None:
     message = f"the summary has {stated} expired, lost and not loaded, and its items add up to {items}"
     festival.require(stated == items, Assertion.DIFFERENCE_NAMED, message)
     _check_traders(festival, statements)
+    _check_bars(festival)
     for message in festival.bank.irregularities({guest.name for guest in festival.truth.guests}):
         festival.require(False, Assertion.FILES_RIGHT, message)
 
@@ -259,10 +260,10 @@ def _due(guest: Guest, transfer: Deal, forgiven: int) -> int:
 
 
 def _check_traders(festival: Festival, statements: Iterable[Contents]) -> None:
-    """Each reader has a trader of the same name, who keeps the cash and the card payments."""
+    """A trader keeps the cash and the card payments of its registers."""
     truth, drawers = festival.truth, register_drawers(festival.venue.ledger.reports.takings())
     for statement in statements:
-        deals, stated = truth.deals_at(statement.trader), amount_due(statement.amounts)
+        deals, stated = [one for one in truth.deals() if one.trader == statement.trader], amount_due(statement.amounts)
         due = truth.promised_to_traders[statement.trader] - truth.paid_to_traders[statement.trader] - total(deals)
         due += sum(deal.deposit for deal in deals)
         doubt = margin(festival.unprovable(deals)) + _mixed_up(festival, statement.trader)
@@ -270,11 +271,24 @@ def _check_traders(festival: Festival, statements: Iterable[Contents]) -> None:
         message = f"{statement.trader} is due {euros(due)}, and its statement has {euros(stated)}; {doubt}"
         festival.require(due - stated in doubt, Assertion.TRADER_PAID, message)
         festival.require(not statement.is_provisional, Assertion.BOOKS_CLOSED, f"{statement.trader} is provisional")
-    expected = {till.name: till.box_minor for till, _ in drawers}
-    for name in (one.name for one in festival.venue.readers):
+    expected = {till.serial: till.box_minor for till, _ in drawers}
+    for name, serial in ((one.name, one.certificate.serial) for one in festival.venue.readers):
         cash = sum(deal.cash for deal in truth.deals_at(name) if deal.moment)
-        message = f"{name} has rung up {euros(cash)} in cash, and its drawer should have {euros(expected.get(name, 0))}"
-        festival.require(cash == expected.get(name, 0), Assertion.TRADER_PAID, message)
+        message = (
+            f"{name} has rung up {euros(cash)} in cash, and its drawer should have {euros(expected.get(serial, 0))}"
+        )
+        festival.require(cash == expected.get(serial, 0), Assertion.TRADER_PAID, message)
+
+
+def _check_bars(festival: Festival) -> None:
+    """Sales are reported at the bar that made them. Missing taps have no time, so those histories are left out."""
+    deals = [one for one in festival.truth.deals() if one.bar]
+    if all(festival.truth.is_trusted(one, festival.venue.office.name) for one in deals):
+        reported = {bar: one.owed_minor for bar, one in festival.venue.ledger.reports.takings().by_bar()}
+        for bar in SELLERS:
+            sold = -total(one for one in deals if one.bar == bar and one.flow is Flow.GOODS)
+            message = f"{bar} has sold {euros(sold)}, and its takings are {euros(reported.get(bar, 0))}"
+            festival.require(sold == reported.get(bar, 0), Assertion.TRADER_PAID, message)
 
 
 def _unitemised(festival: Festival, deals: list[Deal]) -> Bounds:
@@ -284,12 +298,12 @@ def _unitemised(festival: Festival, deals: list[Deal]) -> Bounds:
     return Bounds(sum(min(0, one) for one in cents), sum(max(0, one) for one in cents))
 
 
-def _mixed_up(festival: Festival, device: str) -> Bounds:
-    """A wristband has one verdict and one bar for its missing taps, so several devices' cannot be told apart."""
+def _mixed_up(festival: Festival, trader: str) -> Bounds:
+    """A wristband has one verdict, bar and night for its missing taps, so several traders' cannot be told apart."""
     cents, office = 0, festival.venue.office.name
     for guest, band in festival.wristbands():
         written = (one for one in guest.deals if one.wristband is band and one.states)
         missing = [one for one in written if one.is_guessed or not festival.venue.knowledge.knows(office, one.moment)]
-        if {device} < {one.place for one in missing}:
+        if {trader} < {one.trader for one in missing}:
             cents += sum(abs(one.amount) for one in missing)
     return Bounds(-cents, cents)

@@ -62,17 +62,27 @@ def restart(festival: Festival, step: Step) -> None:
     festival.reader(step).restart()
 
 
+def add_reader(festival: Festival, name: str) -> bool:
+    """Put a further device into service. Return False if it has been used already."""
+    if any(one.name == name for one in festival.devices):
+        return False
+    venue = festival.venue
+    (directory := festival.directory / "spares" / name).mkdir(parents=True)
+    spare = Bar(venue.world, venue.enrolled[name], directory, len(festival.devices))
+    spare.name = name
+    venue.switch_on(spare)
+    venue.publish(Kind.DEVICE, spare.certificate.der)
+    venue.readers.append(spare)
+    festival.devices.append(spare)
+    festival.story.append(f"{name} is enrolled")
+    return True
+
+
 def _remove(festival: Festival, step: Step, told: str) -> Bar | None:
     """Take a reader out of service. The last till makes way for the spare, and the spare stays."""
     station, venue = festival.reader(step), festival.venue
-    if not any(other.is_till for other in venue.readers if other is not station):
-        if any(one.name == "Spare" for one in festival.devices):
-            return None
-        spare = Bar(venue.world, venue.enrolled["Spare"], festival.directory, 0)
-        venue.switch_on(spare)
-        venue.publish(Kind.DEVICE, spare.certificate.der)
-        venue.readers.append(spare)
-        festival.devices.append(spare)
+    if not any(other.is_till for other in venue.readers if other is not station) and not add_reader(festival, "Spare"):
+        return None
     venue.readers.remove(station)
     festival.story.append(f"{station.name} {told}")
     return station

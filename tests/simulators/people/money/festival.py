@@ -102,6 +102,7 @@ class Festival:
         self.orders, self.claims = ShopOrders(), list[StoredClaim]()
         self.desks: dict[int, Desk] = {}
         self.releases: dict[str, Release] = {}
+        self._located_until = 0
         self._note_positions()
 
     def run(self, step: Step) -> None:
@@ -113,6 +114,17 @@ class Festival:
         self.venue.sync()
         self.venue.wait(STEP_S)
         self._note_positions()
+        self.locate_deals()
+
+    def locate_deals(self) -> None:
+        """Note the night and the bar of the deals that have begun or ended since the last call."""
+        for device in self.devices:
+            for deal in self.truth.deals_at(device.name):
+                if (deal.moment or deal.begun) > self._located_until:
+                    shown = device.shown_night() or 1
+                    deal.night = min(shown, self.office.views.closes.last_night() or shown)
+                    deal.bar = self.truth.bar_of(device.certificate.name, deal.night)
+        self._located_until = self.venue.knowledge.now
 
     def _note_positions(self) -> None:
         for reader in self.venue.readers:

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from tests.simulators.people import runner
-from tests.simulators.people.money import checks, closing, coverage, cups  # noqa: F401  # It registers actions.
+from tests.simulators.people.money import bars, checks, closing, coverage, cups  # noqa: F401  # Two register actions.
 from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
 from tests.simulators.people.money.table import AFTER, DURING, WORDS
@@ -39,8 +39,8 @@ def parse_history(text: str) -> History:
 def draw_history(seed: int, themes: Sequence[str] = ()) -> History:
     """Draw up to three nights, and perhaps what follows the end. By default, the themes are drawn too."""
     rng = random.Random(f"money {seed}")
-    tills, bars = rng.choice(((1, 1), (2, 0), (2, 1), (2, 1), (1, 2), (3, 0)))
-    layout = Layout(tills, bars, rng.choice((50_00, 150_00, TILL_CAP)), rng.choice((30_00, 150_00)))
+    tills, readers = rng.choice(((1, 1), (2, 0), (2, 1), (2, 1), (1, 2), (3, 0)))
+    layout = Layout(tills, readers, rng.choice((50_00, 150_00, TILL_CAP)), rng.choice((30_00, 150_00)))
     themes = themes or [name for name in DURING if rng.random() < 0.5] or ["guests"]
     draw = partial(_draw_steps, rng, layout, rng.choice((0.0, 0.1, 0.3)))
 
@@ -49,6 +49,10 @@ def draw_history(seed: int, themes: Sequence[str] = ()) -> History:
 
     episodes = [f"{who}top_up={rng.choice((30, 100, 300))}" for who in ("", "Bob.") if rng.random() < 0.9]
     steps = [parse_step(word, Step("", device=rng.randrange(tills))) for word in episodes]
+    if "bars" in themes:
+        steps[:0] = (
+            Step("place_register", device=one, choice=rng.choice((0, 0, 2, 3))) for one in range(tills + readers)
+        )
     if "tickets" in themes:
         steps += map(parse_step, ("order_credit=50", "Bob.order_credit=30", "import_list"))
     for night in range(rng.choice((1, 2, 2, 3))):
@@ -84,6 +88,7 @@ def play(festival: Festival, history: History) -> Outcome:
             if festival.violations:
                 return Outcome(festival.story, festival.violations)
         closing.gather(festival)
+        festival.locate_deals()
         checks.check_wristbands(festival)
         checks.check_guest_page(festival)
         closing.settle(festival)

@@ -35,6 +35,15 @@ DURING: Final = {
         "invent_returns pay_out",
         "steal forge_return buy revoke",
     ),
+    "bars": (
+        "place_register@A#0 place_register@B#0 buy_cups@A return_cups@B",
+        "buy@A move_register@A buy@A next_night buy@A",
+        "buy@A move_register@A buy@A move_register@A top_up@A",
+        "partition@A buy@A move_register@A buy@A next_night buy@A",
+        "move_register@A forget_to_open buy@A",
+        "buy@A lose@A revoke replace_register buy@A move_register@A buy@A",
+        "partition@A buy@A move_register@A next_night buy@A lose@A replace_register buy",
+    ),
     "mistakes": (
         "mistype_top_up buy notice_mistakes",
         "debit_wrong_guest partition@A buy@A notice_mistakes check_balance",
