@@ -98,6 +98,19 @@ EPISODES = {
     "invented_returns_stop_at_the_cap": "top_up invent_returns@C pay_out",
     "thiefs_cups_are_credited_to_the_guest": "top_up copy thief.return_cups",
     "forged_return_is_not_paid": "top_up steal@C forge_return revoke",
+    "lost_returns_cost_the_trader_nothing": (
+        "top_up Bob.top_up partition@C return_cups@C Bob.return_cups@C#6 lose@C buy Bob.buy"
+    ),
+    "lost_return_is_told_from_a_lost_sale": "top_up=50 partition@C buy@C=5 return_cups@C lose@C buy write_off",
+    "lost_returns_are_no_top_up": "top_up partition@C return_cups@C return_cups@C lose@C buy write_off",
+    "lost_void_is_no_return": "top_up=50 buy_cups buy@C=5 partition@C void_sale@C lose@C buy write_off",
+    "found_returns_count_once": "top_up=50 partition@C buy@C=5 return_cups@C#30 lose@C buy end_event find",
+    # Bars
+    "move_waits_for_the_night_if_the_seller_changes": (
+        "place_register@B place_register@C top_up=100 buy@B buy@C move_register@C#2 buy@C=5 next_night buy@C=2"
+    ),
+    "move_leaves_unsynced_sales_at_their_bar": "place_register@C top_up=50 partition@C buy@C move_register@C#1 buy@C=5",
+    "replacement_sells_for_the_same_bar": "place_register@C#2 top_up=50 buy@C lose@C revoke replace_register buy@C=5",
     # Nights
     "nobody_opens_the_second_night": "top_up=100 forget_to_open partition@B buy@C=5 buy@B=40 next_night",
     "credit_torn_after_the_close_is_listed": "top_up rest@B unpack top_up@B!ac",

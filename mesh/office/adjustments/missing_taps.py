@@ -39,7 +39,8 @@ _ONLY_UNPOSTED: Final = (
 )
 _REPLACES: Final = "This replaces your earlier decision about the wristband, including its bar and how amounts count."
 _NO_DEVICE: Final = advise(
-    "Amounts without a device count for the organiser. If a trader took them, name its device",
+    "Amounts without a device count for the organiser, as returned deposits should. If a trader took others, "
+    "name its device",
     option(" with --bar.", " under 'The taps in doubt were made at'."),
 )
 _BAR_IS_PROVEN: Final = advise(
@@ -100,8 +101,9 @@ def plan_missing_taps(
 def _guess_note(cards: Collection[bytes]) -> str:
     numbers = format_list([*map(wristband_number, sorted(cards))], _NAMED_MAX)
     return advise(
-        f"Sales and top-ups are a guess for {numbers}: a void looks like a top-up, and a sale of the whole balance "
-        "like a cash payout. This decides what traders are due, so check the cash drawers. To choose, ",
+        f"Sales and top-ups are a guess for {numbers}: a void looks like a top-up or a returned deposit, and a sale "
+        "of the whole balance like a cash payout. This decides what traders are due, so check the cash drawers. "
+        "To choose, ",
         option(
             "run 'tapmesh adjust missing-taps' with --count-as sales or cash, and --wristband NUMBER for one guest.",
             "set 'Count ambiguous amounts as' under Adjustments, for all guests or for one.",

@@ -15,7 +15,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation, Role
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOffType
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.device_views import DeviceViews
@@ -28,7 +28,7 @@ from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, listed_top_u
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import superseding
 from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
-from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap
+from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap, split_returns
 from mesh.payments.views.wristbands.losses import suspense_transactions
 from mesh.payments.views.wristbands.overview import scan_wristbands
 from mesh.payments.views.wristbands.statement import direct_amounts
@@ -118,7 +118,11 @@ class TapSearch:
         self._devices = {device.serial: device for device in views.devices.all()}
         sign_offs = [one.body for one in views.closes.sign_offs() if one.body.type is not SignOffType.CLOSED]
         revoked = views.trust.revocations.serials()
-        self._unfinished = {one.tap.card: one for one in listed_top_ups(views).values() if not one.is_refund}
+        listed = listed_top_ups(views).values()
+        self._unfinished = {one.tap.card: one for one in listed if not one.is_refund}
+        self._torn_refunds = {(one.tap.card, one.serial) for one in listed if one.is_refund}
+        prices = views.catalogue.current() if views.money_rules() >= RULES_DEPOSIT_RETURNS else None
+        self._deposits_minor = {one.price_minor for one in (prices.deposits if prices else ()) if one.price_minor}
         self._named = {device.serial for device in given_up}
         gone = self._named | lost_serials(views, self._nights)
         self._given_up = gone | {one.serial for one in sign_offs}
@@ -204,13 +208,27 @@ class TapSearch:
     def _split(self, gap: HistoryGap, device: DeviceCertificate | None, credit_minor: int) -> GapSplit:
         sales = (txn for txn in self._views.cards.account(gap.card).counted if txn.operation == Operation.SALE)
         own = (txn for txn in sales if device and self._views.trust.author(self._log_ids[txn.log]) == device.serial)
-        return split_gap(
+        voidable_minor = [txn.amount_minor for txn in own]
+        split = split_gap(
             gap,
             SELLING if device is None else device.roles,
             self._other_roles(gap),
-            voidable_minor={txn.amount_minor for txn in own},
+            voidable_minor=voidable_minor,
             credited_minor=credit_minor,
             count_as=None if self._count_as is CountAs.TICKET else self._count_as,
+        )
+        if device is None or Role.TILL in device.roles or not self._deposits_minor:
+            return split
+        if (gap.card, device.serial) in self._torn_refunds:  # Only a credit that names its bar replaces that refund.
+            return split
+        has_lost_till = any(Role.TILL in one.roles for one in self._lost_devices())
+        return split_returns(
+            gap,
+            split,
+            self._deposits_minor,
+            voidable_minor=voidable_minor,
+            has_lost_till=has_lost_till,
+            count_as=self._count_as,
         )
 
     def _drafts(
@@ -223,7 +241,7 @@ class TapSearch:
         is_ticket: bool,
     ) -> Iterator[UnpostedTaps]:
         roles, aborting = SELLING if device is None else device.roles, self._views.cards.aborting_keys(gap.record.hash)
-        sales_minor, top_ups_minor, is_guess = split
+        sales_minor, top_ups_minor, is_guess, returns_minor = split
         if self._is_all_cancelled(gap):
             yield UnpostedTaps(self._draft(gap, None, 0, 0), None, None, 0)
         elif gap.writes == 1 and any(writer.log_key in aborting for writer in gap.witness.writers):
@@ -234,10 +252,14 @@ class TapSearch:
                 yield UnpostedTaps(draft, device, doubt or Doubt.UNKNOWN_WRITER, -draft.sales_minor)
         else:
             doubt = doubt or (Doubt.UNKNOWN_OPERATION if is_guess else None)
-            apart_minor = top_ups_minor if is_ticket and sales_minor else 0  # The bar keeps only its sales.
-            draft = self._draft(gap, device, sales_minor, top_ups_minor - apart_minor)
+            ticket_minor = top_ups_minor if is_ticket and sales_minor else 0  # The bar keeps only its sales.
+            draft = self._draft(gap, device, sales_minor, top_ups_minor - ticket_minor)
+            second = self._draft(gap, device, -returns_minor, ticket_minor)
+            second = replace(second, serial=None) if returns_minor else second
+            if returns_minor and not sales_minor:
+                draft, second = second, draft
+            second, apart_minor = replace(second, subject=_second_subject(gap)), second.wristband_minor
             yield UnpostedTaps(draft, device, doubt, min(0, max(gap.change_minor - apart_minor, -sales_minor)))
-            second = replace(self._draft(gap, device, 0, apart_minor), subject=_second_subject(gap))
             adjustments = self._views.cards.account(gap.card).adjustments
             if apart_minor or any(one.body.subject == second.subject for one in adjustments):
                 yield UnpostedTaps(second, device, doubt, 0)

@@ -94,7 +94,9 @@ def audit_traders(root_pem, entries, withheld=(), rules=5):
 
 
 def _register_names(logs, root_key):
-    announced = (AUDITOR.parse_certificate(one.body, root_key) for one, _ in AUDITOR.select_entries(logs, CONTROL, DEVICE))
+    announced = (
+        AUDITOR.parse_certificate(one.body, root_key) for one, _ in AUDITOR.select_entries(logs, CONTROL, DEVICE)
+    )
     return {one.serial: one.name.casefold() for one in (*announced, *(log.device for log in logs.values()))}
 
 

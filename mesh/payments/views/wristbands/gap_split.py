@@ -29,6 +29,8 @@ class GapSplit(NamedTuple):
     sales_minor: int
     top_ups_minor: int
     is_guess: bool = False
+    returns_minor: int = 0
+    """Returned deposits, which the organiser bears."""
 
 
 def split_gap(
@@ -64,3 +66,26 @@ def split_gap(
     is_payout = may_be_payout and count_as is not CountAs.SALES
     sales_minor = (0 if is_payout else debit_minor) - (credit_minor if is_void else 0)
     return GapSplit(sales_minor, sales_minor + change_minor, count_as is None and (may_be_void or may_be_payout))
+
+
+def split_returns(
+    gap: HistoryGap,
+    split: GapSplit,
+    deposits_minor: Collection[int],
+    *,
+    voidable_minor: Collection[int],
+    has_lost_till: bool,
+    count_as: CountAs | None,
+) -> GapSplit:
+    """Revise the split of a bar's gap if its credit is for returned deposits, which have these prices."""
+    credit_minor = gap.amounts.credited_minor or max(0, gap.change_minor)
+    debit_minor = credit_minor - gap.change_minor
+    may_be_void = credit_minor <= debit_minor + sum(voidable_minor)
+    if count_as is None:
+        is_void = credit_minor in {debit_minor, *voidable_minor} and all(credit_minor % one for one in deposits_minor)
+        is_other = is_void or (has_lost_till and split.top_ups_minor > 0)
+    else:
+        is_other = may_be_void if count_as is CountAs.SALES else split.top_ups_minor > 0
+    if is_other or not credit_minor or gap.extent.first_seq == 1 or gap.is_disputed:
+        return split
+    return GapSplit(debit_minor, 0, split.is_guess or (count_as is None and may_be_void), credit_minor)

@@ -109,18 +109,20 @@ def notice_mistakes(festival: Festival, step: Step) -> None:
 def correct_top_up(festival: Festival, deal: Deal) -> None:
     guest, excess = festival.counters.people[deal].guest, deal.amount - deal.cents
     festival.truth.retract(guest, festival.venue.office.name, excess, festival.mistyped.pop(deal))
-    repay_till(festival, guest, deal, excess, guest.wristbands)
+    repay_till(festival, guest, deal.place, excess, guest.wristbands, deal.night)
 
 
-def repay_till(festival: Festival, guest: Guest, deal: Deal, cents: int, wristbands: list[Wristband]) -> None:
+def repay_till(
+    festival: Festival, guest: Guest, place: str, cents: int, wristbands: list[Wristband], night: int | None = None
+) -> None:
     """Relieve a till of money that it never took. The venue bears what these wristbands no longer have."""
-    till = Party(PartyType.TILL, festival.venue.enrolled[deal.place].certificate.fingerprint)
+    till = Party(PartyType.TILL, festival.venue.enrolled[place].certificate.fingerprint)
     for band in wristbands:
         if festival.counters.cards[band] in festival.office.views.cards.known_cards():
             festival.adjust("adjust restore", partial(plan_restoration, wristband=festival.number(band)))
         if part := min(cents, festival.payable(band).amount_minor):
-            cents -= part * bool(_correct(festival, part, _wristband(festival, band), till, deal.night))
-    if cents and _correct(festival, cents, _VENUE, till, deal.night):
+            cents -= part * bool(_correct(festival, part, _wristband(festival, band), till, night))
+    if cents and _correct(festival, cents, _VENUE, till, night):
         guest.borne_for_tills += cents
 
 
@@ -208,6 +210,8 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
     places, flows = {deal.place for deal in real}, {deal.flow for deal in real}
     bar = festival.venue.enrolled[min(places)].certificate if len(places) == 1 else None
     count_as = CountAs.TICKET if Flow.TICKET in flows else CountAs.SALES if flows == {Flow.GOODS} else CountAs.CASH
+    if flows == {Flow.GOODS} and any(one.deposit > 0 for one in real) and not any(x.is_till for x in festival.missing):
+        count_as = None  # Accept the office's guess.
     told = f"adjust missing-taps {band.name} accept --bar {bar and bar.name} --count-as {count_as}"
     signed = festival.adjust(told, partial(plan, verdict=Verdict.ACCEPT, bar=bar, count_as=count_as))
     for adjustment in signed.adjustments if signed else ():

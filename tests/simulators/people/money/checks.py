@@ -294,8 +294,21 @@ def _check_bars(festival: Festival) -> None:
 def _unitemised(festival: Festival, deals: list[Deal]) -> Bounds:
     """A wristband does not show what a tap was for, so deposits without a trusted receipt may count as the trader's."""
     office, unprovable = festival.venue.office.name, festival.unprovable(deals)
-    cents = [one.deposit for one in deals if one in unprovable or not festival.truth.is_trusted(one, office)]
+    doubted = [one for one in deals if one in unprovable or not festival.truth.is_trusted(one, office)]
+    cents = [one.deposit for one in doubted if one in unprovable or not _is_evident_return(festival, one)]
+    # The void of a sale looks like returned cups, if the same wristband has those too.
+    with_cups = {one.wristband for one in doubted if one.deposit > 0}
+    cents += (-one.cents for one in doubted if one.wristband in with_cups and one.cents > max(0, one.deposit))
     return Bounds(sum(min(0, one) for one in cents), sum(max(0, one) for one in cents))
+
+
+def _is_evident_return(festival: Festival, deal: Deal) -> bool:
+    """Return True for cups that came back without a drink, if the wristband shows that and no till can have made it."""
+    if deal.wristband is None or deal.wristband.is_copied or any(one.is_till for one in festival.missing):
+        return False
+    taps = (one for one in festival.truth.deals() if one.wristband is deal.wristband)
+    lost = [one for one in taps if not festival.truth.is_trusted(one, festival.venue.office.name)]
+    return deal.cents == deal.deposit > 0 and (deal.wristband.is_signed or lost == [deal])
 
 
 def _mixed_up(festival: Festival, trader: str) -> Bounds:

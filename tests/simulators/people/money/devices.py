@@ -213,9 +213,12 @@ def forget_to_open(festival: Festival, step: Step) -> None:
     if venue.office.views.closes.last_night() is None:
         festival.story.append("The readers close the night, the office archives it, and nobody opens the next")
         _close_night(festival)
-        venue.office.append_all(archive_drafts(find_nights(venue.office.views)[-1].end_body()))
+        night = find_nights(venue.office.views)[-1]
+        venue.office.append_all(archive_drafts(night.end_body()))
         venue.sync()
-        festival.unopened = dict.fromkeys(venue.readers, venue.knowledge.now)
+        # An office that is cut off may not know of the readers' night, which then has no archive.
+        archived = (one for one in venue.readers if (one.shown_night() or 1) <= night.number)
+        festival.unopened = dict.fromkeys(archived, venue.knowledge.now)
 
 
 @action
