@@ -90,6 +90,11 @@ class App {
     return may.includes("topup") && (!may.includes("sale") || (list && !sold.length)) ? "topup" : "sale";
   }
 
+  // Without a price list, nothing tells a stall from a top-up desk, so staff choose for each amount.
+  get offersBoth() {
+    return this.orderCommand === "sale" && !this.hasPrices && this.about.may.includes("topup");
+  }
+
   // True if the reader accepts a new order now.
   get sells() {
     return this.state.choices.includes(this.orderCommand);
@@ -275,22 +280,22 @@ class App {
     else if (this.state.cash_due === null) this.do(`ticket ${text} ${keys}`);
   }
 
-  pay() {
+  pay(command = this.orderCommand) {
     if (!this.sells || !this.isEntering || this.orders.sending) return;
     if (this.about.needs_sign_in) return signIn(this);
-    if (this.orderCommand !== "topup") return this.submitDraft();
+    if (command !== "topup") return this.submitDraft();
     const { typed, amount } = this.desk;
     confirmTopUp(this, amount, () => {
       this.desk.typed = typed; // The question has cleared the keypad.
-      if (this.sells && !this.orders.sending) this.submitDraft();
+      if (this.sells && !this.orders.sending) this.submitDraft(undefined, command);
       else this.edited();
     });
   }
 
-  submitDraft(approval) {
-    this.repeat = (given) => this.isEntering && this.submitDraft(given);
+  submitDraft(approval, command = this.orderCommand) {
+    this.repeat = (given) => this.isEntering && this.submitDraft(given, command);
     const order = this.orders.takeDraft();
-    if (!this.hasPrices) order.setTyped(this.desk.amount, { isTopUp: this.orderCommand === "topup" });
+    if (!this.hasPrices) order.setTyped(this.desk.amount, { isTopUp: command === "topup" });
     this.orders.submit(order, { approval });
     this.desk.typed = "";
     this.quantity.set(1);

@@ -107,6 +107,8 @@ export function sellKeys(app) {
       ...(prices.deposits.length > 1 ? [key("backs", "", TEXTS.backs)] : []),
       ...(prices.away ? [key("place", "either", span(TEXTS.here), span(TEXTS.away))] : []),
     ] : [deposit ? key("deposit", "", TEXTS.returnDeposit) : key("void", "", TEXTS.takeBack), key("more", "", TEXTS.more)];
+    if (app.offersBoth) buttons.push(key("topup", "", TEXTS.topUp));
+    bar.classList.toggle("both", app.offersBoth);
     bar.style.setProperty("--beside", buttons.length);
     bar.replaceChildren(...buttons, key("pay", "go", span(), span()));
   }
@@ -126,11 +128,13 @@ export function sellKeys(app) {
     const { order, hasPrices, sells } = app, button = (action) => bar.querySelector(`[data-do=${action}]`);
     const total = hasPrices ? order.total : Number(desk.typed), any = app.isEntering;
     const go = button("pay"), cup = button("cup"), place = button("place"), voidButton = button("void");
-    const word = !sells && any ? TEXTS.waits : total < 0 ? TEXTS.giveBack : app.orderCommand === "topup" ? TEXTS.topUp : TEXTS.pay;
+    const word = !sells && any ? TEXTS.waits : total < 0 ? TEXTS.giveBack : app.orderCommand === "topup" ? TEXTS.topUp : app.offersBoth ? TEXTS.menu.sale : TEXTS.pay;
     setText(go.firstChild, word);
     setText(go.lastChild, !any ? "" : hasPrices ? money(Math.abs(total)) : desk.amount);
-    go.disabled = !(sells && any);
-    go.classList.toggle("lit", sells && any);
+    for (const submit of [go, button("topup")].filter(Boolean)) {
+      submit.disabled = !(sells && any);
+      submit.classList.toggle("lit", sells && any);
+    }
     if (cup) {
       const back = order.back.get(app.prices.commonDeposit) ?? 0;
       setText(cup.lastChild, back ? String(back) : "");
@@ -153,6 +157,7 @@ export function sellKeys(app) {
   onButton(bar, ({ dataset }) => {
     const { order, prices } = app;
     if (dataset.do === "pay") return app.pay();
+    if (dataset.do === "topup") return app.pay("topup");
     if (dataset.do === "more") return more(app);
     if (dataset.do === "void") return app.state.has_top_up_receipt || !app.state.choices.includes("void") ? voidTopUp(app) : app.do("void");
     if (dataset.do === "deposit") return returnDeposit(app);

@@ -236,7 +236,7 @@ def test_keypad_sales_are_durable_once_approved(device: Path, field: NfcField, b
         field.end()
         until_gone(selling)
         staff.type("6.5")
-        staff.touch("Pay")
+        staff.touch("Sale")
         staff.sees("plain", "TO PAY")
         field.present()
         staff.sees("green", "PAID")
@@ -249,7 +249,7 @@ def test_keypad_sales_are_durable_once_approved(device: Path, field: NfcField, b
         again.until("green", "balance")
         field.present_again(again, staff)
         staff.type("51")
-        staff.touch("Pay")
+        staff.touch("Sale")
         staff.sees("red", "DECLINED")
         again.type("quit")
         assert again.wait() == 0, "a page that is open holds nobody up"

@@ -328,8 +328,20 @@ def test_top_up_above_the_set_amount_asks_once(browser):
             staff.touch("Yes, top up 100.01")
             assert still.said == [f"{command} 100.01"]
         staff.type("500")
-        staff.touch("Pay")
+        staff.touch("Sale")
         assert still.said == ["sale 500.00"]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("button", "command"), [("Top up", "topup"), ("Sale", "sale")])
+def test_a_till_that_also_sells_without_a_price_list_names_both_uses_of_an_amount(browser, button, command):
+    with still_page(browser, size=(800, 480)) as still:
+        staff = Fingers(still.page)
+        staff.reads("Top up")
+        staff.type("20")
+        assert "Pay" not in staff.text(".sell") and not wrong(still.page)
+        staff.touch(button)
+        assert still.said == [f"{command} 20.00"]
 
 
 @pytest.mark.full
