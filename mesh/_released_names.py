@@ -561,6 +561,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Missing": "MissingWrite",
         "Statement": "AccountStatement",
         "Witness": "WitnessedRecord",
+        "direct_amounts": "mesh.payments.views.wristbands.balance:direct_amounts",
         "replaced_in": "records_replaced",
         "witness_of": "identify_signer",
     },

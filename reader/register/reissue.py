@@ -2,7 +2,7 @@
 
 Both consider the records that have no entry of their own: those that appear in other taps and in earlier reissues, and
 those that this till has read. Payments at a reader that is out of reach are therefore deducted, and taps that it
-aborted are not (:mod:`mesh.payments.views.wristbands.statement`).
+aborted are not (:mod:`mesh.payments.views.wristbands.balance`).
 
 `reissue 3f9a-77c2 not 2` first appends a reimbursement for side 2 of a double spend (:mod:`reader.register.dispute`).
 A power cut between the two steps loses nothing, and the command can be repeated.

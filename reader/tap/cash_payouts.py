@@ -25,7 +25,10 @@ def owed_minor(basket: Basket, presented: PresentedWristband, context: TapContex
         return None
     if check_wristband(presented, context.terms, context.name_of) is not None:
         return None
-    return presented.usable_minor if presented.settlement.deducted_minor else presented.settlement.exact_minor()
+    if presented.standing is not None and presented.standing.in_doubt_minor:
+        return None  # The authorisation declines it, and says why.
+    exact_minor = presented.settlement.exact_minor()
+    return presented.usable_minor if exact_minor is None and presented.settlement.deducted_minor else exact_minor
 
 
 def sync_before(payout: Basket, presented: PresentedWristband, account_minor: int | None) -> Basket | None:

@@ -48,7 +48,7 @@ from reader.wristbands.online_checks import OnlineCheckTracker
 from reader.wristbands.statement import MiniStatement, mini_statement
 from reader.wristbands.stolen_keys import may_be_forged, missing_signer
 from reader.wristbands.terms import VenueTerms
-from reader.wristbands.unlogged_records import exact_balance, is_unposted_write, unexplained_records
+from reader.wristbands.unlogged_records import balance_at_reader, is_unposted_write, unexplained_records
 
 NO_CURRENCY: Final = Currency("?", 2)
 """Placeholder until the venue configuration arrives. No order is accepted before then."""
@@ -146,7 +146,7 @@ class VenueViews:
             account_minor=account_minor,
             is_blocked_elsewhere=self._is_blocked_elsewhere(card),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
-            exact_minor=partial(exact_balance, cards, record),
+            exact_minor=lambda: balance_at_reader(cards, record).exact_minor,
             held_back_minor=partial(held_back_minor, cards, card),
             inherits_from=partial(inherits_from, cards, card),
             deducted_minor=deducted_minor(cards, record),

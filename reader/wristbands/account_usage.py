@@ -16,9 +16,8 @@ from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
 from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.replacements import with_predecessors
-from mesh.payments.views.wristbands.statement import off_chip_minor
 from mesh.payments.views.wristbands.view import WristbandsView
-from reader.wristbands.unlogged_records import exact_balance
+from reader.wristbands.unlogged_records import balance_at_reader
 
 _DEBITS: Final = frozenset({Operation.SALE, Operation.PAYOUT, CORRECTED})
 """A correction stands for the torn sales that it undoes, which have no entries."""
@@ -58,20 +57,17 @@ def deduction_at(cards: WristbandsView, earlier: WristbandRecord) -> int:
 
 def usable_after(cards: WristbandsView, read: WristbandRecord | None, written: WristbandRecord) -> int:
     """Return the usable balance after a tap, whether or not the views have its entry yet."""
-    known = written if read is None or cards.writes(written.card, record_hash(written.encode())) else read
-    return max(0, written.balance - _excess_minor(cards, known))
+    return max(0, written.balance - _excess_minor(cards, written, *filter(None, [read])))
 
 
-def _excess_minor(cards: WristbandsView, record: WristbandRecord) -> int:
-    """While taps are missing, the chip is believed about them, as in the office's statement."""
+def _excess_minor(cards: WristbandsView, record: WristbandRecord, *earlier: WristbandRecord) -> int:
+    """Most accounts change only by taps, so their records need no comparison."""
     account = cards.account(record.card)
     has_aborted_credit = cards.has_aborted_credit(record.card) and cards.rules() >= RULES_ADJUSTMENTS
     is_replacement = cards.rules() >= RULES_GUEST_ACCOUNTS and has_reissue(account.counted)
     if not (account.adjustments or is_replacement or has_aborted_credit):
         return 0
-    if (exact_minor := exact_balance(cards, record)) is None:
-        return max(0, -off_chip_minor(account))
-    return max(0, record.balance - exact_minor)
+    return max(0, record.balance - balance_at_reader(cards, record, *earlier).apparent_minor)
 
 
 def is_excess_suspect(cards: WristbandsView, presented: WristbandRecord) -> bool:

@@ -13,17 +13,15 @@ from typing import Final
 from mesh.core.kinds import Operation, Role
 from mesh.payments.entries.transaction import CORRECTED, CREDITS, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, parent_field, record_hash
-from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.decisions import is_decided, rejected_records
 from mesh.payments.views.wristbands.reimbursements import SpendBranch, spend_branches
-from mesh.payments.views.wristbands.statement import account_statement, direct_amounts, missing_writes
+from mesh.payments.views.wristbands.statement import account_statement
 from mesh.payments.views.wristbands.top_up_voids import find_top_up_voids
 from mesh.payments.views.wristbands.view import WristbandsView
-from mesh.payments.views.wristbands.witnesses import WitnessedRecord
 from reader.card import InconsistentWristband, UnreadableWristband, ValidWristband
 from reader.orders.operations import OPERATIONS, TOP_UP_VOID, OperationInfo
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
-from reader.wristbands.unlogged_records import exact_balance
+from reader.wristbands.unlogged_records import balance_at_reader, witnesses_in_memory
 
 LINES_SHOWN: Final = 5
 _CREDITING: Final = CREDITS | {CORRECTED}
@@ -101,6 +99,7 @@ def mini_statement(
     if on_chip and (current := on_chip[0].encode()) in lines:
         lines[current] = replace(lines[current], balance_minor=presented.usable_minor)
     newest_first = sorted(lines, key=lambda data: decode_record(data).seq, reverse=True)
+    statement = account_statement(wristbands, card, witnesses_in_memory(wristbands, card, records_on_chip(presented)))
     return MiniStatement(
         lines=tuple(lines[data] for data in newest_first[:LINES_SHOWN]),
         account_minor=account.balance_minor,
@@ -109,7 +108,7 @@ def mini_statement(
         if (logged or account.adjustments) and isinstance(view, ValidWristband)
         else 0,
         signed_record=view.sealed if isinstance(view, ValidWristband) else b"",
-        withheld_minor=_withheld(presented, wristbands, account),
+        withheld_minor=max(0, account.balance_minor - statement.movable_minor),
         deducted_minor=presented.settlement.deducted_minor + presented.usable_minor - presented.free_minor,
     )
 
@@ -126,18 +125,6 @@ def records_on_chip(presented: PresentedWristband) -> list[WristbandRecord]:
         case _:
             records = []
     return [record for record in records if record is not None and record.card == presented.card]
-
-
-def _withheld(presented: PresentedWristband, wristbands: WristbandsView, account: WristbandAccount) -> int:
-    """Estimate the amount from memory. The `reissue` command also reads the records in stored entries."""
-    seen = [*(record.encode() for record in records_on_chip(presented)), *wristbands.seen_records(presented.card)]
-    statement = account_statement(wristbands, presented.card, [WitnessedRecord(record, None) for record in seen])
-    movable, adjusted = statement.movable_minor, {signed.body.subject for signed in account.adjustments}
-    if not account.conflicts and any(
-        tap.consumed not in adjusted for tap in missing_writes(wristbands, presented.card)
-    ):
-        movable = min(movable, max(0, decode_record(statement.newest).balance + sum(direct_amounts(account))))
-    return max(0, account.balance_minor - movable)
 
 
 def _logged_lines(
@@ -178,7 +165,7 @@ def disputed_sides(wristbands: WristbandsView, card: bytes) -> list[SpendBranch]
 
 def _shortfall(current: WristbandRecord, wristbands: WristbandsView) -> int:
     """Return the shortfall only if every write is explained. A till checks who aborted one before it corrects."""
-    return max(0, (exact_balance(wristbands, current) or 0) - current.balance)
+    return max(0, (balance_at_reader(wristbands, current).exact_minor or 0) - current.balance)
 
 
 REISSUE_REASONS: Final = frozenset(

@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
-from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
-from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, record_hash
+from mesh.payments.entries.transaction import BLANK, CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.payments.entries.wristband_record import (
+    RECORD_BYTES,
+    RECORD_VERSION,
+    WristbandRecord,
+    decode_record,
+    record_hash,
+)
 from mesh.payments.views.wristbands.adjustments import settled_records
+from mesh.payments.views.wristbands.balance import WristbandBalance, compute_balance
 from mesh.payments.views.wristbands.view import WristbandsView
+from mesh.payments.views.wristbands.witnesses import WitnessedRecord, WriterProof
 
 
 def is_unposted_write(cards: WristbandsView, card: bytes, digest: bytes) -> bool:
@@ -27,21 +36,28 @@ def unexplained_records(cards: WristbandsView, card: bytes, on_chip: Sequence[by
     return [sealed for record, sealed in by_hash.items() if record not in known and not cards.given_up_by(record)]
 
 
-def exact_balance(cards: WristbandsView, current: WristbandRecord) -> int | None:
-    """Return the account's balance if each write up to this record was posted, aborted or adjusted; otherwise None."""
-    account, trusted = cards.account(current.card), cards.trusted_records(current.card)
-    fills, settled = [signed.body for signed in account.adjustments], settled_records(account)
-    seqs, explained = {record_hash(current.encode())[:HASH_PREFIX_BYTES]: current.seq}, {BLANK}
-    for txn, written in cards.taps(current.card):
-        if txn.operation != MOVED_AWAY and (written in trusted or txn.written in settled):
-            seq = decode_record(written).seq
-            seqs |= {txn.consumed: seq - 1, txn.written: seq}
-            explained.add(txn.written)
-    for record in seqs.keys() - explained:
-        if not cards.given_up_by(record) and not any(fill.covers(record, seqs[record]) for fill in fills):
-            return None
-    next_seq = 1
-    for first, last in sorted([*((seq, seq) for seq in seqs.values()), *(fill.gap[:2] for fill in fills if fill.gap)]):
-        if first <= next_seq <= last:
-            next_seq = last + 1
-    return account.balance_minor if next_seq > current.seq else None
+def balance_at_reader(cards: WristbandsView, *on_chip: WristbandRecord) -> WristbandBalance:
+    return compute_balance(cards, on_chip[0].card, witnesses_in_memory(cards, on_chip[0].card, on_chip))
+
+
+def witnesses_in_memory(
+    cards: WristbandsView, card: bytes, on_chip: Sequence[WristbandRecord]
+) -> list[WitnessedRecord]:
+    """Like `WristbandSource.witnesses`, for a tap, which has no time to load entries or to verify signatures."""
+    trusted, settled = cards.trusted_records(card), settled_records(cards.account(card))
+    taps = [(txn, written) for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY]
+    seen = {*(one.encode() for one in on_chip), *(one[:RECORD_BYTES] for one in cards.seen_records(card))}
+    known = {txn.written: written for txn, written in taps} | {
+        record_hash(one)[:HASH_PREFIX_BYTES]: one for one in seen
+    }
+    reads = {txn.consumed: (txn, written) for txn, written in taps if written in trusted or txn.written in settled}
+    seen.update(known[record] for record in reads.keys() & known)
+    inferred = [_infer_read(cards, *reads[record]) for record in sorted(reads.keys() - known - {BLANK})]
+    return [*inferred, *(WitnessedRecord(one, None, WriterProof.MAC) for one in sorted(seen - trusted))]
+
+
+def _infer_read(cards: WristbandsView, txn: Transaction, written: bytes) -> WitnessedRecord:
+    after, change = decode_record(written), txn.amount_minor if txn.operation == CORRECTED else txn.delta_minor
+    spent, parent = max(0, after.offline_spent + min(0, change)), cards.parent_read(after.card, txn)
+    read = replace(after, seq=after.seq - 1, balance=after.balance - change, offline_spent=spent, parent=parent)
+    return WitnessedRecord(replace(read, version=RECORD_VERSION).encode(), None, inferred_hash=txn.consumed)

@@ -34,9 +34,9 @@ from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import settled_records
-from mesh.payments.views.wristbands.carry import spent_from_invalid_reissues
 from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
-from mesh.payments.views.wristbands.payouts import in_doubt_minor, paid_out_minor
+from mesh.payments.views.wristbands.payouts import paid_out_minor
+from mesh.payments.views.wristbands.statement import account_statement
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
@@ -126,9 +126,8 @@ def decide_check(
 
 def decide_reissue(cards: Wristbands, card: bytes, reserved_minor: int) -> CheckDecision:
     """Decide how much of an account a till may move to a new wristband."""
-    account = cards.account(card)
-    reserved_minor += in_doubt_minor(account.payouts) + spent_from_invalid_reissues(cards, card)
-    return CheckDecision(CheckVerdict.ALLOWED, max(0, min(account.balance_minor - reserved_minor, AMOUNT_MINOR_MAX)))
+    movable_minor = account_statement(cards, card, ()).movable_minor
+    return CheckDecision(CheckVerdict.ALLOWED, max(0, min(movable_minor - reserved_minor, AMOUNT_MINOR_MAX)))
 
 
 def tap_minor_max(config: VenueConfig | None) -> int:

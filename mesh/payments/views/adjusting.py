@@ -27,11 +27,11 @@ from mesh.payments.views.night.sign_off import lost_serials
 from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, listed_top_ups, unfinished_top_ups
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import superseding
+from mesh.payments.views.wristbands.balance import direct_amounts
 from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
 from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap, split_returns
 from mesh.payments.views.wristbands.losses import suspense_transactions
 from mesh.payments.views.wristbands.overview import scan_wristbands
-from mesh.payments.views.wristbands.statement import direct_amounts
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, WriterProof
 
 

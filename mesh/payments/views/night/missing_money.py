@@ -22,6 +22,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.registers import MoneyLog
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.wristbands import TapReader
+from mesh.payments.views.wristbands.balance import compute_balance
 from mesh.payments.views.wristbands.gap_search import HistoryGap, find_gaps
 from mesh.payments.views.wristbands.statement import wristband_statement
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, WristbandSource, WriterProof
@@ -109,11 +110,8 @@ def unposted_changes(source: WristbandSource, cards: Iterable[bytes]) -> dict[by
 
 def sum_unposted_changes(source: WristbandSource, cards: Iterable[bytes]) -> int:
     """Return what gaps add to the positive posted balances, as tills and guests see them; negative for spending."""
-    total_minor = 0
-    for card in cards:
-        posted_minor = source.cards.account(card).balance_minor
-        total_minor += max(0, posted_minor + wristband_statement(source, card).unposted_minor) - max(0, posted_minor)
-    return total_minor
+    balances = (compute_balance(source.cards, card, source.witnesses(card)) for card in cards)
+    return sum(max(0, one.proven_minor) - max(0, one.posted_minor) for one in balances)
 
 
 def _voided_minor(gap: HistoryGap, rules: int) -> int:

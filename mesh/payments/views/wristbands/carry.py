@@ -21,7 +21,7 @@ from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AW
 from mesh.payments.entries.wristband_record import decode_record, record_hash
 from mesh.payments.views.wristbands.account import CarryOver, WristbandAccount
 from mesh.payments.views.wristbands.adjustments import settled_records
-from mesh.payments.views.wristbands.payouts import in_doubt_minor
+from mesh.payments.views.wristbands.balance import compute_balance
 from mesh.payments.views.wristbands.reissues import disposed_minor, outgoing_reissues, transferred_minor
 from mesh.payments.views.wristbands.replacements import (
     previous_wristbands,
@@ -79,13 +79,6 @@ def without_carry_over(account: WristbandAccount) -> WristbandAccount:
     return replace(account, balance_minor=account.balance_minor - carried_minor, carried=())
 
 
-def spent_from_invalid_reissues(cards: Wristbands, card: bytes, but_for: bytes = b"") -> int:
-    """Sum the overdrafts of the replacements whose reissue has become invalid, so that this account regained it."""
-    invalid = [txn for txn in cards.own_account(card).uncounted if txn.operation == MOVED_AWAY]
-    others = (new for new in replacements(cards, card, invalid) if new != but_for)
-    return sum(max(0, -cards.own_account(new).balance_minor) for new in others)
-
-
 def _add(account: WristbandAccount, carried: CarryOver) -> WristbandAccount:
     if not carried.amount_minor:
         return account
@@ -109,8 +102,7 @@ def _carried_minor(cards: Wristbands, card: bytes, account: WristbandAccount, ne
         return -max(0, min(-account.balance_minor, disposed_minor(account) - transferred_minor(account)))
     if _has_gap(cards, card, account):
         return 0
-    withheld_minor = in_doubt_minor(account.payouts) + spent_from_invalid_reissues(cards, card, new)
-    return max(0, account.balance_minor - withheld_minor)
+    return max(0, compute_balance(cards, card, account=account, into=new).available_minor)
 
 
 def _has_gap(cards: Wristbands, card: bytes, account: WristbandAccount) -> bool:

@@ -56,6 +56,11 @@ class HistoryGap:
     """What adjustments for writes within the gap have added to the account."""
 
     @property
+    def data(self) -> bytes:
+        """The 42 bytes of `record`."""
+        return self.witness.sealed[:RECORD_BYTES]
+
+    @property
     def writes(self) -> int:
         return self.extent.last_seq - self.extent.first_seq + 1
 
@@ -81,6 +86,7 @@ def search_history(
     valid = [one for one in witnesses if _is_valid(cards, account, one)]
     best = _best_witnesses(valid if trusted_only else witnesses, {decode_record(data).event for _, data in taps})
     ends = {data: known_record(decode_record(data)) for data in best.keys() - trusted}
+    ends = {data: one._replace(hash=best[data].inferred_hash or one.hash) for data, one in ends.items()}
     records = logged | ends
     sound = trusted | {one.sealed[:RECORD_BYTES] for one in valid}
     corroborated = {record for data, record in records.items() if data in sound}
@@ -166,7 +172,7 @@ def _adjusted(
 def _is_aborted(witness: WitnessedRecord, aborting_keys: Collection[bytes]) -> bool:
     """Return True if the record's writer is among the devices whose aborts name it."""
     if witness.log_key is None:
-        return any(is_writer(witness.sealed, key_id(key)) for key in aborting_keys)
+        return any(witness.inferred_hash or is_writer(witness.sealed, key_id(key)) for key in aborting_keys)
     return witness.log_key in aborting_keys
 
 

@@ -241,10 +241,13 @@ class WristbandsView:
         written = self.trusted_records(card) if seen else ()
         return [sealed for sealed in seen if sealed[:RECORD_BYTES] not in written]
 
+    def parent_read(self, card: bytes, txn: Transaction) -> bytes:
+        """Return the `parent` field of the record that one of a wristband's taps read."""
+        return _read_records(self._state.packed[card], txn).parent
+
     def was_read(self, card: bytes, digest: bytes) -> bool:
         """Return True if a valid tap or a sighting has the record with this hash, or one that directly follows it."""
-        stored, counted = self._state.packed.get(card) or b"", self.account(card).counted
-        read = [(txn.consumed, _read_records(stored, txn).parent) for txn in counted]
+        read = [(txn.consumed, self.parent_read(card, txn)) for txn in self.account(card).counted]
         read += [(record_hash(one), decode_record(one[:RECORD_BYTES]).parent) for one in self.sightings.records(card)]
         return any(digest.startswith(record) or is_parent(parent, digest) for record, parent in read)
 

@@ -64,6 +64,8 @@ class WitnessedRecord:
     """The signer, even if it is revoked. Otherwise every reader or till that matches the record's short key id."""
     tap: Transaction | None = None
     """The tap that read the record or the reissue that replaced it; None if a device only saw it."""
+    inferred_hash: bytes = b""
+    """The real record's hash prefix, if `sealed` is only inferred from the next write. Its writer is then unknown."""
 
 
 class WristbandSource(NamedTuple):

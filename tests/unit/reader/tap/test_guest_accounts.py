@@ -6,6 +6,7 @@ import pytest
 
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation, Role
+from mesh.core.revocation import parse_revocation
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
@@ -105,3 +106,27 @@ def test_a_till_and_the_office_agree_about_corrections_while_a_tap_is_missing(si
     correct(site, chip, -3000)
     assert bar.pay(chip, 1000) and till.hold(chip) and not till.tick()
     assert till.presented(chip).usable_minor == owed_minor(site, chip) == 9000
+
+
+def test_a_till_deducts_a_cancelled_top_up_while_a_tap_is_missing(site):
+    till, bar, spare = site.readers
+    chip, bar.is_online = site.top_up(till, 2000), False
+    till.ring(Operation.TOP_UP, 5000)
+    till.hold(chip, away_after_write=True)
+    till.cancel(), till.not_served()
+    assert spare.pay(chip, 100) and bar.pay(chip, 500)
+    assert till.hold(chip) and not till.tick()
+    assert owed_minor(site, chip) == till.presented(chip).usable_minor == 1400
+
+
+def test_a_till_pays_no_cash_that_an_untrusted_replacement_has_spent(site):
+    till, bar, _ = site.readers
+    old, new = site.top_up(till, 5000), site.world.chip(0)
+    stolen = site.reader("Stolen")
+    site.sync()
+    assert stolen.reissue(old, new) == 5000
+    assert bar.pay(new, 2000)
+    site.sync()
+    site.revoke(stolen.signer)
+    site.gateway.views.cards.revoke(parse_revocation(site.world.venue.revocation(stolen.signer), site.root))
+    assert owed_minor(site, old) == 3000 == till.pay_out(old)
