@@ -21,7 +21,7 @@ from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from mesh.core.kinds import SELLING, Kind, Lane, Operation, Role
+from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.device.own_logs import EntryDraft
 from mesh.payments.entries.aborted_credit import encode_aborted_credit
 from mesh.payments.entries.card_refund import CardRefund, RefundState
@@ -69,9 +69,9 @@ def intent_transaction(opened: OpenIntent) -> JournalTransaction:
 def commit_transaction(
     opened: OpenIntent,
     receipt: int,
+    roles: frozenset[Role],
     saved: SavedOrder | None = None,
     put_back: CardRefund | None = None,
-    roles: frozenset[Role] = SELLING,
 ) -> JournalTransaction:
     """Append the TAP entry and, if it settles the order, the SALE entry with this receipt number.
 
@@ -159,7 +159,7 @@ def _release_draft(approval: Approval) -> EntryDraft:
 CheckoutAction: TypeAlias = (
     JournalTransaction | events.WriteSlot | events.ReadBack | events.Show | events.RequestCardPayment
 )
-_CommitInputs: TypeAlias = tuple[OpenIntent, int, SavedOrder | None, CardRefund | None, frozenset[Role]]
+_CommitInputs: TypeAlias = tuple[OpenIntent, int, frozenset[Role], SavedOrder | None, CardRefund | None]
 ChipResponse: TypeAlias = events.SlotWritten | events.SlotRead | events.WristbandLost
 
 
@@ -383,7 +383,7 @@ class Checkout:
 
     def _commit_inputs(self, opened: OpenIntent, saved: SavedOrder | None) -> _CommitInputs:
         receipt, put_back = self._receipt_after(opened.intent.order_after), self._refund_put_back_by(opened.intent)
-        return opened, receipt, saved, put_back, self._identity.certificate.roles
+        return opened, receipt, self._identity.certificate.roles, saved, put_back
 
     def prepare_commit(self, opened: OpenIntent) -> None:
         """Encode a tap's commit in advance. Signing has to wait, because it spends sequence numbers of the log."""

@@ -68,7 +68,7 @@ class Bar:
         if intent.amount_minor == 102:
             journal.commit(abort_transaction(intent))
         else:
-            journal.commit(commit_transaction(opened, 1))
+            journal.commit(commit_transaction(opened, 1, device.certificate.roles))
             self.greens.add(intent.tap_id)
             journal.commit(drop_intent_transaction(intent.tap_id))
         await device.append(Lane.TELEMETRY, Kind.DEVICE, bytes(500))

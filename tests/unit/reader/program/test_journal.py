@@ -42,8 +42,8 @@ async def test_taps_that_were_under_way_are_there_after_a_restart(directory):
         journal = await open_journal(device)
         for order, intent in enumerate((torn, paid, aborted, seen)):
             journal.commit(checkout.intent_transaction(OpenIntent(intent, False, order)))
-        journal.commit(checkout.commit_transaction(OpenIntent(paid, False, 1), 1))
-        journal.commit(checkout.commit_transaction(OpenIntent(seen, False, 3), 1))
+        journal.commit(checkout.commit_transaction(OpenIntent(paid, False, 1), 1, device.certificate.roles))
+        journal.commit(checkout.commit_transaction(OpenIntent(seen, False, 3), 1, device.certificate.roles))
         journal.commit(checkout.abort_transaction(aborted))
         journal.commit(checkout.drop_intent_transaction(seen.tap_id))
     async with open_device(directory) as device:
@@ -102,7 +102,7 @@ async def test_receipt_numbers_and_lines_continue_across_restarts_and_voids(dire
                 )
                 assert decode_intent(intent.encode()) == intent
                 last = intent.order_after
-                work = checkout.commit_transaction(OpenIntent(intent, False), receipt)
+                work = checkout.commit_transaction(OpenIntent(intent, False), receipt, device.certificate.roles)
                 journal.commit(work)
                 sales.append(decode_sale(work.entries[-1].body))
             journal.publish()
