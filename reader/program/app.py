@@ -26,7 +26,7 @@ from mesh.shell.system.output import Output
 from reader.chips.profile import Antenna
 from reader.display.translation import ENGLISH, Translator
 from reader.payments.abilities import Abilities
-from reader.program.closing import announce_closing, announce_opening
+from reader.program.closing import announce_closing, announce_lost_entries, announce_opening
 from reader.program.disk_check import monitor_disk
 from reader.program.equipment import Equipment, EquipmentOptions, open_equipment
 from reader.program.journal import DeviceJournal, open_journal
@@ -104,6 +104,7 @@ async def serve(
     await device.with_pen(lambda writer: writer.flag_money_logs(LogFlag.RECORDS_PRINTS | LogFlag.RECORDS_GIVEAWAYS))
     await resume_night(device)
     await announce_rules_version(device)
+    await announce_lost_entries(device)
     await announce_opening(device)
     report_missing_keys(device)
     journal = await open_journal(device)
@@ -269,6 +270,7 @@ class _ReaderApp:
         nursery.start_soon(self._catch_up.run, self._live.refresh)
         nursery.start_soon(publish_latency, self.tap_loop.recorder, device)
         displays = self.displays.show_reply, self._console.show_reply
+        nursery.start_soon(self._night.list_torn_credits)
         nursery.start_soon(self._night.follow, *displays, lambda: closing_obstacle(self.tap_loop.machine))
         nursery.start_soon(self._input.follow_staff_list)
         nursery.start_soon(verify_acknowledgements, device)

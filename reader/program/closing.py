@@ -7,10 +7,11 @@ from collections.abc import Sequence
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
 from mesh.limits import REOPENING_LOGS_MAX
-from mesh.payments.entries.end import UnfinishedTap, end_bodies
+from mesh.payments.entries.end import EndBody, UnfinishedTap, end_bodies
 from mesh.payments.running.device import Device
 from mesh.payments.running.rules_version import announce_upgrade
 from mesh.payments.views.monitoring.shutdowns import StoppedReader
+from mesh.payments.views.night.record import DeviceRecord
 from mesh.shell.storage.own_logs import LogWriter
 from reader.orders.intent import OpenIntent
 
@@ -31,6 +32,18 @@ async def announce_opening(device: Device) -> None:
         await device.open_lane(Lane.CONTROL)
     await announce_upgrade(device)
     await device.with_pen(lambda writer: writer.prepare(Lane.MONEY))
+
+
+async def announce_lost_entries(device: Device) -> None:
+    """Log where the money logs ended whose last entries own.db has lost. Nobody else may know that they existed."""
+    known = DeviceRecord(device.views, device.certificate, ()).known
+    if ends := [EndBody(head, ()) for head in device.history.mark.lost if head.seq > known.get(head.log_id, 0)]:
+
+        def write(writer: LogWriter) -> None:
+            writer.append_all([EntryDraft(Lane.CONTROL, Kind.END, body.encode()) for body in ends])
+            writer.finish(Lane.CONTROL)  # The next log shows that the reader is running.
+
+        await device.with_pen(write)
 
 
 def _last_shutdown(device: Device) -> StoppedReader | None:

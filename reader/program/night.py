@@ -22,7 +22,9 @@ from mesh.payments.device.closing import (
     night_to_close,
     open_step,
     reader_night,
+    unlisted_taps,
 )
+from mesh.payments.entries.transaction import CREDITS
 from mesh.payments.running.device import Device
 from mesh.payments.service.status import night_fields
 from mesh.payments.views.device_views import DeviceViews
@@ -31,7 +33,7 @@ from mesh.shell.system.output import Json
 from reader.display.night_text import closed_text, night_text
 from reader.display.panel_parts import Light, Panel
 from reader.orders.intent import OpenIntent
-from reader.program.closing import unfinished_taps
+from reader.program.closing import announce_closing, unfinished_taps
 from reader.register.drawer import COUNT_FIRST
 from reader.register.reply import RegisterReply, notice_reply
 
@@ -39,6 +41,8 @@ POLL_S: Final = 0.2
 FOLLOW_TIME_SHARE: Final = 0.01
 """Every bar's first sale prompts a look at the night. Looks that change nothing get this share of the event loop."""
 FOLLOW_PAUSE_S_MAX: Final = 5.0
+TORN_S: Final = 5.0
+"""How long a closed register waits for the wristband of a torn credit, before it tells the office."""
 CLOSED_S: Final = 15.0
 """Display time of the reply to a close, which has two sentences."""
 FOLLOW_QUOTA_SHARE_MAX: Final = 0.5
@@ -138,9 +142,22 @@ class NightKeeper:
                     pause_s = min(max(POLL_S, (trio.current_time() - began) / FOLLOW_TIME_SHARE), FOLLOW_PAUSE_S_MAX)
             await trio.sleep(pause_s)
 
+    async def list_torn_credits(self) -> None:
+        """List the credits that are torn when no close will follow. Run this as a background task."""
+        device = self._device
+        while True:
+            torn = {tap for tap in unfinished_taps(self._open_intents()) if tap.operation in CREDITS}
+            await trio.sleep(TORN_S)
+            if torn and (self.night.is_closed or self.night.is_event_over) and self._has_room():
+                await device.precedence.yield_to_tap()
+                if torn & unlisted_taps(device.views, device.certificate, unfinished_taps(self._open_intents())):
+                    await announce_closing(device, self._open_intents())
+
+    def _has_room(self) -> bool:
+        return self._device.usage(Lane.MONEY).share < FOLLOW_QUOTA_SHARE_MAX
+
     async def _follow(self) -> Step | None:
-        has_room = self._device.usage(Lane.MONEY).share < FOLLOW_QUOTA_SHARE_MAX
-        return await self._take(follow_step if has_room else lambda views, device: None)
+        return await self._take(follow_step if self._has_room() else lambda views, device: None)
 
     async def _take(self, decide: Callable[[DeviceViews, DeviceCertificate], Step | None]) -> Step | None:
         """Sign the step, if there is one. History that peers have returned can change the night without one."""

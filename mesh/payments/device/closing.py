@@ -114,13 +114,16 @@ def night_to_close(views: DeviceViews, device: DeviceCertificate) -> int:
 def close_step(views: DeviceViews, device: DeviceCertificate, unfinished: Sequence[UnfinishedTap] = ()) -> Step | None:
     """Return what `close` signs; None if another close would add nothing."""
     night, number = reader_night(views, device), night_to_close(views, device)
-    # A tap that was torn after the last close has no entry, so only another close can list it.
-    listed = {tap for end in views.closes.shutdowns(device.serial) for tap in end.body.unfinished}
-    again = None if listed.issuperset(unfinished) else Step(close=number)
+    again = Step(close=number) if unlisted_taps(views, device, unfinished) else None
     if number == night.number:
         return (_confirm_step(views, device, number) or again) if night.is_closed else Step(close=number)
     part = find_nights(views)[number - 1].part_of(device.serial)
     return again if part is None or part.close is not None else Step(close=number)
+
+
+def unlisted_taps(views: DeviceViews, device: DeviceCertificate, taps: Sequence[UnfinishedTap]) -> set[UnfinishedTap]:
+    """A torn tap has no entry, so the office knows of it only once an END entry lists it."""
+    return set(taps).difference(*(end.body.unfinished for end in views.closes.shutdowns(device.serial)))
 
 
 def archive_drafts(end: NightEndBody) -> list[EntryDraft]:

@@ -58,7 +58,7 @@ class ShutdownsView:
             first = max(seq for seq in by_seq if seq - 1 not in by_seq)  # A process may close several nights.
             trusted = [by_seq[seq] for seq in sorted(by_seq) if seq >= first and counts(log_id, seq, by_seq[seq][0])]
             if trusted and named.get((trusted[0][1].serial, log_id), -1) < max(by_seq):
-                unfinished = tuple(tap for _, _, end in trusted for tap in end.unfinished)
+                unfinished = tuple(dict.fromkeys(tap for _, _, end in trusted for tap in end.unfinished))
                 stopped.append(StoppedReader(trusted[-1][1], trusted[-1][2].money, unfinished))
         return sorted(stopped, key=lambda reader: (reader.device.name, reader.device.serial))
 

@@ -66,3 +66,20 @@ async def test_closing_again_lists_a_tap_that_was_torn_since_the_close(tmp_path,
             await keeper.close()
             ends = device.views.closes.in_order(device.views.closes.shutdowns(device.certificate.serial))
             assert [[tap.amount_minor for tap in end.body.unfinished] for end in ends] == [[], [5000]]
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+async def test_closed_register_lists_a_torn_credit_by_itself(tmp_path, world, bar, autojump_clock, is_closed):
+    directory = bar.signer.write_directory(tmp_path / "till")
+    async with open_device(directory, surroundings=Runtime(in_thread=run_inline)) as device:
+        await night.resume_night(device)
+        keeper = keep_night(device, lambda: bar.machine.open_intents)
+        if is_closed:
+            await keeper.close()
+        bar.ring(Operation.TOP_UP, 5000)
+        bar.hold(world.chip(0), away_after_write=True)
+        with trio.move_on_after(3.5 * night.TORN_S):
+            await keeper.list_torn_credits()
+        ends = device.views.closes.shutdowns(device.certificate.serial)
+        assert [tap.amount_minor for end in ends for tap in end.body.unfinished] == [5000] * is_closed
+        assert reader_night(device.views, device.certificate).is_closed == is_closed
