@@ -51,15 +51,26 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
         raise CannotResolve(f"wristband {wristband_number(card)} was not replaced. Give the old wristband's number")
     if awaits_unblock(source, replaced):
         raise CannotResolve("this account was reissued twice. First unblock one of the replacements")
-    amount_minor = replaced.suggested_minor if amount_minor is None else amount_minor
+    netted_minor, suspects_finder = (
+        replaced.netted_minor,
+        any(x.is_in_doubt and not x.is_own for x in replaced.purchases),
+    )
+    is_unstated = amount_minor is None and suspects_finder and replaced.undecided_netted_minor
+    amount_minor = replaced.suggested_minor if amount_minor is None else amount_minor - netted_minor
+    if is_unstated or amount_minor < 0:
+        raise CannotResolve(
+            f"a late credit pays for purchases of {money(netted_minor)}. Credit those that were a finder's. If all "
+            f"were the guest's, charge an amount of {money(replaced.suggested_minor + netted_minor)}"
+        )
     if amount_minor > replaced.maximum_minor:
         raise CannotResolve(
-            f"at most {money(replaced.maximum_minor)} can be charged: the old wristband's overdraft, as far as the "
-            "replacement covers it"
+            f"at most {money(replaced.maximum_minor + netted_minor)} can be charged: the old wristband's overdraft, "
+            "as far as the replacement covers it"
         )
     if amount_minor < replaced.minimum_minor:
-        raise CannotResolve(f"at least {money(replaced.minimum_minor)} must be charged: the office has paid that out")
-    return _draft(source, replaced, config.currency, amount_minor, replaced.netted_minor)
+        least = money(replaced.minimum_minor + netted_minor)
+        raise CannotResolve(f"at least {least} must be charged: the office has paid that out")
+    return _draft(source, replaced, config.currency, amount_minor, netted_minor)
 
 
 def awaits_unblock(source: CaseSource, replaced: ReplacedAccount) -> bool:

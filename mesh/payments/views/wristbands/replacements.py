@@ -41,6 +41,7 @@ class LatePurchase(NamedTuple):
     """False if it came after the replacement, or is disputed."""
     is_in_doubt: bool = False
     """True if it provably follows what the till knew, and nobody has said whose it was."""
+    record: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,15 +172,19 @@ def _late_purchases(
         debits[sales[void.author, void.voided]] -= void.amount_minor
     debits |= {one.body.subject: -one.body.wristband_minor for one in account.adjustments if one.body.posts_taps}
     gaps = {one.body.subject for one in account.adjustments if one.body.reason is Reason.MISSING_TAPS}
+    # A gap breaks the chain of hashes, so the counters must show what follows the reissue's record.
+    seqs = {tap.written: decode_record(written).seq for tap, written in cards.taps(card)} if gaps else {}
+    seqs |= {one.body.subject: one.body.gap.last_seq for one in account.adjustments if one.body.gap}
+    later = {reissue.consumed, *(one for one in gaps if seqs[one] > seqs.get(reissue.consumed, seqs[one]))}
     for record, amount_minor in sorted(debits.items()):
         if amount_minor > 0 and record not in known:
             tap = None if record in gaps else writers[record]
             time_ms = None if tap is None else cards.time_ms(card, tap)
             is_own = (time_ms or 0) < cards.time_ms(card, reissue) and record not in account.disputed
             is_late = cards.rules() >= RULES_GUEST_ACCOUNTS and (
-                not is_own or reissue.consumed in _ancestry(record, writers)
+                not is_own or not later.isdisjoint(_ancestry(record, writers))
             )
-            yield LatePurchase(tap, time_ms, amount_minor, is_own, is_late and record not in decided)
+            yield LatePurchase(tap, time_ms, amount_minor, is_own, is_late and record not in decided, record)
 
 
 def _ancestry(record: bytes, writers: Mapping[bytes, Transaction]) -> set[bytes]:

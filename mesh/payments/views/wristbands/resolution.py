@@ -14,6 +14,7 @@ from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
 from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.adjustments import forgive_disputed
 from mesh.payments.views.wristbands.cases import (
     Branch,
     CaseSource,
@@ -26,6 +27,7 @@ from mesh.payments.views.wristbands.decisions import other_branches, rejected_re
 from mesh.payments.views.wristbands.disputes import disputable_taps
 from mesh.payments.views.wristbands.payouts import paid_out_minor
 from mesh.payments.views.wristbands.reimbursements import cap_left_minor, gross_debit, net_debit, preview_decision
+from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.remedies import ChangeLimits, Refusal, Remedy, UseNewestRules, option
 
 
@@ -82,6 +84,8 @@ def draft_decision(
         )
     else:
         decision = _credit(case, action, kept, previous, config, disputed)
+        if kept.is_reissue and disputed is None and action is CaseAction.CREDIT:
+            decision = replace(decision, seen=decision.seen | _late_gaps(source, case))
     if len(decision.seen) > DECISION_TAPS_MAX or decision.number > ENTRY_SEQ_MAX:
         raise CannotResolve(f"case {case.id} has too many taps or decisions for a further decision")
     uncapped = replace(decision, amount_minor=AMOUNT_MINOR_MAX, cap_minor=AMOUNT_MINOR_MAX)
@@ -93,6 +97,13 @@ def draft_decision(
         _check_superseding(case, previous, decision, has_paid=has_paid)
     is_new = previous is None or replace(previous, number=decision.number) != decision
     return DecisionDraft(decision, is_new, above_cap_minor, preview_decision(case.account, decision))
+
+
+def _late_gaps(source: CaseSource, case: DoubleSpendCase) -> set[bytes]:
+    """Return the posted gaps that may be a finder's. One that no tap has read is on no branch."""
+    undecided = forgive_disputed(replace(case.account, disputed=frozenset()), disputes_all_gaps=False)
+    replaced = assess_replaced(source.wristband_source().cards, case.card, undecided)
+    return {one.record for one in replaced.purchases if one.tap is None and one.is_in_doubt} if replaced else set()
 
 
 def _previous_decision(case: DoubleSpendCase) -> CaseDecision | None:

@@ -93,9 +93,10 @@ class Case:
     def charge(self) -> None:
         """Charge a replacement for the guest's own purchases, as the office suggests."""
         views = self._festival.office.views
-        if assess_replaced(views.cards, self.card) is not None:
+        if (replaced := assess_replaced(views.cards, self.card)) is not None:
+            cents = replaced.suggested_minor + replaced.netted_minor  # A finder's purchases were credited first.
             with self._festival.refusable(f"cases resolve {self._band.name} charge"):
-                self._sign(draft_charge(self._source, self.card, event_config(views)))
+                self._sign(draft_charge(self._source, self.card, event_config(views), cents))
 
     def _sign(self, charge: ChargeDraft | None) -> None:
         if charge is not None and charge.adjustments:

@@ -70,6 +70,33 @@ def test_a_charge_accepts_only_the_netted_purchases_that_the_manager_saw(scene, 
     assert scene.needs_decision()
 
 
+@pytest.mark.parametrize("is_own", [False, True])
+def test_a_purchase_that_is_posted_for_a_gap_uses_no_late_credit_without_a_decision(scene, is_own):
+    scene.old.top_up(scene.till, 5000)
+    fill(scene.office, [scene.old.sell(LogWriter(BROKEN), 2000)], wristband_minor=-2000, sales_minor=2000)
+    assert scene.needs_decision()
+    scene.charge() if is_own else scene.resolve(CaseAction.CREDIT, scene.reissue)
+    assert scene.balances() == [0, 18000 if is_own else 20000, 0] and not scene.needs_decision()
+
+
+@pytest.mark.parametrize("amount_minor", [None, 0, 1999])
+def test_the_guest_pays_for_a_suspected_finder_only_if_the_charge_states_that_amount(scene, amount_minor):
+    scene.old.top_up(scene.till, 5000)
+    scene.old.sell(scene.bar_b, 2000)
+    with pytest.raises(CannotResolve, match=r"charge an amount of EUR 20\.00"):
+        scene.charge(amount_minor)
+    assert scene.charge(2000).adjustments and not scene.charge(2000).adjustments
+    assert scene.balances() == [0, 18000, 0] and not scene.needs_decision()
+
+
+def test_gaps_that_the_till_deducted_need_no_decision(scene):
+    for _ in range(2):
+        fill(scene.office, [scene.new.sell(LogWriter(BROKEN), 2000)], wristband_minor=-2000, sales_minor=2000)
+        scene.new.sell(scene.bar_a, 500)
+    scene.other.reissue(scene.till, scene.new, 10000)
+    assert not assess_replaced(scene.replica().views.cards, scene.new.card).needs_decision
+
+
 def test_a_late_credit_reopens_a_purchase_that_was_written_off(scene):
     scene.old.sell(scene.bar_b, 2000)
     scene.resolve(CaseAction.WRITE_OFF, scene.reissue)
