@@ -10,6 +10,7 @@ from gateway.guest_page.holds import find_holds
 from gateway.guest_page.statement import GuestLedger
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.summary_text import verdict
+from mesh.office.adjustments.expiry import plan_expiry
 from mesh.office.adjustments.manual import plan_cancellation
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.payouts.planning import ClaimHold, plan_run
@@ -117,3 +118,19 @@ def test_the_guest_page_shows_a_hold_for_cancelled_credit_until_it_is_charged():
         assert holds() == {Hold.DUPLICATE_CREDIT: 4000}
         play(event, "charge_tickets")
         assert not holds()
+
+
+def test_what_a_finder_may_have_spent_is_in_the_summary_and_stops_the_expiry():
+    with after("top_up=40 partition@B top_up@B=50 lose_wristband ask_at_till thief.buy@B=30") as event:
+        closing.gather(event)
+        assert "may be owed more" in summary_verdict(event) and closing_summary(event.venue.ledger).netted_minor == 3000
+        assert not plan_expiry(event.office, []).adjustments
+        play(event, "ask_at_office")
+        assert "agree" in summary_verdict(event)
+        assert [one.wristband_minor for one in plan_expiry(event.office, []).adjustments] == [-9000]
+
+
+def test_only_what_was_taken_for_a_ticket_is_owed_when_it_is_paid_again():
+    with after(f"{TICKET} load buy=10 cancel_credit import_list charge_tickets pay_again import_list claim") as event:
+        assert held(event) == {ClaimHold.TICKET_OVERCHARGED: 2000} and "tickets charge" in summary_verdict(event)
+        assert closing_summary(event.venue.ledger).overcharged_credit_minor == 2000

@@ -148,6 +148,8 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
     if unsafe := {one.obstacle for one in books.items if one.fate is Fate.NEVER_LOADED and one.obstacle}:
         amount = money(books.total(Fate.NEVER_LOADED, is_safe=False))
         yield Caution(f"Do not refund {amount} of the credit that was never loaded: {'; '.join(sorted(unsafe))}.")
+    if untied_minor := books.total(Fate.NEVER_LOADED) - books.never_loaded_minor:
+        yield Caution(f"The refund list includes {money(untied_minor)} that a lost till loaded from unknown tickets.")
     if books.total(Fate.NEVER_LOADED, is_safe=True):
         yield "Before you refund, switch off any till that is offline: it may not know that the event has ended."
     if books.lacks_orders:

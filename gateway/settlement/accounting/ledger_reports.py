@@ -278,12 +278,13 @@ class LedgerReports:
 
     def tickets(self, holdings: LedgerHoldings) -> tuple[TicketsView, Callable[[TicketLoad], bool]]:
         """Return the ticket credit with the ledger's own accounts, and a test for the loads that need none of them."""
-        tickets, irregular = (
-            TicketsView(self._accounts.wristbands(), holdings.views.tables),
-            self._rows.irregular_cards(),
-        )
-        written, doubtful = holdings.fold_tickets(tickets), set(irregular)
+        tickets = TicketsView(self._accounts.wristbands(), holdings.views.tables)
+        written, doubtful = holdings.fold_tickets(tickets), set(self._rows.irregular_cards())
         return tickets, lambda load: load.tap_id in written and load.card not in doubtful
+
+    def irregular(self) -> Iterable[bytes]:
+        """Return the wristbands that are not stored as sums. From rules version 6, that includes the replaced ones."""
+        return self._rows.prefetch_taps(self._rows.irregular_cards())
 
     def cases(self) -> LedgerCases:
         """Return the ledger as a source of double-spend cases."""

@@ -24,14 +24,16 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.report import NightReport
-from mesh.payments.views.night.stale_adjustments import StaleAdjustment, stale_adjustments
+from mesh.payments.views.night.stale_adjustments import StaleAdjustment, stale_adjustments, untied_credit_minor
 from mesh.payments.views.night.wristbands import TapReader, WristbandFindings
 from mesh.payments.views.sales.takings import sum_takings
 from mesh.payments.views.tickets.duplicates import all_duplicates
 from mesh.payments.views.tickets.view import TicketsView
+from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.losses import LossAccount
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
+from mesh.payments.views.wristbands.replacements import assess_replaced
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,9 +54,16 @@ class ClosingSummary:
     """The duplicate or cancelled credit that still counts as paid in, because no manager has charged it."""
     overcharged_credit_minor: int = 0
     """Credit that a manager has charged, and that has become valid since. The guests are owed it too."""
+    has_obsolete_charge: bool = False
+    netted_minor: int = 0
+    interrupted_minor: int = 0
+    """What guests may be owed once a manager decides: late credits that paid for a finder, and torn credits."""
     stale_adjustments: tuple[StaleAdjustment, ...] = ()
     unloaded_credit_minor: int = 0
     """Credit that was paid in the ticket shop and never loaded. The shop refunds it, so it is in no total."""
+    untied_credit_minor: int = 0
+    excess_credit_minor: int = 0
+    """The lost loads that a manager has accepted, and the part of them that no ticket's remaining credit covers."""
     adjusted_top_ups_minor: int
     """The top-ups of managers' adjustments, which state no payment method."""
     credited_top_ups_minor: int
@@ -135,12 +144,12 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     balances = [balance for balance in all_balances.values() if balance > 0]
     in_suspense = [loss.amount_minor for loss in reports.losses() if loss.account is LossAccount.SUSPENSE]
     missing_sales_minor = min(reports.missing_sales(), sum(balances))
-    holdings = reports.holdings()
+    holdings, lists_open = reports.holdings(), config.rules >= RULES_GUEST_ACCOUNTS
     holdings.fold_closes()
     return ClosingSummary(
         **_common_fields(config, reports.takings(), ledger.payouts.all()),
         **_unattributed_fields(reports.missing_taps(), [*in_suspense, accounts[Account.MOVED], untrusted_minor]),
-        **(_ticket_fields(holdings, *reports.tickets(holdings)) if config.rules >= RULES_GUEST_ACCOUNTS else {}),
+        **(_open_fields(holdings, reports.irregular(), *reports.tickets(holdings)) if lists_open else {}),
         credited_top_ups_minor=reports.credited_top_ups(),
         untrusted_top_ups_minor=untrusted_minor,
         sold_minor=-accounts[Account.VENUE_SALES],
@@ -172,6 +181,7 @@ def replica_summary(
     source, missing_sales_minor = TapReader(holdings).source, min(totals.missing_sales_minor, wristbands.balance_minor)
     missing = find_missing_taps({*wristbands.with_gaps, *wristbands.replaced}, lambda: source)
     in_suspense = [loss.amount_minor for _, loss, _ in wristbands.losses if loss.account is LossAccount.SUSPENSE]
+    lists_open = config.rules >= RULES_GUEST_ACCOUNTS
 
     def is_plain(load: TicketLoad) -> bool:
         return load.card not in wristbands.irregular and holdings.views.cards.has_tap(load.card, load.tap_id)
@@ -179,7 +189,7 @@ def replica_summary(
     return ClosingSummary(
         **_common_fields(config, takings, holdings.views.cards.payouts.all()),
         **_unattributed_fields(missing, [*in_suspense, untrusted_minor, missing_sales_minor]),
-        **(_ticket_fields(holdings, holdings.views.tickets, is_plain) if config.rules >= RULES_GUEST_ACCOUNTS else {}),
+        **(_open_fields(holdings, wristbands.replaced, holdings.views.tickets, is_plain) if lists_open else {}),
         credited_top_ups_minor=totals.credited_top_ups_minor,
         untrusted_top_ups_minor=untrusted_minor,
         sold_minor=taken.sold_minor - taken.refunded_minor,
@@ -223,16 +233,26 @@ def _common_fields(config: VenueConfig, takings: TakingsReport, payouts: Iterabl
     }
 
 
-def _ticket_fields(
-    holdings: Holdings | LedgerHoldings, tickets: TicketsView, is_plain: Callable[[TicketLoad], bool]
+def _open_fields(
+    holdings: Holdings | LedgerHoldings,
+    replaced: Iterable[bytes],
+    tickets: TicketsView,
+    is_plain: Callable[[TicketLoad], bool],
 ) -> dict[str, Any]:
     """The summaries of events on earlier rules lack these, and so stay as they were printed."""
-    duplicates = list(all_duplicates(tickets))
+    duplicates, untied_minor = list(all_duplicates(tickets)), untied_credit_minor(holdings.views, tickets)
+    assessed = (assess_replaced(tickets.cards, card) for card in replaced)
+    unloaded_minor = tickets.unloaded_minor(is_plain) - untied_minor
     return {
         "has_cancelled_credit": any(one.cancelled_minor for one in duplicates),
         "uncharged_credit_minor": sum(max(0, one.open_minor) for one in duplicates),
-        "unloaded_credit_minor": tickets.unloaded_minor(is_plain),
-        "overcharged_credit_minor": sum(max(0, -one.open_minor) for one in duplicates),
+        "unloaded_credit_minor": max(0, unloaded_minor),
+        "untied_credit_minor": untied_minor,
+        "excess_credit_minor": max(0, -unloaded_minor),
+        "overcharged_credit_minor": sum(one.refundable_minor for one in duplicates),
+        "has_obsolete_charge": any(one.open_minor < 0 for one in duplicates),
+        "netted_minor": sum(one.undecided_netted_minor for one in assessed if one),
+        "interrupted_minor": sum(one.tap.amount_minor for one in unfinished_top_ups(holdings.views, tickets)),
         "stale_adjustments": tuple(stale_adjustments(holdings.views, holdings.batches, tickets)),
     }
 

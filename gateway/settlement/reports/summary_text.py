@@ -56,8 +56,12 @@ def information_rows(summary: ClosingSummary) -> dict[str, int]:
         "Payouts in doubt, counted as owed": summary.in_doubt_minor,
         "Reissued after a payout, counted as owed and lost": summary.paid_before_reissue_minor,
         "Ticket credit never loaded, to refund in the shop": summary.unloaded_credit_minor,
+        "Ticket credit loaded at a lost till, tickets unknown": summary.untied_credit_minor,
+        "Of that, loaded twice or cancelled, but counted as paid in": summary.excess_credit_minor,
         "Ticket credit loaded twice or cancelled, not charged yet": summary.uncharged_credit_minor,
         "Ticket credit charged but valid again, not counted as owed": summary.overcharged_credit_minor,
+        "Late credits that a finder may have spent, not counted as owed": summary.netted_minor,
+        "Interrupted top-ups and refunds, not counted as owed": summary.interrupted_minor,
         "At risk in open cases": summary.at_risk_minor,
         "Debits not synced, still counted as owed": summary.unsynced_debits_minor - deducted_minor,
         "Credits not synced, not counted as owed": summary.unsynced_credits_minor - added_minor,
@@ -76,8 +80,10 @@ def verdict(summary: ClosingSummary) -> str:
         return join(" ", (part for one in summary.stale_adjustments for part in (one.text, one.remedy)))
     if summary.uncharged_credit_minor:
         return advise("Nobody has paid for some of the ticket credit. To settle it, ", at_office(ChargeDuplicates()))
-    if summary.overcharged_credit_minor:
+    if summary.has_obsolete_charge:
         return advise("Some ticket credit was charged, but is valid. To refund it, ", at_office(ChargeDuplicates()))
+    if summary.netted_minor or summary.interrupted_minor:
+        return "Guests may be owed more than this. The night report lists what to decide."
     return "The totals agree so far." if summary.finality.is_provisional else "The totals agree."
 
 

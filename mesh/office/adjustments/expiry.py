@@ -21,6 +21,7 @@ from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import find_wristband
+from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.remedies import SettleMissingTaps, advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
@@ -53,9 +54,11 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
         kept_minor += payable.held_back_minor
         account = views.cards.account(card)
         earlier_minor = earlier[card] = -expired_minor(account)
+        previous = previous_wristbands(views.cards, card)
+        is_undecided = any(one.undecided_netted_minor or old in unfinished for old, (_, one) in previous.items())
         if earlier_minor and account.balance_minor < 0:  # A late entry has spent part of it.
             drafts.append(expiry(card=card, wristband_minor=min(0, earlier_minor - account.balance_minor)))
-        elif card in claimed or card in unfinished or payable.holds:
+        elif card in claimed or card in unfinished or payable.holds or is_undecided:
             kept_minor += payable.amount_minor
         elif payable.amount_minor:
             drafts.append(expiry(card=card, wristband_minor=earlier_minor - payable.amount_minor))

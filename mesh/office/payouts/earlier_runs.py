@@ -59,7 +59,7 @@ def check_earlier_runs(views: DeviceViews, run: Run, stated: str | None) -> None
 
 def ask_about_payments_by_hand(views: DeviceViews) -> str:
     """Those that were recorded after the backup are lost too, and a run would pay the same money."""
-    paid = [-one.body.wristband_minor for one in views.cards.adjustments() if one.body.reason is Reason.PAID_BY_HAND]
+    paid = [-one.body.wristband_minor for one in views.cards.adjustments(Reason.PAID_BY_HAND)]
     known = f"{format_count(sum(map(bool, paid)), 'payment')} by hand, {event_config(views).currency.format(sum(paid))}"
     return advise(
         f"This office knows of {known}. If your records show others, do not export, or those guests are paid twice: ",

@@ -127,7 +127,7 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
         Counter[bytes](),
     )
     for one in (one for one in all_duplicates(views.tickets) if one.open_minor < 0):
-        overcharged[holders_of(views.cards, one.load.body.card)[-1]] -= one.open_minor
+        overcharged[holders_of(views.cards, one.load.body.card)[-1]] += one.refundable_minor
     groups = by_wristband(claims)
     allowed = groups.keys() - _estimated(holdings, groups) if allow_missing_taps else set()
     for wristband, group in groups.items():

@@ -26,6 +26,7 @@ from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_PAYOUT_CORRECT
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.tickets.duplicates import left_with_holders
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 from mesh.remedies import CancelRun, SignRun, option
 
@@ -241,7 +242,7 @@ def record_paid(
             named[run.id] = [payout for payout in in_files if payout.state is PayoutState.CANCELLED]
         chosen = (one for name in names for one in select_by_id(named, name, "payment or run", "nothing was changed"))
         payouts = [payout for payout in dict.fromkeys(chosen) if payout.was_released and payout.is_reversed]
-        missing = Counter({one.body.card: -max(0, views.cards.account(one.body.card).balance_minor) for one in payouts})
+        missing = Counter({one.body.card: -left_with_holders(views.cards, one.body.card) for one in payouts})
         for payout in payouts:
             missing[payout.body.card] += payout.body.amount_minor
         correction = Correction(payouts, event_config(views).currency, +missing)

@@ -56,7 +56,7 @@ def _describe(holdings: Holdings, duplicate: Duplicate, charge: ManagerAdjustmen
     money, number = event_config(holdings.views).currency.format, wristband_number(charge.card)
     yield f"Ticket {ticket_number(duplicate.load.body.ticket)}:"
     if not duplicate.amount_minor:
-        yield f"the charge of wristband {number} is cancelled."
+        yield f"the charge of wristband {number} is cancelled, which restores {money(duplicate.refundable_minor)}."
         return
     yield f"wristband {number} gives back {money(-charge.wristband_minor)}."
     if charge.venue_cost_minor:

@@ -15,6 +15,7 @@ from mesh.payments.entries.end import UnfinishedTap
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.adjustments import posts_top_up_of
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 
@@ -54,13 +55,16 @@ def listed_top_ups(views: DeviceViews) -> dict[bytes, UnfinishedTopUp]:
     return listed
 
 
-def unfinished_top_ups(views: DeviceViews, *, with_posted: bool = False) -> Iterator[UnfinishedTopUp]:
+def unfinished_top_ups(
+    views: DeviceViews, tickets: TicketsView | None = None, *, with_posted: bool = False
+) -> Iterator[UnfinishedTopUp]:
     """Yield those that await a manager's decision, and with `with_posted` also those that have one."""
-    cards = views.cards
+    tickets = tickets or views.tickets  # The ledger passes its own, because its views have no taps.
+    cards = tickets.cards
     for tap_id, one in sorted(listed_top_ups(views).items()):
         bodies = [signed.body for signed in cards.account(one.tap.card).adjustments]
         is_finished = cards.is_tap_aborted(tap_id) or any(txn.tap_id == tap_id for txn, _ in cards.taps(one.tap.card))
-        is_finished |= views.tickets.is_load_over(one.tap.card, tap_id)  # Its ticket has the credit back.
+        is_finished |= tickets.is_load_over(one.tap.card, tap_id)  # Its ticket has the credit back.
         is_in_gap = any(
             _has_refund(body, one.serial) if one.is_refund else posts_top_up_of(body, one.serial) for body in bodies
         )

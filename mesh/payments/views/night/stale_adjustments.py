@@ -30,15 +30,15 @@ class StaleAdjustment(NamedTuple):
 
 def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: TicketsView) -> Iterator[StaleAdjustment]:
     """`views` need only the managers' logs. The accounts come from `tickets`."""
-    cards = tickets.cards
-    for signed in views.cards.adjustments() if cards.rules() >= RULES_GUEST_ACCOUNTS else ():
+    cards, reasons = tickets.cards, (Reason.MISSING_TAPS, Reason.CORRECTION)
+    for signed in views.cards.adjustments(*reasons) if cards.rules() >= RULES_GUEST_ACCOUNTS else ():
         body, number = signed.body, wristband_number(signed.body.card)
         if is_obsolete_correction(cards, body):
             text = (
                 f"A correction debits wristband {number} for a replacement whose entry has arrived, so it counts twice."
             )
             yield StaleAdjustment(body, text, advise("To undo it, ", CancelAdjustment(adjustment_id(body)), "."))
-        elif _is_untied_load(tickets, body):
+        elif tickets.untied_minor(body):
             decided_ms = _time_ms(batches, views.cards.log_ids()[signed.log], signed.seq)
             lists = (
                 key for key, one in tickets.lists().items() if _time_ms(batches, one.log_id, one.seq) >= decided_ms
@@ -68,10 +68,9 @@ def is_obsolete_correction(cards: Wristbands, body: ManagerAdjustment) -> bool:
     )
 
 
-def _is_untied_load(tickets: TicketsView, body: ManagerAdjustment) -> bool:
-    """Return True if this posts a gap's credit as a ticket's. Only its lost TICKET_LOAD says which ticket that was."""
-    is_load = body.gap is not None and body.gap.first_seq > 0 and body.serial is None and body.top_ups_minor > 0
-    return is_load and any(one.body == body for one in tickets.cards.account(body.card).adjustments)
+def untied_credit_minor(views: DeviceViews, tickets: TicketsView) -> int:
+    """Sum the credit that managers have accepted as loaded from unknown tickets."""
+    return sum(tickets.untied_minor(one.body) for one in views.cards.adjustments(Reason.MISSING_TAPS))
 
 
 def _time_ms(batches: BatchReader, log_id: bytes, seq: int) -> int:

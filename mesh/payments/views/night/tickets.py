@@ -10,7 +10,7 @@ from mesh.payments.views.night.remedies import at_office
 from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.views.night.stale_adjustments import stale_adjustments
 from mesh.payments.views.night.wording import Wording
-from mesh.payments.views.tickets.duplicates import all_duplicates, holders_of
+from mesh.payments.views.tickets.duplicates import all_duplicates, left_with_holders
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.remedies import ChargeDuplicates, advise
 
@@ -20,10 +20,8 @@ def ticket_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
     for duplicate in (one for one in all_duplicates(tickets) if one.open_minor):
         body, amount = duplicate.load.body, wording.money(abs(duplicate.open_minor))
         number, ticket = wristband_number(body.card), ticket_number(body.ticket)
-        left_minor = sum(tickets.cards.account(one).balance_minor for one in holders_of(tickets.cards, body.card))
-        fate = (
-            f"{amount} on wristband {number} is {'held back' if left_minor >= duplicate.open_minor else 'not paid for'}"
-        )
+        is_left = left_with_holders(tickets.cards, body.card) >= duplicate.open_minor
+        fate = f"{amount} on wristband {number} is {'held back' if is_left else 'not paid for'}"
         if duplicate.open_minor > 0 and duplicate.cancelled_minor:
             text = f"Ticket {ticket} was cancelled after it was loaded. {fate}."
         elif duplicate.open_minor > 0:
@@ -33,6 +31,7 @@ def ticket_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
             )
             text = f"Ticket {ticket} was loaded at {places}. The duplicate {fate}."
         else:
+            amount = wording.money(duplicate.refundable_minor)
             text = f"Wristband {number} was charged {amount} for ticket {ticket}, whose credit is now valid."
         remedy = advise("To settle it, ", at_office(ChargeDuplicates()))
         occurrence = duplicate.load.entry_id.hex()

@@ -36,6 +36,11 @@ class Duplicate(NamedTuple):
         """The amount that awaits a manager. Negative if a void or a cutoff has left a charge without its cause."""
         return self.amount_minor + sum(charge.top_ups_minor for charge in self.charges)
 
+    @property
+    def refundable_minor(self) -> int:
+        """What the charges have taken from the guest beyond the amount. The venue bore the rest of them."""
+        return max(0, -sum(charge.wristband_minor for charge in self.charges) - self.amount_minor)
+
 
 def find_duplicates(tickets: TicketsView, ticket: bytes, keep: bytes = b"") -> list[Duplicate]:
     """Return a ticket's duplicates. The loads of the wristband `keep`, or of those that it replaced, come first."""
@@ -81,6 +86,11 @@ def shares_credit(tickets: TicketsView, card: bytes) -> bool:
 def holders_of(cards: Wristbands, card: bytes) -> list[bytes]:
     """Return a wristband and its replacements, oldest first."""
     return [card, *with_successors(cards, replacements(cards, card, outgoing_reissues(cards.account(card))), card)]
+
+
+def left_with_holders(cards: Wristbands, card: bytes) -> int:
+    """Return the posted balance that a wristband and its replacements have together."""
+    return max(0, sum(cards.account(one).balance_minor for one in holders_of(cards, card)))
 
 
 def _charges(cards: Wristbands, load: SignedLoad) -> Iterator[ManagerAdjustment]:

@@ -167,6 +167,15 @@ class TicketsView:
             total_minor += self._with_loads(credit).unloaded_minor if minor < 0 else max(0, credit.amount_minor - minor)
         return total_minor
 
+    def untied_minor(self, body: ManagerAdjustment) -> int:
+        """Return the ticket credit that this posts for a gap. Only a lost TICKET_LOAD says whose ticket that was."""
+        gap = body.gap if body.serial is None and self.is_used and self.holds_cancelled_credit else None
+        if not (gap and gap.first_seq and any(one.body == body for one in self.cards.account(body.card).adjustments)):
+            return 0
+        loads = (load.body for ticket in self.tickets_of(body.card) for load in self.credit(ticket).loads)
+        known = (one for one in loads if one.card == body.card and gap.first_seq <= one.write_seq <= gap.last_seq)
+        return max(0, body.top_ups_minor - sum(one.amount_minor for one in known))
+
     def tickets_of(self, card: bytes) -> list[bytes]:
         """Return the tickets that a till began to load onto this wristband."""
         return [ticket for _, ticket in self._by_card.find(card)]

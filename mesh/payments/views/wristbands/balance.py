@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -79,6 +80,8 @@ def compute_balance(
     proven = posted - provisional_minor - max(0, withheld_minor)
     if unproven:
         on_chip = decode_record(newest_record({gap.data for gap in gaps} | cards.trusted_records(card))).balance
+        cancelled = (gap for gap in gaps if gap.is_cancelled and cards.rules() >= RULES_GUEST_ACCOUNTS)
+        on_chip += sum(max(0, -gap.change_minor) for gap in cancelled)
         proven = min(proven, on_chip + _not_on_chip_minor(account, gaps))
     available = proven - in_doubt_minor(account.payouts) - _spent_from_invalid_reissues(cards, card, into)
     unconfirmed_minor = max(0, -withheld_minor)

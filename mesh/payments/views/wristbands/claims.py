@@ -66,3 +66,8 @@ def signed_adjustments(claims: Iterable[ReimbursementClaim]) -> Iterator[SignedA
     for claim in claims:
         if claim.kind == Kind.MANAGER_ADJUSTMENT:
             yield SignedAdjustment(decode_manager_adjustment(claim.decision), claim.entry_id, claim.log, claim.seq)
+
+
+def has_adjustment(claims: Iterable[ReimbursementClaim], reasons: tuple[int, ...]) -> bool:
+    """Every wristband may have an expiry, so decode nothing: the reason is the byte after the array's header."""
+    return any(claim.kind == Kind.MANAGER_ADJUSTMENT and claim.decision[1] in reasons for claim in claims)

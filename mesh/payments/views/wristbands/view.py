@@ -21,6 +21,7 @@ from mesh.core.kinds import SELLING, Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.errors import PeerError
+from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.rules import RULES_CORROBORATION, RULES_INITIAL
 from mesh.payments.entries.sighting import decode_sighting, logs_sightings
 from mesh.payments.entries.tap_validation import TapRejection
@@ -35,7 +36,7 @@ from mesh.payments.views.wristbands.account import (
 from mesh.payments.views.wristbands.accounting import Aborts, apply_rules
 from mesh.payments.views.wristbands.adjustments import credited_top_ups
 from mesh.payments.views.wristbands.carry import carry_over
-from mesh.payments.views.wristbands.claims import decision_claim, decode_manager_claim
+from mesh.payments.views.wristbands.claims import decision_claim, decode_manager_claim, has_adjustment
 from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.payments.views.wristbands.history import TapRecords
 from mesh.payments.views.wristbands.ingest import TapListener, WristbandIngest
@@ -313,9 +314,11 @@ class WristbandsView:
         """Return the hash prefix of the record that an outgoing reissue leaves behind."""
         return self._state.virtual_records[reissue.consumed]
 
-    def adjustments(self) -> list[SignedAdjustment]:
-        """Return all adjustments in effect, including those that name no wristband."""
-        return [signed for card in sorted(self._state.claims) for signed in self.account(card).adjustments]
+    def adjustments(self, *reasons: Reason) -> list[SignedAdjustment]:
+        """Return the adjustments in effect, also those without a wristband. Naming `reasons` saves other accounts."""
+        wanted = reasons or tuple(Reason)
+        cards = (card for card, claims in self._state.claims.items() if has_adjustment(claims, wanted))
+        return [one for card in sorted(cards) for one in self.account(card).adjustments if one.body.reason in wanted]
 
     def top_up_credits(self) -> list[tuple[SignedTopUpCredit, int]]:
         """Return the top-up credits that nothing supersedes, each with the amount that it still grants."""

@@ -183,7 +183,7 @@ def check_books(festival: Festival, statements: Iterable[Contents]) -> None:
         _check_loss(festival, guest, forgiven=guest.borne_for_tills + sum(charged))
         all_expired, all_lost = all_expired + expired, all_lost + lost
     stated = summary.expired_minor, summary.lost_minor, summary.unloaded_credit_minor
-    items = all_expired, all_lost, books.total(Fate.NEVER_LOADED)
+    items = all_expired, all_lost, books.never_loaded_minor
     message = f"the summary has {stated} expired, lost and not loaded, and its items add up to {items}"
     festival.require(stated == items, Assertion.DIFFERENCE_NAMED, message)
     _check_traders(festival, statements)

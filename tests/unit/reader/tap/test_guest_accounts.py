@@ -4,13 +4,16 @@ from contextlib import closing
 
 import pytest
 
+from gateway.settlement.reports.summary import closing_summary
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import parse_revocation
+from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.payments.views.payable import assess_payable
+from reader.program.closing import unfinished_taps
 from reader.tap.events import TapNotice
 from reader.tap.phases import Idle
 from tests.support.histories.adjustments import adjust
@@ -130,3 +133,21 @@ def test_a_till_pays_no_cash_that_an_untrusted_replacement_has_spent(site):
     site.revoke(stolen.signer)
     site.gateway.views.cards.revoke(parse_revocation(site.world.venue.revocation(stolen.signer), site.root))
     assert owed_minor(site, old) == 3000 == till.pay_out(old)
+
+
+def test_a_cancelled_sale_stays_owed_while_an_unproven_tap_is_missing(site):
+    till, bar, spare = site.readers
+    chip, bar.is_online = site.top_up(till, 5000, is_small=True), False
+    assert bar.pay(chip, 1000) and till.hold(chip) and not till.tick()
+    spare.sale(3000), spare.hold(chip, away_after_write=True), spare.cancel()
+    assert spare.pay(chip, 500) and owed_minor(site, chip) == 3500
+
+
+def test_the_summary_names_an_interrupted_top_up_until_it_is_finished(site):
+    chip = site.top_up(till := site.readers[0], 2000)
+    till.ring(Operation.TOP_UP, 5000)
+    till.hold(chip, away_after_write=True)
+    till.replica.append(till.control, Kind.END, EndBody(None, unfinished_taps(till.machine.open_intents)).encode())
+    assert (owed_minor(site, chip), closing_summary(site.ledger).interrupted_minor) == (2000, 5000)
+    assert greens(till.hold(chip))
+    assert (owed_minor(site, chip), closing_summary(site.ledger).interrupted_minor) == (7000, 0)

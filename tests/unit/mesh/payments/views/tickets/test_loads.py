@@ -9,7 +9,7 @@ from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.payouts.planning import entry_reader
-from mesh.office.tickets.books import read_books
+from mesh.office.tickets.books import Fate, read_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.exposure import ticket_exposure
 from mesh.office.tickets.orders import ShopOrders
@@ -302,3 +302,18 @@ def test_gate_that_is_written_off_for_a_night_is_lost_unless_it_had_closed(scene
     rest = draft_sign_off(scene.holdings().views, gate.device.certificate, SignOffType.WRITTEN_OFF, 2)
     scene.sign(sign_off_entries(rest))
     assert lost_tills(scene.holdings().views) == ([] if has_closed else [gate.device.certificate])
+
+
+@pytest.mark.parametrize(("is_loaded_again", "amounts"), [(False, (2000, 5000, 0)), (True, (0, 5000, 3000))])
+def test_accepted_lost_load_counts_as_loaded(scene, tmp_path, is_loaded_again, amounts):
+    (band := scene.wristband()).top_up(lose_till(scene), 5000)
+    band.sell(scene.bar, 100)
+    scene.sign(plan_missing_taps(scene.holdings(), count_as=CountAs.TICKET).entries)
+    if is_loaded_again:
+        scene.load(FIRST, scene.gates[0])
+    with closing(SqliteLedger(tmp_path / "ledger", VENUE.root)) as ledger:
+        ledger.accept(uploads(scene.logs))
+        summary, books = closing_summary(ledger), scene.books()
+    assert (summary.unloaded_credit_minor, summary.untied_credit_minor, summary.excess_credit_minor) == amounts
+    assert (books.loaded_minor, books.never_loaded_minor) == (7000 - amounts[0], amounts[0])
+    assert not books.total(Fate.NEVER_LOADED, is_safe=True)
