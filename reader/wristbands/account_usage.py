@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
-from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
+from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
 from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.replacements import with_predecessors
@@ -57,17 +57,25 @@ def deduction_at(cards: WristbandsView, earlier: WristbandRecord) -> int:
 
 def usable_after(cards: WristbandsView, read: WristbandRecord | None, written: WristbandRecord) -> int:
     """Return the usable balance after a tap, whether or not the views have its entry yet."""
-    return max(0, written.balance - _excess_minor(cards, written, *filter(None, [read])))
+    if _changes_only_by_taps(cards, written.card):
+        return written.balance
+    digest, counted = record_hash(written.encode())[:HASH_PREFIX_BYTES], cards.account(written.card).counted
+    is_known = any(digest in (txn.consumed, txn.written) for txn in counted)
+    is_known |= any(record_hash(one).startswith(digest) for one in cards.seen_records(written.card))
+    known = written if read is None or is_known else read  # An unknown record would cost a search for gaps.
+    return max(0, written.balance - _excess_minor(cards, known))
 
 
-def _excess_minor(cards: WristbandsView, record: WristbandRecord, *earlier: WristbandRecord) -> int:
-    """Most accounts change only by taps, so their records need no comparison."""
-    account = cards.account(record.card)
-    has_aborted_credit = cards.has_aborted_credit(record.card) and cards.rules() >= RULES_ADJUSTMENTS
+def _excess_minor(cards: WristbandsView, record: WristbandRecord) -> int:
+    is_plain = _changes_only_by_taps(cards, record.card)
+    return 0 if is_plain else max(0, record.balance - balance_at_reader(cards, record).apparent_minor)
+
+
+def _changes_only_by_taps(cards: WristbandsView, card: bytes) -> bool:
+    account = cards.account(card)
+    has_aborted_credit = cards.has_aborted_credit(card) and cards.rules() >= RULES_ADJUSTMENTS
     is_replacement = cards.rules() >= RULES_GUEST_ACCOUNTS and has_reissue(account.counted)
-    if not (account.adjustments or is_replacement or has_aborted_credit):
-        return 0
-    return max(0, record.balance - balance_at_reader(cards, record, *earlier).apparent_minor)
+    return not (account.adjustments or is_replacement or has_aborted_credit)
 
 
 def is_excess_suspect(cards: WristbandsView, presented: WristbandRecord) -> bool:

@@ -36,8 +36,8 @@ def unexplained_records(cards: WristbandsView, card: bytes, on_chip: Sequence[by
     return [sealed for record, sealed in by_hash.items() if record not in known and not cards.given_up_by(record)]
 
 
-def balance_at_reader(cards: WristbandsView, *on_chip: WristbandRecord) -> WristbandBalance:
-    return compute_balance(cards, on_chip[0].card, witnesses_in_memory(cards, on_chip[0].card, on_chip))
+def balance_at_reader(cards: WristbandsView, current: WristbandRecord) -> WristbandBalance:
+    return compute_balance(cards, current.card, witnesses_in_memory(cards, current.card, [current]))
 
 
 def witnesses_in_memory(
