@@ -122,6 +122,7 @@ class Ledger:
     adjustments: dict[bytes, list[adjustment_audit.Adjustment]] = field(default_factory=dict)
     """Those in effect, by wristband. They are in `accounts` and `balances`, but not in `by_device` or `registers`."""
     tickets: dict[bytes, ticket_audit.Ticket] = field(default_factory=dict)
+    untied_credit: int = 0
     up_to_date_tills: set[Device] = field(default_factory=set)
     """The tills that have acknowledged every list of ticket credit."""
 
@@ -239,8 +240,7 @@ def audit(root: bytes, data: Iterable[bytes], rules: int = LATEST_RULES, withhel
         accounts = ticket_audit.Accounts(group_taps(valid_taps), taps_of, ledger.adjustments, trusted, aborted)
         read_tickets(ledger, logs, revoked, accounts)
     if rules >= 6:
-        for ticket in ledger.tickets.values():
-            ticket.holds_cancelled = True
+        apply_guest_ticket_rules(ledger, accounts)
         stored = group_taps([tap for tap in taps if tap.entry.id in signed_in_trust])
         carry_audit.carry_over(ledger.balances, gather_wristbands(ledger, valid_taps, taps_of, stored, claims, aborts))
     ledger.double_spends = {record: spenders for record, spenders in ledger.double_spends.items() if len(spenders) > 1}
@@ -363,6 +363,12 @@ def apply_payouts(ledger: Ledger, logs: dict[bytes, Log], trusted: set[bytes], r
         if payout.debit:
             ledger.balances[payout.wristband] -= payout.debit
             ledger.accounts[payout.account] -= payout.debit
+
+
+def apply_guest_ticket_rules(ledger: Ledger, accounts: ticket_audit.Accounts) -> None:
+    ledger.untied_credit = ticket_audit.sum_untied(ledger.tickets, accounts)
+    for ticket in ledger.tickets.values():
+        ticket.holds_cancelled = True
 
 
 def read_tickets(ledger: Ledger, logs: dict[bytes, Log], revoked: set[int], accounts: ticket_audit.Accounts) -> None:
@@ -658,7 +664,7 @@ def main(root_path: str, entry_paths: list[str], rules: int) -> int:
             for wristband, own in sorted(ledger.adjustments.items())
             for one in own
         ],
-        "tickets": ticket_audit.sum_totals(ledger.tickets)
+        "tickets": ticket_audit.sum_totals(ledger.tickets, ledger.untied_credit)
         | {"up_to_date_tills": sorted(till.name for till in ledger.up_to_date_tills)},
         "balances": {wristband.hex(): balance for wristband, balance in sorted(ledger.balances.items())},
     }

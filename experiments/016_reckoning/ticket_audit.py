@@ -166,6 +166,18 @@ def decisions(load: Load, accounts: Accounts) -> list[Adjustment]:
     ]
 
 
-def sum_totals(tickets: Mapping[bytes, Ticket]) -> dict[str, int]:
+def sum_untied(tickets: Mapping[bytes, Ticket], accounts: Accounts) -> int:
+    """Sum the top-ups that managers have posted for gaps without a till, beyond the known loads in them (rules 6)."""
+    loads, total = [load for ticket in tickets.values() for load in ticket.posted], 0
+    for one in (one for own in accounts.adjustments.values() for one in own):
+        if one.gap and one.serial is None and not is_unfinished(one):
+            within = (x for x in loads if x.wristband == one.wristband and one.gap[0] <= x.counter <= one.gap[1])
+            total += max(0, one.top_ups - sum(load.amount for load in within))
+    return total
+
+
+def sum_totals(tickets: Mapping[bytes, Ticket], untied: int = 0) -> dict[str, int]:
     totals = [ticket.totals() for ticket in tickets.values()]
-    return {key: sum(one[key] for one in totals) for key in TOTALS}
+    sums = {key: sum(one[key] for one in totals) for key in TOTALS}
+    untied = min(untied, sums["never_loaded"])
+    return sums | {"loaded": sums["loaded"] + untied, "never_loaded": sums["never_loaded"] - untied}

@@ -13,7 +13,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.entries.ticket import TicketList
 from tests.simulators.people.money.festival import Festival
-from tests.simulators.people.money.search import draw_history, play
+from tests.simulators.people.money.search import draw_history, parse_history, play
 from tests.simulators.people.money.shop import ticket_books
 from tests.simulators.people.venue import Venue
 from tests.support.factory import LogWriter
@@ -80,3 +80,11 @@ def test_audit_ignores_a_list_that_repeats_a_ticket_or_is_not_a_managers():
     scene.logs.append(till := LogWriter(scene.gates[0].device, Lane.CONTROL))
     till.append(Kind.TICKET_LIST, TicketList(3, False, {FIRST: 10_00}).encode())
     assert totals(scene) == {"imported": 5_00, "never_loaded": 5_00}
+
+
+@pytest.mark.full
+def test_audit_counts_an_accepted_lost_load(tmp_path):
+    history = parse_history("order_credit=30 import_list partition load lose buy@C write_off")
+    with closing(Venue(history.layout, 0, tmp_path)) as venue:
+        play(festival := Festival(venue, 0, tmp_path), history)
+        assert audit_office(festival).untied_credit == ticket_books(festival).loaded_minor == 30_00

@@ -146,7 +146,7 @@ def assert_matches_views(books: Any, views: DeviceViews) -> None:
 
 
 def assert_matches_ticket_books(books: Any, office: TicketBooks) -> None:
-    totals = AUDITOR.ticket_audit.sum_totals(books.tickets)
+    totals = AUDITOR.ticket_audit.sum_totals(books.tickets, books.untied_credit)
     for key in ("imported", "loaded", "withdrawn", "never_loaded", "unlisted"):
         assert totals[key] == getattr(office, f"{key}_minor"), key
     assert totals["duplicates"] == office.duplicate_minor

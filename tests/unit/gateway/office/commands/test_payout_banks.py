@@ -16,6 +16,8 @@ from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.payee import Payee
 from mesh.payments.service.night import open_holdings
 from tests.support.bank_statements import single, statement, zipped
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN
 from tests.support.night.closing import tapmesh
 from tests.support.processes.payouts import execute
@@ -310,6 +312,18 @@ def test_a_wrong_return_that_was_paid_again_becomes_a_loss_in_the_summary(desk, 
     summary = closing_summary(desk.event.ledger)
     assert (summary.bank_payouts_minor, summary.lost_minor, summary.difference_minor) == (70_00, 10_00, 0)
     assert desk.json("run")["payments"] == desk.json("run")["held_back"] == []
+
+
+@pytest.mark.full
+def test_a_wrong_return_has_not_left_while_a_replacement_has_it(desk, sent):
+    desk.run("returned", sent[30])
+    old, new = Wristband(desk.event.venue, 13), Wristband(desk.event.venue, 20)
+    till, bar = (LogWriter(log.device, number=9, known=[log]) for log in (desk.event.till, desk.event.bar))
+    old.issue(LogWriter(till.device), 30_00)
+    new.reissue(till, old, 30_00)
+    new.sell(bar, 10_00)
+    store_logs(desk.venue / "manager", till, bar)
+    assert "EUR 10.00 has left these wristbands" in desk.run("paid", sent[30])
 
 
 @pytest.mark.full
