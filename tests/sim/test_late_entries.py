@@ -67,6 +67,13 @@ def test_a_purchase_that_a_late_credit_pays_for_is_held_until_it_is_decided(purc
         assert not held(event) and plan_run(event.office, event.claims).payments[0].payable.amount_minor == 9000
 
 
+def test_a_lost_credit_that_could_be_cups_or_a_void_waits_for_the_manager():
+    with after("top_up=50 buy_cups buy@C=4 partition@C void_sale@C lose@C buy write_off") as event:
+        [guess] = plan_missing_taps(event.office).undecided
+        [void] = plan_missing_taps(event.office, count_as=CountAs.SALES).adjustments
+        assert (guess.draft.serial, void.serial, void.sales_minor) == (None, event.devices[2].certificate.serial, -400)
+
+
 def test_a_charge_for_a_ticket_that_is_paid_again_is_named_and_held():
     with after(f"{TICKET} load cancel_credit import_list charge_tickets pay_again import_list claim") as event:
         assert held(event) == {ClaimHold.TICKET_OVERCHARGED: 3000}

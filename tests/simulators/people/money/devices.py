@@ -75,6 +75,8 @@ def add_reader(festival: Festival, name: str) -> bool:
     venue.readers.append(spare)
     festival.devices.append(spare)
     festival.story.append(f"{name} is enrolled")
+    venue.sync()
+    spare.follow()
     return True
 
 
