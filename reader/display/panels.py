@@ -206,6 +206,8 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
         items = "" if basket.is_refund else products_of(basket)
         how = payment_panels.give_back_text(basket, currency, abilities)
         attendee, staff = _("You will get this amount back."), sentences(how, items, previous)
+        if limit and not abilities.takes_cash:
+            attendee = _("Please return your deposit at another bar, or at a till.")
     elif not by_tap and basket.is_refund:
         attendee, staff = _("Please repay the refunded deposit."), _("Collect this amount from the guest.")
     elif not by_tap:

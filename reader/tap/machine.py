@@ -288,7 +288,7 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
     basket = replace(basket, amount_minor=amount)
     tap = next_tap(basket, context.terms)
     checked = approvals.for_order(presented, replace(basket, amount_minor=tap.amount_minor), state)
-    record = authorise(tap, checked, context.terms, context.device, context.name_of)
+    record = authorise(tap, checked, context.terms, context.device, context.name_of, state.torn_intents)
     if isinstance(record, WristbandRecord):
         record = _check_ticket(basket, record, context) or _check_storage(state, context) or record
     if isinstance(record, TapRefusal):

@@ -18,7 +18,7 @@ the first part rather than halfway.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from mesh.core.kinds import Operation, Role
@@ -34,7 +34,7 @@ from mesh.payments.entries.wristband_record import (
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
-from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals
+from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals, tap_totals
 from mesh.payments.views.wristbands.standing import TapRef, WristbandStanding, WristbandStatus
 from reader.card import (
     FIRST_SEQ,
@@ -51,6 +51,8 @@ from reader.card import (
     check_capacity,
     next_record,
 )
+from reader.orders.intent import Intent
+from reader.orders.operations import signed_operation
 from reader.wristbands import decline_text, offline_limits
 from reader.wristbands.decline_text import GO_TO_TILL
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus
@@ -100,8 +102,9 @@ def authorise(
     terms: VenueTerms | None,
     device: AuthorisingDevice,
     name_of: Callable[[bytes], str],
+    torn: Iterable[Intent] = (),
 ) -> WristbandRecord | TapRefusal:
-    """Return the record to write, or the reason to decline."""
+    """Return the record to write, or the reason to decline. `torn` taps may yet be signed, so they use up the caps."""
     if terms is None:
         return TapRefusal(
             DeclineReason.NO_VENUE_DOCUMENT,
@@ -119,7 +122,9 @@ def authorise(
             return record
         record = _reset_limits_if_confirmed(record, presented, terms)
         totals = {} if tap.operation is Operation.SALE else presented.till_totals()
-        refusal = check_order(tap, terms, device.roles, totals.get(record.period, ZERO_TOTALS))
+        others = (one for one in torn if one.card != presented.card and tap.operation is not Operation.SALE)
+        reserved = (tap_totals(signed_operation(one.operation, device.roles), one.amount_minor) for one in others)
+        refusal = check_order(tap, terms, device.roles, sum(reserved, totals.get(record.period, ZERO_TOTALS)))
         refusal = refusal or _check_offline_limits(tap, record, presented, terms)
         if tap.is_top_up_void:  # The guest has spent nothing.
             record = replace(record, offline_spent=record.offline_spent - tap.amount_minor)
@@ -311,7 +316,10 @@ def _apply_amount(
     """Return the record after this tap. Errors of :func:`next_record` propagate."""
     current = presented.view.record if isinstance(presented.view, ValidWristband) else None
     version = presented.view.version if isinstance(presented.view, BlankWristband) else RECORD_VERSION
-    if current is None and (tap.operation not in CREDITS or Role.TILL not in device.roles):  # Only tills issue.
+    if current is None and tap.operation in CREDITS and Role.TILL not in device.roles:  # Only tills issue.
+        text = _("Send the guest to a till: this wristband has never been topped up.")
+        return TapRefusal(DeclineReason.NO_BALANCE_YET, text, _("Please ask at a till."))
+    if current is None and tap.operation not in CREDITS:
         return TapRefusal(
             DeclineReason.NO_BALANCE_YET,
             _("Top up this wristband first: it has no balance yet."),

@@ -84,7 +84,8 @@ def test_a_bar_gains_no_other_right(world, bar, operation):
 
 def test_a_bar_issues_no_wristband(world, bar):
     ring(bar, CUP_BACK)
-    assert refusal(bar.hold(world.chip(0))).reason is DeclineReason.NO_BALANCE_YET and not signed(bar)
+    declined = refusal(bar.hold(world.chip(0)))
+    assert declined.reason is DeclineReason.NO_BALANCE_YET and "to a till" in declined.staff and not signed(bar)
 
 
 def test_a_cash_sale_is_not_refunded_to_a_wristband(world, bar):
@@ -114,12 +115,25 @@ def test_the_cap_stops_returns_but_not_exchanges(world, bar):
     abilities = Abilities(frozenset({Role.READER}), terms=world.terms, till_totals=lambda: bar.signed)
     ring(bar, CUP_BACK)
     assert "EUR 1.99 left of its EUR 10.00 limit" in steady_panel(bar.machine, EUR, abilities).staff
+    assert "another bar" in steady_panel(bar.machine, EUR, replace(abilities, methods={WRISTBAND})).attendee
     assert refusal(bar.hold(chip)).reason is DeclineReason.OVER_TILL_CAP
     ring(bar, BEER, CUP_BACK)
     assert greens(bar.hold(chip))
     bar.signed = {0: TillTotals(bar_returns_minor=800)}
     ring(bar, CUP_BACK)
     assert greens(bar.hold(chip))
+
+
+def test_a_torn_return_uses_up_the_cap(world, bar):
+    world.terms = replace(world.terms, stated=ConfiguredLimits(bar_returns_cap_minor=399))
+    torn = world.chip()
+    ring(bar, CUP_BACK)
+    bar.hold(torn, away_after_write=True)
+    bar.cancel()
+    ring(bar, CUP_BACK)
+    assert "EUR 1.99 left" in refusal(bar.hold(world.chip())).staff
+    bar.cancel()
+    assert greens(bar.hold(torn)) and signed(bar) == [(Operation.DEPOSIT_RETURN, 200)]
 
 
 def test_a_sale_does_not_wait_for_the_totals(world, bar, monkeypatch):
