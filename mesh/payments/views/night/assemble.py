@@ -13,6 +13,7 @@ from mesh.payments.views.night.bars import BarDescription, retired_ledger_proble
 from mesh.payments.views.night.card_refunds import card_refund_problems
 from mesh.payments.views.night.cases import cases_section
 from mesh.payments.views.night.completeness import measure_nights
+from mesh.payments.views.night.exceeded_caps import exceeded_cap_problems
 from mesh.payments.views.night.faults import LocalState, fault_problems
 from mesh.payments.views.night.giveaways import giveaways_section
 from mesh.payments.views.night.holdings import Holdings
@@ -117,6 +118,7 @@ class NightReporter:
             *self._ticket_problems,
             *outdated_till_problems(holdings.views),
             *large_giveaways,
+            *exceeded_cap_problems(holdings.views),
             *list_conflict_problems(holdings.views),
             *self._backlog_problems,
             *verdict.problems(wording, self._remedies),

@@ -106,6 +106,10 @@ class CapViolation:
     signed_minor: int
     cap_minor: int
 
+    def describe(self, currency: Currency) -> str:
+        signed, cap = currency.format(self.signed_minor), currency.format(self.cap_minor)
+        return f"{self.device.name} {_VIOLATION_TEXTS[self.cap].format(signed=signed, cap=cap)}."
+
 
 _VIOLATION_TEXTS: Final[Mapping[TillCap, str]] = {
     TillCap.TOP_UP: "topped up {signed} in one tap, above the cap of {cap}",
@@ -118,13 +122,10 @@ _VIOLATION_TEXTS: Final[Mapping[TillCap, str]] = {
 
 def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
     """Describe the violation to an operator, with the recommended action."""
-    signed, cap = currency.format(beyond.signed_minor), currency.format(beyond.cap_minor)
-    name = beyond.device.name
-    violation = _VIOLATION_TEXTS[beyond.cap].format(signed=signed, cap=cap)
     advice = "Count its cash drawer. If the till is missing or stolen"
     if beyond.cap is TillCap.BAR_RETURNS:
         advice = "Count its cups. Those wristbands are not paid out until you raise the cap, or revoke the reader"
-    return f"{name} {violation}. {advice}: tapmesh venue revoke '{name}'"
+    return f"{beyond.describe(currency)} {advice}: tapmesh venue revoke '{beyond.device.name}'"
 
 
 Renewals: TypeAlias = Callable[[int, int | None], int]

@@ -10,6 +10,7 @@ from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.adjusting import Doubt, TapSearch, Verdict
+from mesh.payments.views.night.exceeded_caps import exceeded_cap_problems
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.caps import TillCap
 from mesh.payments.views.wristbands.movement_text import describe_movement
@@ -83,6 +84,7 @@ def test_devices_and_the_ledger_report_a_bar_above_its_cap(ledger):
         ledger.accept(uploads(scene.logs))
         found = views.cash.beyond(config.caps, config.limits.period)
         assert found == ledger.reports.beyond_caps()
+        assert [one.subject for one in exceeded_cap_problems(views)] == [one.device.name for one in found]
         return [(one.device.name, one.cap, one.signed_minor) for one in found]
 
     scene = Scene()
