@@ -56,6 +56,15 @@ export class Closing {
     ], { wide: true });
   }
 
+  // Without a drawer, no count precedes the Z report, so a stray touch would sign one.
+  confirmClose() {
+    const { app } = this, { desk } = app;
+    desk.menu(TEXTS.drawer.confirm.ask, () => [
+      { name: TEXTS.closeNight, act: () => { desk.close(); app.do("close"); } },
+      { name: TEXTS.closing.stayOpen, act: () => desk.close() },
+    ], { wide: true });
+  }
+
   // After a sign-in at a closed register, only staff know whether this is a last sale or a new evening.
   askWhichNight() {
     const { app } = this, { desk } = app, { opening, staying } = app.state.night;

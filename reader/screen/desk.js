@@ -103,7 +103,7 @@ export class Desk {
     query("[data-foot=further]").textContent = TEXTS.further;
     onButton(query(".keys"), (button) => this.grid.press(button));
     onButton(query(".keypad"), ({ dataset }) => this.press(dataset.key));
-    onButton(query(".presets"), ({ textContent }) => { this.typed = textContent; this.ok(); });
+    onButton(query(".presets"), ({ textContent }) => { this.typed = textContent.replace("×", ""); this.ok(); });
     onButton(query(".foot"), ({ dataset }) => this[dataset.foot](), { late: true });
   }
 

@@ -40,7 +40,7 @@ export function more(app) {
     ...(can("sale") && app.orderCommand === "topup" ? [
       entry(menu.sale, withCashier(() => desk.ask(TEXTS.ask.amount, "amount", TEXTS.pay, (value) => submitAmount(menu.sale, "sale", value)))),
     ] : []),
-    hasDrawer() ? entry(menu.drawer, withCashier(() => desk.menu(menu.drawer, drawer))) : night(),
+    hasDrawer() ? entry(menu.drawer, withCashier(() => desk.menu(menu.drawer, drawer))) : night(() => app.closing.confirmClose()),
     entry(menu.report, commandAction(app, "report")),
     ...(can("refund") ? [entry(menu.wristbands, withCashier(() => desk.menu(menu.wristbands, wristbands)))] : []),
     entry(menu.screen, () => desk.menu(menu.screen, screen)),
@@ -52,6 +52,7 @@ export function more(app) {
       entry(TEXTS.voucher, () => desk.ask(TEXTS.ask.voucher, "voucher", TEXTS.ok, (value) => app.redeem(value))),
     ] : []),
     ...(app.state.choices.includes("void") ? [entry(menu.void, orderAction(menu.void, "void"))] : []),
+    ...(hasDrawer() ? [] : nextNight()),
     ...(app.orders.unpaid.length ? [entry(menu.unpaid, () => desk.menu(menu.unpaid, unpaid, { wide: true }))] : []),
     ...(app.order.isEmpty ? [] : [
       entry(menu.removeOne, () => desk.menu(menu.removeOne, typed, { wide: true })),
@@ -66,7 +67,11 @@ export function more(app) {
   }));
 
   const hasDrawer = () => app.about.takes_cash || app.about.has_open_drawer;
-  const night = () => entry(app.state.night.opening || TEXTS.closeNight, withCashier(commandAction(app, app.state.night.opening ? "open" : "close")));
+  // After a sale in an archived night, both steps are possible. Closing keeps its position.
+  const isClosed = () => app.state.night.opening && app.state.night.step?.[1] !== "close";
+  const openNight = () => entry(app.state.night.opening, withCashier(commandAction(app, "open")));
+  const night = (close) => (isClosed() ? openNight() : entry(TEXTS.closeNight, withCashier(close)));
+  const nextNight = () => (app.state.night.opening && !isClosed() ? [openNight()] : []);
   const printZ = () => (app.about.prints ? [entry(TEXTS.drawer.printZ, commandAction(app, "print z"))] : []);
   const count = entry(TEXTS.drawer.count, () => app.closing.count());
 
@@ -76,9 +81,10 @@ export function more(app) {
     count,
   ] : [
     entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float")),
-    night(),
+    night(commandAction(app, "close")),
     ...(can("topup") ? [count] : []), // A till takes cash even without a float. This keeps its position.
     ...printZ(),
+    ...nextNight(),
   ]);
 
   const wristbands = () => [
@@ -137,7 +143,7 @@ export function returnDeposit(app) {
     const order = new Order(prices);
     order.add(product, app.minute, { back: true, quantity: Number(quantity) });
     submitOrder(app, order.summary, order.command());
-  });
+  }, { presets: ["1×", "2×", "3×", "4×"] });
   if (prices.deposits.length === 1) return ask(prices.commonDeposit);
   desk.menu(TEXTS.returnDeposit, () => prices.deposits.map((product) => ({ name: product.name, data: money(-product.price), act: () => ask(product) })), { wide: true });
 }

@@ -83,6 +83,8 @@ def test_two_nights_on_the_page(tmp_path, stack, require_program):
         staff.touch("More")
         assert "Cash drawer" not in staff.text(".keys")
         staff.touch("Close the night")
+        staff.reads("Keep the night open")
+        staff.touch("Close the night")
         report = bar.program.until("report")
         assert (report["z"], report["sold_minor"], report["cashiers"].keys()) == (z, 500, {"Anna"})
         assert bar.program.until("closed")["night"] == night

@@ -94,7 +94,7 @@ def return_deposits(staff, till):
     till.present()
     assert till.program.until("green")["balance_minor"] == 2600
     till.remove_wristband()
-    staff.touch("Return deposit", "Glass", "1", "OK")
+    staff.touch("Return deposit", "Glass", "1×")
     staff.choose("Cash")
     staff.reads("Refund EUR 3.00 in cash.")
 

@@ -123,7 +123,7 @@ class _Sections:
         yield _row(" " + translate(_("Total")), *filter(None, amount_cells(day.turnover, self.currency)))
         if day.out or day.back or day.deposits_minor:
             cups = _("{out} sold, {back} returned").format(out=day.out, back=day.back)
-            yield ReportRow(translate(_("Deposits")), (self._money(day.deposits_minor), ""), translate(cups))
+            yield ReportRow(translate(_("Deposits")), (self._money(day.deposits_minor),), translate(cups))
         yield from self._amounts((_("Tips"), day.tips_minor), indent="")
         yield from self._amounts((_("Included in sales"), -day.taxed_extras_minor))
         yield _row(translate(_("RECEIPTS")), self._money(day.sold_minor), str(day.receipts))

@@ -56,6 +56,9 @@ def test_submenu_follows_the_night_and_the_drawer(screen):
     staff.reads("Close the night")
     screen.says(READY, night=NightStatus("Night 1", opening="Open night 2"))
     staff.reads("Open night 2")
+    screen.says(READY, night=NightStatus("Night 1", step=("Close night 1", "close"), opening="Open night 2"))
+    staff.reads("Close the night")
+    assert "Open night 2" in staff.text(".keys").partition("Close the night")[2]
     screen.page.run(f"answers['/about'] = {json.dumps(encode_about(replace(BAR, has_open_drawer=True)))}")
     screen.says(READY, seconds=3600)  # The page requests /about after a reply.
     staff.reads("Count and close")

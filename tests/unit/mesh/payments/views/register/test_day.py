@@ -34,6 +34,7 @@ def test_the_worked_z_report_comes_out_to_the_cent() -> None:
     register.record_action(TillAction.CLOSE, 8250, closing=day.closing)
     assert add_entry(day, register.entries[-1]) == ClosingTotals(31, 406, 412, 8300, 128_066, 130_136)
     report = "\n".join(z_report_lines(day, HEADING, EUR))
+    assert "6.00 8 sold" in report, "a wider row shrinks the whole report on a screen"
     for row in (
         ("Z 31", "B07 Main stage bar"),
         ("20 %", "30.50", "25.42", "5.08"),
