@@ -119,10 +119,9 @@ def main() -> None:
     """Offline-first NFC wristband payments for festivals.
 
     \b
-    Create an event and run its first bar:
-      tapmesh venue init ./event --name Riverside --zone north --per-tap-cap 50
-      tapmesh venue enrol "Bar A" --role reader --venue ./event --device ./bar-a
-      tapmesh reader run --dir ./bar-a --device usb
+    Try a festival without hardware, then set up your own:
+      tapmesh demo --play
+      tapmesh office
 
     'tapmesh COMMAND --help' has options and examples. The manual begins at docs/README.md.
     """

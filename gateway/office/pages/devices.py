@@ -73,9 +73,10 @@ def devices(visit: Visit) -> Page:
 def bars_page(visit: Visit) -> Page:
     with visit.replica() as replica:
         rows = device_rows(open_authority(visit.venue / AUTHORITY_DIRECTORY), replica)
+        night = replica.report.night
     registers = sorted({row.name for row in rows if row.roles & SELLING and not row.is_former}, key=natural_order)
     methods = {"methods": METHOD_NAMES, "default_methods": DEFAULT_METHODS, "describe_methods": describe_methods}
-    return Page("bars.html", registers=registers, **methods)
+    return Page("bars.html", registers=registers, night=night, **methods)
 
 
 @routes.action("/devices/bars", "Saving the bar")
