@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from mesh.core.kinds import Operation
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
@@ -14,7 +15,7 @@ from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.carry import apply_carry
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.remedies import CancelAdjustment, Caution, advise
+from mesh.remedies import CancelAdjustment, Caution, CorrectAmount, advise
 
 
 def preview_rules(holdings: Holdings) -> Iterator[str]:
@@ -26,9 +27,12 @@ def preview_rules(holdings: Holdings) -> Iterator[str]:
         for moved in (one for one in apply_carry(cards, old).carried if one.reissue.operation == MOVED_AWAY):
             numbers = f"{wristband_number(old)} to {wristband_number(moved.other)}"
             yield f"Version 6 moves {money(-moved.amount_minor)} from wristband {numbers}."
-            for one in (
-                signed.body for new in holders_of(cards, moved.other) for signed in cards.account(new).adjustments
-            ):
+            accounts = [cards.account(new) for new in holders_of(cards, moved.other)]
+            refunds = [tap.amount_minor for one in accounts for tap in one.counted if tap.operation == Operation.REFUND]
+            if refunds and moved.amount_minor < 0:
+                warning = Caution(f"Warning: a till has already refunded {money(sum(refunds))} to this guest.")
+                yield advise(warning, " If it was for this, ", CorrectAmount(), " after the switch, before any payout.")
+            for one in (signed.body for account in accounts for signed in account.adjustments):
                 if one.reason is Reason.CORRECTION and one.wristband_minor * moved.amount_minor < 0:
                     warning = Caution(f"Warning: this guest already had a correction of {money(one.wristband_minor)}.")
                     cancel = CancelAdjustment(adjustment_id(one))

@@ -11,7 +11,7 @@ from gateway.guest_page.statement import GuestLedger
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.summary_text import verdict
 from mesh.office.adjustments.expiry import plan_expiry
-from mesh.office.adjustments.manual import plan_cancellation
+from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.payouts.planning import ClaimHold, plan_run
 from mesh.payments.views.adjusting import Verdict
@@ -141,3 +141,27 @@ def test_only_what_was_taken_for_a_ticket_is_owed_when_it_is_paid_again():
     with after(f"{TICKET} load buy=10 cancel_credit import_list charge_tickets pay_again import_list claim") as event:
         assert held(event) == {ClaimHold.TICKET_OVERCHARGED: 2000} and "tickets charge" in summary_verdict(event)
         assert closing_summary(event.venue.ledger).overcharged_credit_minor == 2000
+
+
+@pytest.mark.parametrize(
+    ("lost", "parties", "is_confirmed", "owed_minor"),
+    [
+        ("top_up@B=30", ("till:{till}", "wristband:{band}"), False, 6000),
+        ("top_up@B=30", ("venue", "wristband:{band}"), True, 9000),
+        ("lose_wristband ask_at_till@B", ("wristband:{band}", "venue"), False, 3000),
+    ],
+)
+def test_a_correction_that_matches_a_recovered_tap_is_held(lost, parties, is_confirmed, owed_minor):
+    with after(f"top_up=30 partition@B {lost} lose@B write_off") as event:
+        names = {"till": event.devices[1].name, "band": event.number(event.truth.guests[0].wristbands[0])}
+        source, target = (parse_party(one.format(**names)) for one in parties)
+        correct = partial(plan_correction, amount="30", source=source, target=target, note="receipt")
+        (correction,) = event.adjust("adjust correct", correct).adjustments
+        assert "stale_adjustment" not in problems(event)
+        play(event, "find claim")
+        assert ClaimHold.STALE_ADJUSTMENT in held(event) and "adjust cancel" in summary_verdict(event)
+        assert "undecided_charge" not in problems(event)
+        cancel = partial(plan_cancellation, wanted_id=adjustment_id(correction))
+        event.adjust("adjust", correct if is_confirmed else cancel)
+        assert plan_run(event.office, event.claims).payments[0].payable.amount_minor == owed_minor
+        assert "agree" in summary_verdict(event)

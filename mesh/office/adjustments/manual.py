@@ -18,6 +18,7 @@ from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.scope import select_night
+from mesh.payments.views.night.stale_adjustments import repeats_recovered_tap
 from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import adjustment_id
@@ -25,6 +26,7 @@ from mesh.payments.views.wristbands.number import find_wristband, wristband_numb
 from mesh.remedies import Caution, SettleMissingTaps, ShowCase, option
 
 _REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
+_CONFIRMED: Final = "This confirms that the correction was not for the recovered tap. It moves no further money."
 
 
 class PartyType(StrEnum):
@@ -125,6 +127,12 @@ def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None
     subject = hashlib.sha256(request).digest()[:HASH_PREFIX_BYTES]
     number = (current_night(nights) if night is None else select_night(nights, night)).number
     plan = make_plan(holdings.views, [replace(draft, subject=subject, night=number) for draft in drafts])
+    cards = holdings.views.cards
+    known = [
+        one.body for draft in drafts for one in cards.account(draft.card).adjustments if one.body.subject == subject
+    ]
+    if any(repeats_recovered_tap(holdings.views, cards, one) for one in known):
+        return replace(plan, adjustments=[replace(one, number=one.number + 1) for one in known], notes=[_CONFIRMED])
     notes = [note for one in plan.adjustments for note in _check_balance(holdings, one.card, one.wristband_minor)]
     return replace(plan, notes=notes if plan.adjustments else [_REPEATED])
 

@@ -36,7 +36,7 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import DeviceState
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.shifts import journal_entries
-from mesh.payments.views.night.stale_adjustments import is_obsolete_correction
+from mesh.payments.views.night.stale_adjustments import is_stale_correction
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.sales.log_order import money_logs_by_id
@@ -117,7 +117,7 @@ class BarNightReader:
         index = NightIndex(self.nights)
         self._doubted = doubted_devices(missing, index)
         self.adjustments = night_adjustments(holdings.views, self.nights)
-        self._obsolete = [one for one in self.adjustments if is_obsolete_correction(holdings.views.cards, one.body)]
+        self._obsolete = [one for one in self.adjustments if is_stale_correction(holdings.views, one.body)]
         self._adjusted = defaultdict[tuple[int | None, int], list[AppliedAdjustment]](list)
         bodies = (one.body for one in self.adjustments)
         self._accepted = {one.subject for one in bodies if one.reason is Reason.UNTRUSTED_TAP and one.wristband_minor}

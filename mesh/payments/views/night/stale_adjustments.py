@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import BatchReader
@@ -38,6 +39,11 @@ def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: Tickets
                 f"A correction debits wristband {number} for a replacement whose entry has arrived, so it counts twice."
             )
             yield StaleAdjustment(body, text, advise("To undo it, ", CancelAdjustment(adjustment_id(body)), "."))
+        elif repeats_recovered_tap(views, cards, body):
+            text = f"A correction of wristband {number} matches a tap that was given up and has arrived since."
+            cancel = CancelAdjustment(adjustment_id(body))
+            remedy = advise("If it was for that tap, ", cancel, ". Otherwise enter it again with the same note.")
+            yield StaleAdjustment(body, text, remedy)
         elif tickets.untied_minor(body):
             decided_ms = _time_ms(batches, views.cards.log_ids()[signed.log], signed.seq)
             lists = (
@@ -66,6 +72,25 @@ def is_obsolete_correction(cards: Wristbands, body: ManagerAdjustment) -> bool:
     return any(
         one.gap and one.gap.first_seq == 1 and one.serial == body.serial and one.top_ups_minor > 0 for one in lapsed
     )
+
+
+def repeats_recovered_tap(views: DeviceViews, cards: Wristbands, body: ManagerAdjustment) -> bool:
+    """Return True if an unconfirmed correction has the amount of taps that the office lacked at their write-off."""
+    if body.reason is not Reason.CORRECTION or body.number > 1 or cards.rules() < RULES_GUEST_ACCOUNTS:
+        return False
+    sign_offs = (one for one in views.closes.sign_offs() if one.body.type is not SignOffType.RETIRED)
+    recovered = {
+        tap: tap.delta_minor
+        for one in sign_offs
+        for tap in (cards.account(body.card).counted if body.serial in {None, one.body.serial} else ())
+        if cards.trust.author(cards.log_id(tap)) == one.body.serial
+        if tap.seq > one.body.heads.get(cards.log_id(tap), 0) and cards.time_ms(body.card, tap) <= one.time_ms
+    }
+    return body.wristband_minor in {*recovered.values(), sum(recovered.values())} - {0}
+
+
+def is_stale_correction(views: DeviceViews, body: ManagerAdjustment) -> bool:
+    return is_obsolete_correction(views.cards, body) or repeats_recovered_tap(views, views.cards, body)
 
 
 def untied_credit_minor(views: DeviceViews, tickets: TicketsView) -> int:

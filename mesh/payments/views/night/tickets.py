@@ -37,5 +37,5 @@ def ticket_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
         occurrence = duplicate.load.entry_id.hex()
         yield Problem("duplicate_credit", Severity.WARNING, number, text, remedy, abs(duplicate.open_minor), occurrence)
     for stale, text, remedy in stale_adjustments(holdings.views, holdings.batches, tickets):
-        number, amount_minor = wristband_number(stale.card), abs(stale.top_ups_minor)
+        number, amount_minor = wristband_number(stale.card), abs(stale.top_ups_minor or stale.wristband_minor)
         yield Problem("stale_adjustment", Severity.WARNING, number, text, remedy, amount_minor, stale.subject.hex())

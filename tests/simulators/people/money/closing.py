@@ -8,6 +8,7 @@ from typing import Final
 
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.summary_text import verdict
+from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_restoration
 from mesh.office.payouts.planning import ClaimHold, event_config, plan_run
 from mesh.office.payouts.selection import ClaimStatus, classify_claims
@@ -16,6 +17,7 @@ from mesh.office.traders.accounts import Accounts
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.statement import Contents
+from mesh.payments.views.night.stale_adjustments import repeats_recovered_tap
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.simulators.people.money import adjustments, cases, devices, payouts, shop
 from tests.simulators.people.money.counter import Person
@@ -54,6 +56,7 @@ def settle(festival: Festival) -> None:
     payouts.reconcile(festival, desk)
     adjustments.decide_missing_taps(festival)
     _correct_drawers(festival)
+    _confirm_corrections(festival)
     for _ in range(_ROUNDS_MAX):
         cases.decide_open_cases(festival)
         venue.sync()
@@ -85,6 +88,14 @@ def _correct_drawers(festival: Festival) -> None:
                 replaced = [band for band in guest.wristbands if band is not deal.wristband]
                 adjustments.repay_till(festival, guest, deal.place, deal.amount, replaced, deal.night)
                 adjustments.move_remainder(festival, guest, deal)
+
+
+def _confirm_corrections(festival: Festival) -> None:
+    """The office asks about a gift that happens to have the amount of a recovered tap."""
+    views = festival.office.views
+    doubted = [one.body for one in views.cards.adjustments() if repeats_recovered_tap(views, views.cards, one.body)]
+    if doubted:
+        festival.venue.publish(Kind.MANAGER_ADJUSTMENT, *(replace(one, number=2).encode() for one in doubted))
 
 
 def _follow_up_claims(festival: Festival) -> None:

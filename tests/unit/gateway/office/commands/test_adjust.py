@@ -288,6 +288,14 @@ def test_adopting_rules_6_lists_what_moves_and_stops_at_a_compensated_guest(tmp_
     assert "already had a correction of EUR 50.00" in text and "adjust cancel" in text and "add --yes" in text
 
 
+def test_adopting_rules_6_stops_at_a_guest_who_was_refunded_at_a_till(tmp_path):
+    event = Mishap(tmp_path, RULES_ADJUSTMENTS)
+    replace_before_a_late_top_up(event)[0].tap(event.till.log, Operation.REFUND, 50_00)
+    event.deliver()
+    text = unwrap(tapmesh("venue", "edit", "--newest-rules", "--venue", event.home, code=2))
+    assert "already refunded EUR 50.00" in text and "add --yes" in text
+
+
 def test_an_older_tills_second_reissue_is_named_and_held(event):
     new, replaced = replace_before_a_late_top_up(event)
     new.tap(event.till.log, Operation.PAYOUT, 200_00)
