@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from mesh.core.chain import encode_batch
+from mesh.core.chain import encode_batch, parse_genesis
 from mesh.core.codec import Value, encode
 from mesh.core.entry import ENTRY_VERSION, NO_PREV, SIGNATURE_BYTES, SIGNATURE_DOMAIN, Position, decode_entry, entry_id
 from mesh.core.fork import prove_fork
@@ -45,6 +45,8 @@ from mesh.replication.messages import (
 from tests.support.factory import NOON_MS, EnrolledDevice, LogWriter, Venue, Wristband
 from tests.vectors.acknowledgement_batches import batch_vectors
 from tests.vectors.checks import check_vectors
+from tests.vectors.digests import digest_vectors
+from tests.vectors.double_spends import invalid_proofs, valid_proofs
 from tests.vectors.fiscal_marks import fiscal_mark_vectors
 from tests.vectors.parcels import parcel_vectors
 from tests.vectors.prints import print_vectors
@@ -501,8 +503,12 @@ def case_vectors(world: World) -> Vector:
         "valid": [
             {"case": case.hex(), "devices": ["bar A", "bar B"], "amounts_minor": [650, 400]},
             {"case": reissued.hex(), "devices": ["bar B", "till"], "amounts_minor": [400, 2000]},
+            *valid_proofs(VENUE, TILL, BAR_A),
         ],
-        "must_reject": [{"name": name, "case": encode(body).hex(), "error": error} for name, body, error in attacks],
+        "must_reject": [
+            *({"name": name, "case": encode(body).hex(), "error": error} for name, body, error in attacks),
+            *invalid_proofs(VENUE, TILL, BAR_A),
+        ],
     }
 
 
@@ -520,6 +526,7 @@ def make() -> dict[str, str]:
         "run.json": run_vectors(World()),
         "fork_proof.json": fork_vectors(World()),
         "wire.json": wire_vectors(World()),
+        "digest.json": digest_vectors(parse_genesis(LogWriter(BAR_A).entries[0], VENUE.root)),
         "case.json": case_vectors(World()),
         "revocation.json": revocation_vectors(VENUE, STRANGERS, BAR_B),
         "tap.json": tap_vectors(VENUE, TILL, BAR_A),

@@ -54,6 +54,7 @@ FILES: Final = (
     "run.json",
     "fork_proof.json",
     "wire.json",
+    "digest.json",
     "case.json",
     "revocation.json",
     "tap.json",
