@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import struct
 import sys
 import warnings
 from pathlib import Path
@@ -28,8 +29,11 @@ from nacl.signing import VerifyKey
 BINDING = x509.ObjectIdentifier("2.25.135659146443093880262595286185255167780")
 GENESIS, TAP, RECORD_BYTES = 0, 16, 42
 MONEY_LANE = 1
-ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE = range(7)
-ROLE_FOR = {**dict.fromkeys((ISSUE, TOP_UP, REFUND, PAYOUT, REISSUE), "till"), SALE: "reader", VOID: "reader"}
+ISSUE, TOP_UP, SALE, VOID, REFUND, PAYOUT, REISSUE, DEPOSIT_RETURN = range(8)
+ROLE_FOR = {
+    **dict.fromkeys((ISSUE, TOP_UP, REFUND, PAYOUT, REISSUE), "till"),
+    **dict.fromkeys((SALE, VOID, DEPOSIT_RETURN), "reader"),
+}
 REFERENCE_BYTES = {VOID: 16, REISSUE: 42}
 
 
@@ -80,6 +84,16 @@ def verify_entry(entry: bytes, key: bytes) -> list[Any]:
     return fields
 
 
+def check_record(record: bytes) -> None:
+    """Check a wristband record's version and ranges (docs/spec/card.md)."""
+    require(len(record) == RECORD_BYTES and record[0] in (1, 2), "a record is malformed")
+    seq, balance, spent, allowance_seq, period = struct.unpack_from(">4IB", record, 13)
+    require(max(balance, spent) < 2**31, "a record's amount is out of range")
+    if record[0] == 2:
+        fits = seq < 2**16 and max(balance, spent) < 2**24 and 0 <= seq - allowance_seq < 256 and period < 64
+        require(fits and not any(record[32:34] + record[38:42]), "a version 2 record is out of range")
+
+
 def verify_tap(genesis: bytes, tap: bytes, root: x509.Certificate) -> dict[str, Any]:
     """Verify a tap entry against its log's genesis entry, and return its details.
 
@@ -102,14 +116,17 @@ def verify_tap(genesis: bytes, tap: bytes, root: x509.Certificate) -> dict[str, 
     expected = [REFERENCE_BYTES[operation]] if operation in REFERENCE_BYTES else []
     require([len(reference) for reference in references] == expected, "a tap's reference does not fit its operation")
     before, after = witness[:RECORD_BYTES], written[:RECORD_BYTES]
+    check_record(after)
     to_int = int.from_bytes
     consumed = hashlib.sha256(before).digest()[:16] if witness else bytes(16)
     # Version 2 records, for small chips, truncate both hashes and pad them with zeros (docs/spec/card.md).
     parent_bytes, reader_bytes = (4, 2) if after[0] == 2 else (8, 4)
     is_successor = after[34:42] == consumed[:parent_bytes].ljust(8, b"\0")
     if witness:
+        check_record(before)
+        require(before[0] == after[0], "a tap's records have different versions")
         is_successor = is_successor and after[1:13] == before[1:13]
-        is_successor = is_successor and to_int(after[13:17], "big") == to_int(before[13:17], "big") + 1
+    is_successor = is_successor and to_int(after[13:17], "big") == to_int(before[13:17], "big") + 1
     change = -amount if operation in (SALE, PAYOUT) else amount
     balance = to_int(before[17:21], "big") if witness else 0
     require(
@@ -121,7 +138,8 @@ def verify_tap(genesis: bytes, tap: bytes, root: x509.Certificate) -> dict[str, 
     spent = {(after[1:9], consumed)}
     if operation == REISSUE:
         (old,) = references
-        require(old[0] in (1, 2) and old[9:13] == after[9:13], "a reissue replaces a wristband of another event")
+        check_record(old)
+        require(old[9:13] == after[9:13], "a reissue replaces a wristband of another event")
         require(old[1:9] != after[1:9] or old == before, "a reissue corrects a record that it did not read")
         spent.add((old[1:9], hashlib.sha256(old).digest()[:16]))
     return {"reader": name, "key": key, "tap": tap_id, "amount": amount, "spent": spent, "written": after,
@@ -138,11 +156,13 @@ def verify_proof(proof: bytes, root_pem: bytes) -> list[dict[str, Any]]:
     root = x509.load_pem_x509_certificate(root_pem)
     require(isinstance(root.public_key(), Ed25519PublicKey), "the root's key is not Ed25519")
     version, root_der, pairs = decode_canonical(proof)
-    require(version == 1 and root_der == root.public_bytes(Encoding.DER), "the proof is from another venue")
+    require(version == 1 and type(version) is int, "the proof has an unsupported version")
+    require(root_der == root.public_bytes(Encoding.DER), "the proof is from another venue")
     taps = [verify_tap(genesis, tap, root) for genesis, tap in pairs]
-    require(len(taps) >= 2, "a double spend needs at least two taps")
+    require(2 <= len(taps) <= 16, "a proof must have 2 to 16 taps")
     require(bool(spent_by_all(taps)), "the taps did not consume the same wristband record")
-    require(len({(tap["key"], tap["tap"]) for tap in taps}) == len(taps), "two of the taps are duplicates")
+    tap_ids = {(hashlib.sha256(tap["key"]).digest()[:4], tap["tap"]) for tap in taps}
+    require(len(tap_ids) == len(taps), "two of the taps are duplicates")
     require(len({tap["written"] for tap in taps}) == len(taps), "two of the taps are duplicates")
     require([tap["id"] for tap in taps] == sorted(tap["id"] for tap in taps), "the taps are out of order")
     return taps

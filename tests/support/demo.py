@@ -1,4 +1,4 @@
-"""Runs the demo as a terminal would, and checks its proofs with the independent script."""
+"""Runs the demo as a terminal would, and checks its proofs with the independent verifiers."""
 
 import os
 import signal
@@ -18,6 +18,11 @@ CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.
 def check_case(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(CHECKER), *map(str, arguments)]
     return subprocess.run(command, capture_output=True, text=True, timeout=5 * DEADLINE_S, check=False)
+
+
+def check_case_in_javascript(node, proof, root):
+    command = [node, CHECKER.with_name("verify.mjs"), proof, root]
+    return subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
 
 
 def running_commands(group):

@@ -1,8 +1,9 @@
-"""`tapmesh demo` end to end. An independent script verifies its double-spend proof."""
+"""`tapmesh demo` end to end. Independent scripts verify its double-spend proof."""
 
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -13,7 +14,7 @@ from click.testing import CliRunner
 from mesh.cli import main
 from tests.support.browser.chromium import Chromium
 from tests.support.deadline import DEADLINE_S
-from tests.support.demo import check_case, interrupted_demo
+from tests.support.demo import check_case, check_case_in_javascript, interrupted_demo
 from tests.support.processes.programs import parse_event
 
 
@@ -48,6 +49,12 @@ def test_clone_is_caught_offline_at_both_bars_and_every_green_is_settled_once(tm
     assert held.returncode == 0, held.stdout + held.stderr
     assert "Bar A" in held.stdout
     assert "Bar C" in held.stdout
+    # The demo needs no Node.js, so this must not skip. tests/vectors/test_verifiers.py requires it in CI.
+    if node := shutil.which("node"):
+        verified = check_case_in_javascript(node, tmp_path / "case.cbor", tmp_path / "venue.pem")
+        assert verified.returncode == 0, verified.stdout + verified.stderr
+        assert "Bar A: sale" in verified.stdout
+        assert "Bar C: sale" in verified.stdout
 
 
 @pytest.mark.full
