@@ -10,7 +10,9 @@ import pytest
 
 from mesh import limits
 from mesh.core import bundle_key, kinds, revocation
+from mesh.payments.entries.table import DEFINITIONS
 from mesh.payments.formats import offline_limits, online_check
+from mesh.payments.views.config import automerge_document, bars
 from mesh.replication import fetch_scheduler, frontier, messages, overlay, overlay_state
 
 SPECS: Final = Path(__file__).resolve().parents[2] / "docs" / "spec"
@@ -52,7 +54,12 @@ STATED: Final = {
         f"by the settlement service; at most {limits.FISCAL_MARK_BYTES_MAX:,} bytes",
         f"; at most {limits.FISCAL_TEXT_CHARS_MAX} characters; empty",
         f"number: -{limits.STOCK_NUMBER_MAX}..{limits.STOCK_NUMBER_MAX}]",
-        *(f"| {kind:d} |" for kind in kinds.Kind),
+    ),
+    "configuration.md": (
+        f"{limits.DOCUMENT_CHANGE_OPERATIONS_MAX:,} operations, {limits.DOCUMENT_CHANGE_DEPENDENCIES_MAX} dependencies",
+        f"{limits.DOCUMENT_KEY_BYTES_MAX} bytes per key",
+        f"{limits.DOCUMENT_CHANGES_MAX:,} changes and {limits.DOCUMENT_OPERATIONS_MAX:,} operations",
+        f"map of 1 to {limits.ZONES_MAX} ",
     ),
     "check.md": (
         f"| {offline_limits.DEFAULT_CEILING_TAPS} times the per-tap cap |",
@@ -118,3 +125,27 @@ def test_files_that_a_specification_names_exist(name: str) -> None:
 @pytest.mark.parametrize("kind", messages.MessageType)
 def test_every_message_type_has_its_line_in_the_wire_specification(kind: messages.MessageType) -> None:
     assert f"= [{kind:d}, " in (SPECS / "wire.md").read_text(encoding="utf-8")
+
+
+def table_rows(name, heading):
+    """Return the cells of all tables under a heading, without their headers."""
+    section = (SPECS / name).read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].split("\n#")[0]
+    return [row.split(" | ") for row in re.findall(r"^\| (.+) \|$(?!\n\|-)", section, re.MULTILINE)]
+
+
+def test_table_of_kinds_has_each_kind_once_with_its_name_and_lane():
+    lanes = {kind: definition.lane.name for kind, definition in DEFINITIONS.items() if definition.lane is not None}
+    expected = [(kind.value, kind.name, lanes.get(kind, "ANY")) for kind in kinds.Kind]
+    expected += [(kinds.KEY_GRANT_KIND, "KEY_GRANT", "CONTROL"), (kinds.MAP_KIND, "MAP", "MONEY")]
+    listed = [
+        (int(number), re.sub("[ -]", "_", name.partition(" (")[0]).upper(), lane.upper())
+        for name, number, lane, _ in table_rows("entry.md", "Kinds")
+    ]
+    assert sorted(listed) == sorted(expected)
+
+
+def test_configuration_page_has_each_key_once():
+    prefixes = (automerge_document._COURIER_PREFIX, automerge_document._DEVICE_ZONE_PREFIX, *bars.KEY_PREFIXES)
+    expected = [*automerge_document._FIELDS, "zones", *(f"{prefix}NAME" for prefix in prefixes)]
+    listed = [key.strip("`") for keys, _ in table_rows("configuration.md", "Keys") for key in keys.split(", ")]
+    assert sorted(listed) == sorted(expected)
