@@ -70,9 +70,17 @@ export class Closing {
     const { app } = this, { desk } = app, { opening, staying } = app.state.night;
     if (!opening) return;
     desk.menu(TEXTS.closing.whichNight, () => [
-      { name: opening, act: () => { desk.close(); app.do("open"); } },
+      { name: opening, act: () => this.openNight() },
       { name: staying, act: () => { desk.close(); app.dismiss(); } },
     ], { wide: true });
+  }
+
+  // A desk takes cash even without a float, and would then expect yesterday's cash in its drawer.
+  openNight() {
+    const { app } = this, { desk } = app;
+    desk.close();
+    app.do("open");
+    if (app.orderCommand === "topup" && !app.about.has_open_drawer) desk.ask(TEXTS.ask.float, "amount", TEXTS.ok, (value) => app.do(`float ${value}`));
   }
 
   // Called when the selling view returns.

@@ -54,7 +54,7 @@ function idleFace(app) {
   if (!app.isOwn && state.open_order) return { staff: TEXTS.otherScreen, actions: cardActions(app) };
   const face = app.isDismissed || !app.isOwn ? { actions: cardActions(app) } : readerFace(app);
   const next = app.isSilent ? TEXTS.silent : state.last ? TEXTS.last(state.last) : app.hasPrices ? TEXTS.touch : "";
-  const hint = !state.last && query(".faces").classList.contains("across") ? `${next} ${TEXTS.facesGuest}` : next;
+  const hint = !state.last && query(".faces").classList.contains("across") ? `${next.replace(/[^.?!]$/, "$&.")} ${TEXTS.facesGuest}` : next;
   // After the first sale, staff know that they can sell while the reader catches up, and need its result more.
   return !face.staff || (state.behind && !state.ms && state.last) ? { ...face, staff: hint } : face;
 }
