@@ -86,6 +86,10 @@ async def remove_bar(venue: Path, name: str) -> list[str]:
         bar = edit.find_bar(name)
         if others := [one for one in edit.bars.registers(bar.name, edit.registers) if not edit.bars.get(one)]:
             raise LocalError(f"{bar.name} still has registers: {', '.join(others)}. Move them first")
+        if leaving := [
+            one for one in edit.registers if edit.bars.bar_of(one, edit.night) == bar.name and not edit.bars.get(one)
+        ]:
+            raise LocalError(f"{bar.name} keeps these registers until the next night: {', '.join(leaving)}")
         edit.records.append(replace(bar, is_removed=True))
         edit.lines.append(f"{bar.name} is removed. Its sales stay in the reports.")
     return edit.lines
@@ -100,7 +104,7 @@ class BarEdit:
         self.placements: dict[str, tuple[Placement, ...]] = {}
         self._views, self._book, self._now_ms = holdings.views, TraderBook.read(holdings), now_ms
         night = current_night(find_nights(self._views))
-        self._night, self._spans = night.number, night.spans
+        self.night, self._spans = night.number, night.spans
 
     def changes(self) -> Bars:
         moved = ((name, moves) for name, moves in self.placements.items() if moves != self.bars.history(name))
@@ -127,7 +131,7 @@ class BarEdit:
         since = "from now on" if move.since_ms else f"with all its sales from night {move.first_night}"
         line = f"{register} is {where} {since}, and sells for {self._seller(bar, move.first_night) or 'the organiser'}."
         if from_night is None and not move.since_ms and move.first_night > 1:
-            hint = option(f"add --from-night {self._night}.", f"enter {self._night} under 'From night'.")
+            hint = option(f"add --from-night {self.night}.", f"enter {self.night} under 'From night'.")
             line = advise(line, " A register has one seller per night. To move all of this night's sales too, ", hint)
         self.lines.append(line)
 
@@ -136,14 +140,17 @@ class BarEdit:
         serials = [one.serial for one in self._views.devices.all() if same_device_name(one.name, register)]
         closes = self._views.closes
         logs = [log_id for serial in serials for log_id in closes.money_logs(serial) if closes.has_sales(log_id)]
-        seller = self._seller(self.bars.paying_bar(register, self._night), self._night)
-        if not serials or not (logs or seller or self.bars.history(register)):
+        seller = self._seller(self.bars.paying_bar(register, self.night), self.night)
+        # Once the event has begun, a register without known sales may just be offline.
+        has_begun = self.night > 1 or any(map(closes.has_sales, self._spans))
+        is_new = not (logs or seller or self.bars.history(register) or (has_begun and self._seller(bar, self.night)))
+        if not serials or is_new:
             return Placement(0, 1, bar)
-        following = min(self._night + 1, NIGHTS_MAX)
-        if seller != self._seller(bar, self._night):
+        following = min(self.night + 1, NIGHTS_MAX)
+        if seller != self._seller(bar, self.night):
             return Placement(0, following, bar)
         has_sold = any(map(self._spans.get, logs))
-        return Placement(self._now_ms, following if has_sold else self._night, bar)
+        return Placement(self._now_ms, following if has_sold else self.night, bar)
 
     def _seller(self, bar: str, night: int) -> str:
         return self._book.bar_holder(bar, night) or ""

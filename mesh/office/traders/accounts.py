@@ -90,7 +90,7 @@ class Accounts:
 
     def _holder(self, register: DeviceCertificate, night: int) -> str | None:
         """Corrections after the event belong to the trader of the last night."""
-        return self._book.holder(register.serial, min(night, self._last_night))
+        return self._book.holder(register.serial, night, self._last_night)
 
     def _likely_holder(self, register: DeviceCertificate, night: int) -> str | None:
         if (holder := self._holder(register, night)) is not None:

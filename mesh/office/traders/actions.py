@@ -16,7 +16,7 @@ from mesh.office.traders.office import Issue, Presentation, TraderOffice, today
 from mesh.payments.entries.trader import Assignment
 from mesh.payments.views.config.bars import Bars
 from mesh.payments.views.night.scope import NightChoice
-from mesh.remedies import AssignBars, advise, option
+from mesh.remedies import AssignBars, Caution, advise, option
 
 _PAYMENT_MINOR_MAX: Final = 10**12
 
@@ -65,7 +65,9 @@ def _describe_moves(bars: Bars, outlets: Sequence[drafts.Outlet]) -> Iterator[st
         for move in (one for one in moves if one.since_ms and one.first_night > 1):
             earlier = bars.paying_bar(register, night := move.first_night - 1)
             if earlier != move.bar and any(one.name in {earlier, move.bar} for one in outlets):
-                yield f"Note: {register} moved to {move.bar}, but all its takings of night {night} count for {earlier}."
+                yield Caution(
+                    f"Warning: all takings of {register} in night {night} count for {earlier}, not for {move.bar}."
+                )
 
 
 def _has_predecessor(office: TraderOffice, trader: Trader, assignment: Assignment) -> bool:

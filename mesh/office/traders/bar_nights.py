@@ -142,6 +142,12 @@ class BarNightReader:
                 bar = self._read_night(self._progress.get((serial, night), unlisted), night, nonces, holder)
                 yield replace(bar, unposted_minor=self._gaps_minor[serial] if night in with_gaps else 0)
 
+    def entries(self, register: DeviceCertificate, night: int) -> Iterator[Fields]:
+        """Yield a register's posted entries of a night."""
+        if progress := self._progress.get((register.serial, night)):
+            for excerpt in self._excerpts(progress.part.spans):
+                yield from excerpt.posted(self.holdings.views.root)
+
     def _nights_with_gaps(self, serial: int) -> list[int]:
         """Records state no night, so select those that the register's own close does not account for."""
         if not self._gaps_minor[serial]:

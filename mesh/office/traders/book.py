@@ -14,7 +14,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name, plain_name, same_device_name
 from mesh.core.kinds import SELLING, Lane, Role
 from mesh.errors import LocalError
-from mesh.limits import ENTRY_SEQ_MAX
+from mesh.limits import ENTRY_SEQ_MAX, NIGHTS_MAX
 from mesh.payments.entries.definition import InvalidEntry
 from mesh.payments.entries.trader import (
     ADJUSTED_STATEMENT,
@@ -104,16 +104,18 @@ class TraderBook:
             raise UnknownTrader(advise(f"no trader is named {name!r} (known traders: {known}). ", add))
         return trader
 
-    def holder(self, serial: int, night: int) -> str | None:
+    def holder(self, serial: int, night: int, last_night: int = NIGHTS_MAX) -> str | None:
         """Return the name of a register's trader in a night; `ORGANISER` if it was taken back, None if unassigned.
 
         While a register is in a bar, only the bar's assignments count. `serial` may also be a :func:`bar_serial`.
+        After `last_night`, a bar keeps its trader, but a register still makes its move, as its menu does.
         """
+        placed, night = night, min(night, last_night)
         if serial in self._bar_names:
             return self.bar_holder(self._bar_names[serial], night)
         if (name := self._names.get(serial)) is None:
             return self._holder({serial}, night)
-        bar = self.bars.paying_bar(name, night)
+        bar = self.bars.paying_bar(name, placed)
         return (
             self._holder({serial, bar_serial(bar)}, night)
             if same_device_name(bar, name)

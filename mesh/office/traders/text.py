@@ -23,6 +23,7 @@ from mesh.office.traders.documents import (
 from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.office.traders.evidence import VerifiedStatement
 from mesh.office.traders.figures import amount_due, settlement, sum_amounts
+from mesh.office.traders.moved_sales import moved_sales_warnings
 from mesh.office.traders.office import Issue, local_day
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, Statement
 from mesh.payments.entries.trader import Amounts, Assignment, Commission, Payment
@@ -197,6 +198,7 @@ class Overview:
             )
         for _, contents in self._rows:
             yield from (f"Warning: {note}" for note in (*unposted_notes(contents), *bar_notes(contents)))
+        yield from moved_sales_warnings(self._reader, self._book, self._config.currency)
         numbers = Counter(one.number for account, _ in self._rows for one in self._book.statements(account.trader))
         for number in sorted(number for number, uses in numbers.items() if uses > 1):
             yield f"Warning: statement number {number} was used twice, by offices that had not synced. Use one office."
@@ -246,6 +248,7 @@ def issue_warnings(issues: Sequence[Issue]) -> list[str]:
     warnings: list[str] = [
         Caution(f"Warning: {note}") for issue in issues for note in bar_notes(issue.statement.contents)
     ]
+    warnings += map(Caution, dict.fromkeys(warning for issue in issues for warning in issue.warnings))
     if any(bar.is_given_up and bar.unposted_minor for issue in issues for bar in issue.statement.contents.bars):
         warnings.append(
             advise(Caution("Warning: wristbands show taps of a lost device. To include them, "), SettleMissingTaps())

@@ -71,7 +71,7 @@ def audit_traders(root_pem, entries, withheld=(), rules=5):
             takings[names[one.trader.casefold()], min(one.night, newest)]["corrections"] += one.due
     registers, placements = _register_names(logs, root_key), _placements(logs, trusted)
     for serial, night, sums in parts:
-        outlets = _outlets(serial, min(night, last_night), registers, placements)
+        outlets = _outlets(serial, min(night, last_night + 1), registers, placements)
         holders = [
             name
             for _, name, _, _, _, first, last, serials in assignments

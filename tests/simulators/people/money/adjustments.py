@@ -16,6 +16,7 @@ from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerA
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
 from mesh.payments.views.adjusting import Doubt, Verdict
+from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
@@ -35,6 +36,11 @@ def _note(festival: Festival) -> str:
     return f"note {festival.rng.getrandbits(32)}"
 
 
+def _known_night(festival: Festival, night: int | None) -> int | None:
+    """The office refuses a night of which it has no entry."""
+    return night and min(night, find_nights(festival.office.views)[-1].number)
+
+
 def _wristband(festival: Festival, band: Wristband) -> Party:
     return Party(PartyType.WRISTBAND, festival.number(band))
 
@@ -43,7 +49,12 @@ def _correct(
     festival: Festival, cents: int, source: Party, target: Party, night: int | None = None
 ) -> AdjustmentPlan | None:
     plan = partial(
-        plan_correction, amount=_typed(cents), source=source, target=target, note=_note(festival), night=night
+        plan_correction,
+        amount=_typed(cents),
+        source=source,
+        target=target,
+        note=_note(festival),
+        night=_known_night(festival, night),
     )
     return festival.adjust(f"adjust correct {_typed(cents)} --from {source.type} --to {target.type}", plan)
 
@@ -196,7 +207,7 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
     office, taps = festival.venue.office.name, [deal for deal in guest.deals if deal.wristband is band]
     doubted = [deal for deal in taps if not festival.truth.is_trusted(deal, office)]
     if any(one.doubt is Doubt.UNKNOWN_NIGHT for one in plan(festival.office).undecided):
-        plan = partial(plan, night=max((one.night for one in doubted if one.states), default=1))
+        plan = partial(plan, night=_known_night(festival, max((one.night for one in doubted if one.states), default=1)))
     doubted += (one for one in guest.thefts(band) if one.place in festival.truth.cutoffs and one not in doubted)
     if any(deal.flow is Flow.FORGERY for deal in doubted):
         festival.adjust(f"adjust missing-taps {band.name} reject", partial(plan, verdict=Verdict.REJECT))

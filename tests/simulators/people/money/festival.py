@@ -121,8 +121,7 @@ class Festival:
         for device in self.devices:
             for deal in self.truth.deals_at(device.name):
                 if (deal.moment or deal.begun) > self._located_until:
-                    shown = device.shown_night() or 1
-                    deal.night = min(shown, self.office.views.closes.last_night() or shown)
+                    deal.night = device.shown_night() or 1
                     deal.bar = self.truth.bar_of(device.certificate.name, deal.night)
         self._located_until = self.venue.knowledge.now
 
