@@ -115,8 +115,8 @@ class VenueViews:
         return is_unposted_write(self._views.cards, card, record_hash)
 
     def unexplained_records(self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role]) -> Sequence[bytes]:
-        cards = self._views.cards
-        return unexplained_records(cards, card, on_chip) if logs_sightings(roles, cards.rules()) else ()
+        cards, own_logs = self._views.cards, self._views.own_logs
+        return unexplained_records(cards, card, on_chip, own_logs) if logs_sightings(roles, cards.rules()) else ()
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._views.vouchers.uses(number)

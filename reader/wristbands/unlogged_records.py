@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import replace
 
 from mesh.payments.entries.transaction import BLANK, CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
@@ -25,14 +25,18 @@ def is_unposted_write(cards: WristbandsView, card: bytes, digest: bytes) -> bool
     return not is_resolved and cards.was_read(card, digest)
 
 
-def unexplained_records(cards: WristbandsView, card: bytes, on_chip: Sequence[bytes]) -> list[bytes]:
+def unexplained_records(
+    cards: WristbandsView, card: bytes, on_chip: Sequence[bytes], own_logs: Container[bytes]
+) -> list[bytes]:
     """Return the records to log among a wristband's current and previous one. None, if a tap has the current one."""
     account = cards.account(card)
     known = {record for txn in account.counted for record in (txn.consumed, txn.written)}
     by_hash = {record_hash(sealed)[:HASH_PREFIX_BYTES]: sealed for sealed in on_chip}
     if next(iter(by_hash)) in known:
         return []
-    known.update(record_hash(sealed)[:HASH_PREFIX_BYTES] for sealed in cards.sightings.records(card))
+    # Another reader's sighting will not do: a cutoff may yet remove it.
+    own = cards.sightings.records(card, lambda entry: cards.log_id(entry) in own_logs)
+    known.update(record_hash(sealed)[:HASH_PREFIX_BYTES] for sealed in own)
     return [sealed for record, sealed in by_hash.items() if record not in known and not cards.given_up_by(record)]
 
 

@@ -26,10 +26,10 @@ class SightingsView:
     def cards(self) -> list[bytes]:
         return sorted(filter(self.records, list(self._by_card)))
 
-    def records(self, card: bytes) -> list[bytes]:
+    def records(self, card: bytes, where: Callable[[EntryPosition], bool] = lambda entry: True) -> list[bytes]:
         """Return the records in trusted entries, with their signatures or MACs. Their taps may have arrived since."""
         seen = self._by_card.get(card) or {}
-        return sorted({sealed for position, sealed in seen.items() if self._counts(position)})
+        return sorted({sealed for position, sealed in seen.items() if self._counts(position) and where(position)})
 
     def all_cards(self) -> list[bytes]:
         """Like :meth:`cards`, but with the entries that do not count."""

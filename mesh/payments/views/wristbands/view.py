@@ -470,7 +470,7 @@ class WristbandsView:
         taps = tuple(self.ref(card, txn) for txn in branches.facts)
         return Conflict(card, branches.consumed, taps, branches.at_risk_minor)
 
-    def log_id(self, txn: Transaction) -> bytes:
+    def log_id(self, txn: Transaction | EntryPosition) -> bytes:
         return self._logs.by_number[txn.log].log_id
 
     def has_tap(self, card: bytes, tap_id: bytes) -> bool:
