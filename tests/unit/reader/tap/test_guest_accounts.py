@@ -120,6 +120,8 @@ def test_a_till_deducts_a_cancelled_top_up_while_a_tap_is_missing(site):
     assert spare.pay(chip, 100) and bar.pay(chip, 500)
     assert till.hold(chip) and not till.tick()
     assert owed_minor(site, chip) == till.presented(chip).usable_minor == 1400
+    assert bar.pay(chip, 200) and spare.pay(chip, 100)  # Only the second tap shows the first.
+    assert owed_minor(site, chip) == till.presented(chip).usable_minor == 1100
 
 
 def test_a_till_pays_no_cash_that_an_untrusted_replacement_has_spent(site):
