@@ -23,7 +23,7 @@ from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import NO_BARS, OPTIONAL_METHODS, Bar, Bars, Placement
 from mesh.payments.views.lists.bar_names import BarNames
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.night.nights import find_nights
 from mesh.remedies import Refusal, UseNewestRules, advise, option
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
@@ -103,7 +103,7 @@ class BarEdit:
         self.records, self.lines = list[Bar](), list[str]()
         self.placements: dict[str, tuple[Placement, ...]] = {}
         self._views, self._book, self._now_ms = holdings.views, TraderBook.read(holdings), now_ms
-        night = current_night(find_nights(self._views))
+        night = find_nights(self._views)[-1]  # Sales after the end of the event also stay where they are.
         self.night, self._spans = night.number, night.spans
 
     def changes(self) -> Bars:

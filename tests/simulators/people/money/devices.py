@@ -203,7 +203,8 @@ def _check_unopened_night(festival: Festival) -> None:
     in_service = ((one.name, since) for one, since in festival.unopened.items() if one in festival.venue.readers)
     deals = [deal for name, since in in_service for deal in festival.truth.deals_at(name) if (deal.moment or 0) > since]
     festival.unopened.clear()
-    if any(knows(office.name, deal.moment) for deal in deals) and not find_finality(festival.office).is_provisional:
+    is_reopened = any(knows(office.name, deal.moment) for deal in deals if not deal.is_cancelled)
+    if is_reopened and not find_finality(festival.office).is_provisional:
         missing = sorted({deal.place for deal in deals if not knows(office.name, deal.moment)})
         festival.require(not missing, Assertion.COMPLETE_IS_TRUE, f"the night is complete without deals at {missing}")
 
