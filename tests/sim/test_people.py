@@ -113,6 +113,9 @@ EPISODES = {
     "move_leaves_unsynced_sales_at_their_bar": "place_register@C top_up=50 partition@C buy@C move_register@C#1 buy@C=5",
     "move_follows_the_last_night": "place_register@C top_up=50 move_register@C#2 rest@C end_event unpack buy@C",
     "move_leaves_sales_after_the_event": "place_register@C top_up end_event open_late buy@C move_register@C#2",
+    "lost_sale_after_the_close_is_not_the_next_traders": (
+        "top_up=50 forget_to_open partition@C buy@C move_register@C next_night lose@C buy"
+    ),
     "replacement_sells_for_the_same_bar": "place_register@C#2 top_up=50 buy@C lose@C revoke replace_register buy@C=5",
     # Nights
     "nobody_opens_the_second_night": "top_up=100 forget_to_open partition@B buy@C=5 buy@B=40 next_night",

@@ -92,7 +92,7 @@ def plan_notes(plan: AdjustmentPlan) -> Iterator[str]:
         yield "If a device that may still sync has lost its data, write it off."
     if Doubt.UNKNOWN_NIGHT in doubts:
         choice = option(" with --night N, and --wristband NUMBER for one guest", " with a night")
-        cause = "A bar changed hands, and the table shows only the earliest possible night. To say which it was, "
+        cause = "A bar changed hands, and the table shows only one possible night. To say which it was, "
         yield advise(cause, SettleMissingTaps(), choice, ".")
         yield advise("If one guest paid both traders, choose either night, and then ", CorrectAmount(), ".")
     if Doubt.UNKNOWN_CREDIT in doubts:

@@ -15,7 +15,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation, Role
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOffType
-from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS, RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS, RULES_GUEST_ACCOUNTS, RULES_NIGHTS
 from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.device_views import DeviceViews
@@ -70,11 +70,15 @@ class UnpostedTaps:
     is_estimate: bool = False
     """True if even the change of the balance is uncertain, whichever doubt is named."""
     is_split_guessed: bool = False
+    first_night: int = 0
+    """For a gap, the earliest night, if it was made after its device had closed."""
 
     @property
     def nights(self) -> range:
-        """The nights that are possible. The draft has the first."""
-        return range(self.draft.night, max(self.draft.night, self.last_night) + 1)
+        """The nights that are possible. The draft has the first that the device has not closed."""
+        return range(
+            min(self.first_night or self.draft.night, self.draft.night), max(self.draft.night, self.last_night) + 1
+        )
 
     def decide(self, verdict: Verdict | None) -> ManagerAdjustment | None:
         """Return the adjustment to sign, if any. The verdict applies only in doubt."""
@@ -195,6 +199,7 @@ class TapSearch:
             yield replace(
                 found,
                 draft=replace(found.draft, serial=None) if is_ticket and found.draft.top_ups_minor else found.draft,
+                first_night=self._night_of_gap(gap, device, may_reopen=self._views.money_rules() >= RULES_NIGHTS),
                 last_night=self._last_night(gap),
                 is_estimate=is_estimate,
                 is_split_guessed=split.is_guess,
@@ -328,7 +333,7 @@ class TapSearch:
         }
         return next((doubt for doubt, is_true in applies.items() if is_true), None)
 
-    def _night_of_gap(self, gap: HistoryGap, device: DeviceCertificate | None) -> int:
+    def _night_of_gap(self, gap: HistoryGap, device: DeviceCertificate | None, *, may_reopen: bool = False) -> int:
         """Records have no time. Take the device's first unclosed night between the taps before and after the gap."""
         taps = (
             (decode_record(written).seq, self._night_of(txn))
@@ -338,7 +343,8 @@ class TapSearch:
         last = self._last_night(gap)
         first = min(last, max((night for seq, night in taps if seq < gap.extent.first_seq), default=1))
         parts = ((one.number, one.part_of(device.serial)) for one in self._nights[first - 1 : last] if device)
-        return next((night for night, part in parts if part and not part.close and part.current_night <= night), last)
+        possible = ((night, part) for night, part in parts if part and part.current_night <= night)
+        return next((night for night, part in possible if may_reopen or not part.close), last)
 
     def _last_night(self, gap: HistoryGap) -> int:
         return self._index.newest if gap.witness.tap is None else self._night_of(gap.witness.tap)

@@ -46,7 +46,8 @@ def _move(festival: Festival, step: Step, from_night: int | None) -> None:
     festival.story.append(f"Office: {edit.lines[0]}")
     stated = re.search(r"from night (\d+)", edit.lines[0])
     festival.truth.moves[register].append((first_night := int(stated[1]) if stated else 0, bar))
-    for station in (one for one in festival.devices if one.certificate.name == register and stated):
+    first_night = first_night or edit.night + 1  # A move from now on also replaces one that was waiting.
+    for station in (one for one in festival.devices if one.certificate.name == register):
         for deal in festival.truth.deals_at(station.name):
             # An office that is not told to move earlier sales may move only those that it could not know of.
             if deal.night >= first_night and (from_night or not festival.truth.is_trusted(deal, office.name)):
