@@ -128,6 +128,8 @@ def parse_order(
         minute = int(header["minute"])
     catalogue = catalogues.named(header["list"]) if header and header["list"] else catalogues.current()
     catalogue = (catalogue or Catalogue(())).priced_at(names)
+    if header and len(names) > 1:  # The page may still show the menu of its last bar, which had another seller.
+        catalogue = catalogue.at(*names)
     selection = Selection(catalogue, currency)
     # The page sends only numbers and keywords, which must not be taken for a product called "Gift" or "#1".
     for item in split_items(typed[header.end() :], NameIndex()) if header else split_items(typed, selection.names):

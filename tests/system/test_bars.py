@@ -69,6 +69,7 @@ def test_move_leaves_earlier_sales_and_waits_for_the_night_if_the_seller_changes
     assert sell(second, "cola") == 300
     second.request("close", "closed")
     second.request("open", "opened")
+    assert "price list" in second.request("order @~ 1 #1")["reason"], "a page's order from the earlier menu"
     assert sell(second, "cola") == 350
     assert festival.sold() == {"Beach": 1000, "Main": 1100, "Truck": 350}
     (marie,) = festival.report("traders", "list")["traders"]
