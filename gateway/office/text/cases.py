@@ -62,7 +62,7 @@ def show_lines(document: Fields) -> Iterator[str]:
             yield ""
             yield from _branch_table(case["branches"][start : start + _BRANCHES_PER_ROW], money)
         yield ""
-        yield from _status_lines(case)
+        yield from _status_lines(case, is_netted=bool(document.get("replacement", {}).get("netted_minor")))
     if replacement := document.get("replacement"):
         yield from [""] if document["cases"] else []
         yield from replacement_lines(replacement, money)
@@ -200,7 +200,7 @@ def _last_balance(branch: Fields, money: _Money) -> str:
     return "unknown" if balance_minor is None else money(balance_minor)
 
 
-def _status_lines(case: Fields) -> Iterator[str]:
+def _status_lines(case: Fields, *, is_netted: bool) -> Iterator[str]:
     if (decision := case["decision"]) is not None:
         kept = f", keeping branch {decision['kept']}" if decision["kept"] else ""
         within = f" with case {decision['case']}" if decision["case"] != case["id"] else ""
@@ -213,7 +213,8 @@ def _status_lines(case: Fields) -> Iterator[str]:
     elif case["resolution"] is None:
         if decision is not None:
             yield "That decision does not cover all of these taps, so the case is open again."
-        yield from _after_reissue_lines(case) if case["is_use_after_reissue"] else _clone_lines(case)
+        is_replaced = case["is_use_after_reissue"]
+        yield from _after_reissue_lines(case, is_netted=is_netted) if is_replaced else _clone_lines(case)
 
 
 def _clone_lines(case: Fields) -> Iterator[str]:
@@ -224,11 +225,15 @@ def _clone_lines(case: Fields) -> Iterator[str]:
     yield f"If only part of a branch is the guest's, see: tapmesh cases history {case['wristband']}"
 
 
-def _after_reissue_lines(case: Fields) -> Iterator[str]:
+def _after_reissue_lines(case: Fields, *, is_netted: bool) -> Iterator[str]:
     yield "The old wristband was used at a device that had not synced the reissue yet. The replacement still works."
     if case["at_risk_minor"]:
         yield f"To credit purchases that were not the guest's, see: tapmesh cases history {case['wristband']}"
-    yield f"To close the case without a credit, run at the office: tapmesh cases resolve {case['id']} write-off"
+    kept = next((branch["name"] for branch in case["branches"] if branch["taps"][0]["moved_to"]), None)
+    if is_netted and kept:
+        yield f"To credit all purchases, run at the office: tapmesh cases resolve {case['id']} credit --keep {kept}"
+    else:
+        yield f"To close the case without a credit, run at the office: tapmesh cases resolve {case['id']} write-off"
 
 
 def proof_lines(proof: Fields) -> Iterator[str]:

@@ -72,7 +72,7 @@ def replacement_lines(fields: dict[str, Any], money: Callable[[int], str]) -> It
         yield f"{money(fields['held_back_minor'])} is held back from the replacement until a manager decides."
     if fields["netted_minor"]:
         yield f"The guest is {money(fields['netted_minor'])} short if a finder spent this: a late credit pays for it."
-        yield f"It cannot be written off. To credit it, see: tapmesh cases history {fields['wristband']}"
+        yield f"To credit a finder's purchases, see: tapmesh cases history {fields['wristband']}"
     yield f"To charge it, run at the office: tapmesh cases resolve {fields['wristband']} charge [--amount AMOUNT]"
 
 

@@ -51,10 +51,8 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
         raise CannotResolve(f"wristband {wristband_number(card)} was not replaced. Give the old wristband's number")
     if awaits_unblock(source, replaced):
         raise CannotResolve("this account was reissued twice. First unblock one of the replacements")
-    netted_minor, suspects_finder = (
-        replaced.netted_minor,
-        any(x.is_in_doubt and not x.is_own for x in replaced.purchases),
-    )
+    netted_minor = replaced.netted_minor
+    suspects_finder = any(one.is_in_doubt and (one.time_ms is None or not one.is_own) for one in replaced.purchases)
     is_unstated = amount_minor is None and suspects_finder and replaced.undecided_netted_minor
     amount_minor = replaced.suggested_minor if amount_minor is None else amount_minor - netted_minor
     if is_unstated or amount_minor < 0:

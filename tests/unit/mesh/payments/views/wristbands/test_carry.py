@@ -4,6 +4,8 @@ from contextlib import closing
 
 import pytest
 
+from gateway.office.text.cases import show_lines
+from gateway.office.text.cases_json import show_document
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.kinds import Kind
@@ -75,7 +77,12 @@ def test_a_purchase_that_is_posted_for_a_gap_uses_no_late_credit_without_a_decis
     scene.old.top_up(scene.till, 5000)
     fill(scene.office, [scene.old.sell(LogWriter(BROKEN), 2000)], wristband_minor=-2000, sales_minor=2000)
     assert scene.needs_decision()
-    scene.charge() if is_own else scene.resolve(CaseAction.CREDIT, scene.reissue)
+    advice = "\n".join(show_lines(show_document(scene.replica().source, scene.old.card.hex())))
+    (kept,) = (branch.name for branch in scene.case().branches if branch.is_reissue)
+    assert f"credit --keep {kept}" in advice and "write-off" not in advice
+    with pytest.raises(CannotResolve, match="charge an amount"):
+        scene.charge()
+    scene.charge(2000) if is_own else scene.resolve(CaseAction.CREDIT, scene.reissue)
     assert scene.balances() == [0, 18000 if is_own else 20000, 0] and not scene.needs_decision()
 
 
