@@ -25,7 +25,7 @@ def owed_minor(basket: Basket, presented: PresentedWristband, context: TapContex
         return None
     if check_wristband(presented, context.terms, context.name_of) is not None:
         return None
-    if presented.standing is not None and presented.standing.in_doubt_minor:
+    if (presented.standing and presented.standing.in_doubt_minor) or presented.settlement.has_stale_correction():
         return None  # The authorisation declines it, and says why.
     exact_minor = presented.settlement.exact_minor()
     return presented.usable_minor if exact_minor is None and presented.settlement.deducted_minor else exact_minor

@@ -30,6 +30,7 @@ from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.excess_returns import has_excess_return
+from mesh.payments.views.night.stale_adjustments import has_stale_correction
 from mesh.payments.views.register.vouchers import Redemption
 from mesh.payments.views.ticket_tills import may_have_unseen_duplicate
 from mesh.payments.views.tickets.credit import TicketCredit
@@ -157,6 +158,7 @@ class VenueViews:
             duplicate_minor=sum(one.open_minor for one in held_duplicates(self._views.tickets, card)),
             shares_credit=partial(shares_credit, self._views.tickets, card),
             may_have_duplicate=partial(may_have_unseen_duplicate, self._views, card),
+            has_stale_correction=partial(has_stale_correction, self._views, card),
             has_excess_return=partial(has_excess_return, self._views, card),
         )
         status = self._with_approvals(status, card, digest)

@@ -275,6 +275,9 @@ def _check_payout_in_doubt(tap: TapRequest, presented: PresentedWristband) -> Ta
     if not tap.is_top_up_void and presented.settlement.has_excess_return():
         text = _("Do not pay out. Send the guest to the office: a bar has returned more deposits than it may.")
         return TapRefusal(DeclineReason.OVER_TILL_CAP, text, _("Please ask at the office."), charge_status="")
+    if not tap.is_top_up_void and presented.settlement.has_stale_correction():
+        text = _("Do not pay out. Send the guest to the office: a correction must be checked.")
+        return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text, _("Please ask at the office."), charge_status="")
     if presented.standing is None or not presented.standing.in_doubt_minor:
         return None
     text = _("Do not pay out. Send the guest to the office: this balance may have been paid to a bank account.")

@@ -99,6 +99,8 @@ class SettlementStatus:
     """Looks up whether a record's balance may include a duplicate that is unknown here, which only payouts need."""
     has_excess_return: Callable[[], bool] = field(default=lambda: False, compare=False, repr=False)
     """Looks up whether a reader that is above its cap has credited a deposit, which only payouts need."""
+    has_stale_correction: Callable[[], bool] = field(default=lambda: False, compare=False, repr=False)
+    """Looks up whether a manager's correction may count twice, which only payouts need."""
 
     def with_unfinished(self, debits_minor: Sequence[int]) -> SettlementStatus:
         """Include this reader's torn debits, which are committed without another check if their copy returns."""

@@ -165,3 +165,16 @@ def test_a_correction_that_matches_a_recovered_tap_is_held(lost, parties, is_con
         event.adjust("adjust", correct if is_confirmed else cancel)
         assert plan_run(event.office, event.claims).payments[0].payable.amount_minor == owed_minor
         assert "agree" in summary_verdict(event)
+
+
+def test_a_replacements_correction_that_counts_twice_stops_cash_and_can_be_cancelled_once_spent():
+    with after("top_up=20 partition@B top_up@B=30 lose@B lose_wristband ask_at_till@A write_off") as event:
+        new = event.truth.guests[0].wristbands[-1]
+        source, target = map(parse_party, (f"till:{event.devices[1].name}", f"wristband:{event.number(new)}"))
+        correct = partial(plan_correction, amount="30", source=source, target=target, note="receipt")
+        (correction,) = event.adjust("adjust correct", correct).adjustments
+        play(event, "find pay_out@A")
+        assert "stale_adjustment" in problems(event) and event.payable(new).amount_minor == 8000
+        play(event, "pay_by_hand=80")
+        assert event.adjust("adjust cancel", partial(plan_cancellation, wanted_id=adjustment_id(correction)))
+        assert "agree" in summary_verdict(event) and closing_summary(event.venue.ledger).lost_minor == 3000

@@ -18,7 +18,7 @@ from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.scope import select_night
-from mesh.payments.views.night.stale_adjustments import repeats_recovered_tap
+from mesh.payments.views.night.stale_adjustments import is_stale_correction, repeats_recovered_tap
 from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import adjustment_id
@@ -166,8 +166,9 @@ def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
     if found.reason is Reason.OWN_PURCHASES:
         raise CannotAdjust("this charge belongs to a case. To change it, ", ShowCase())
     parts = [one for one in bodies if one.subject == found.subject] if found.reason is Reason.CORRECTION else [found]
-    # Like a verdict, the rejection of a gap may overdraw the wristband: what was spent of it is the venue's loss.
-    changes = ((one.card, 0 if one.posts_taps else -one.wristband_minor) for one in parts)
+    # Like a verdict, rejecting a gap or a duplicate may overdraw the wristband: what was spent is the venue's loss.
+    may_overdraw = found.posts_taps or is_stale_correction(holdings.views, found)
+    changes = ((one.card, 0 if may_overdraw else -one.wristband_minor) for one in parts)
     notes = [note for card, change_minor in changes for note in _check_balance(holdings, card, change_minor)]
     amount = event_config(holdings.views).currency.format(max(map(abs, found.amounts)))
     summary = f"This cancels the adjustment of {amount}." if any(found.amounts) else "It was already cancelled."

@@ -12,7 +12,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.remedies import at_office
 from mesh.payments.views.night.report import Case, Loss, Problem, Severity
-from mesh.payments.views.night.stale_adjustments import is_stale_correction
+from mesh.payments.views.night.stale_adjustments import has_stale_correction
 from mesh.payments.views.night.undelivered import is_in_service
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.night.wristbands import AttributedLoss, TapReader
@@ -151,7 +151,7 @@ def top_up_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
 def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Wording) -> Iterator[Problem]:
     """Yield a problem for each replaced wristband whose charge a manager must make or revise, or that has money."""
     for card in replaced:
-        if any(is_stale_correction(holdings.views, one.body) for one in holdings.views.cards.account(card).adjustments):
+        if has_stale_correction(holdings.views, card):
             continue  # The correction may be all that overdraws it, and is reported with its own remedy.
         for new, amount_minor in paid_again(holdings.views.cards, card).items():
             number, amount = wristband_number(new), wording.money(amount_minor)

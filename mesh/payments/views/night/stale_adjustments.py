@@ -19,6 +19,7 @@ from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.adjustments import adjustment_id, latest_adjustments
 from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.witnesses import Wristbands
 from mesh.remedies import CancelAdjustment, SettleMissingTaps, advise
 
@@ -82,15 +83,23 @@ def repeats_recovered_tap(views: DeviceViews, cards: Wristbands, body: ManagerAd
     recovered = {
         tap: tap.delta_minor
         for one in sign_offs
-        for tap in (cards.account(body.card).counted if body.serial in {None, one.body.serial} else ())
+        if body.serial in {None, one.body.serial}
+        for card in with_predecessors(cards, body.card)
+        for tap in cards.account(card).counted
         if cards.trust.author(cards.log_id(tap)) == one.body.serial
-        if tap.seq > one.body.heads.get(cards.log_id(tap), 0) and cards.time_ms(body.card, tap) <= one.time_ms
+        if tap.seq > one.body.heads.get(cards.log_id(tap), 0) and cards.time_ms(card, tap) <= one.time_ms
     }
     return body.wristband_minor in {*recovered.values(), sum(recovered.values())} - {0}
 
 
 def is_stale_correction(views: DeviceViews, body: ManagerAdjustment) -> bool:
     return is_obsolete_correction(views.cards, body) or repeats_recovered_tap(views, views.cards, body)
+
+
+def has_stale_correction(views: DeviceViews, card: bytes) -> bool:
+    """Return True if this wristband has one, or any that it replaced."""
+    accounts = map(views.cards.account, with_predecessors(views.cards, card))
+    return any(is_stale_correction(views, one.body) for account in accounts for one in account.adjustments)
 
 
 def untied_credit_minor(views: DeviceViews, tickets: TicketsView) -> int:
