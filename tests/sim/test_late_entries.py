@@ -173,6 +173,8 @@ def test_a_replacements_correction_that_counts_twice_stops_cash_and_can_be_cance
         source, target = map(parse_party, (f"till:{event.devices[1].name}", f"wristband:{event.number(new)}"))
         correct = partial(plan_correction, amount="30", source=source, target=target, note="receipt")
         (correction,) = event.adjust("adjust correct", correct).adjustments
+        event.adjust("adjust cancel", partial(plan_cancellation, wanted_id=adjustment_id(correction)))
+        event.adjust("adjust correct", correct)  # Entering it anew confirms nothing.
         play(event, "find pay_out@A")
         assert "stale_adjustment" in problems(event) and event.payable(new).amount_minor == 8000
         play(event, "pay_by_hand=80")

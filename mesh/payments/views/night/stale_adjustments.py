@@ -6,6 +6,7 @@ They stay in effect until a manager acts. Until then the night report and the su
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from mesh.payments.entries.fields import TIME_MS
@@ -77,8 +78,11 @@ def is_obsolete_correction(cards: Wristbands, body: ManagerAdjustment) -> bool:
 
 def repeats_recovered_tap(views: DeviceViews, cards: Wristbands, body: ManagerAdjustment) -> bool:
     """Return True if an unconfirmed correction has the amount of taps that the office lacked at their write-off."""
-    if body.reason is not Reason.CORRECTION or body.number > 1 or cards.rules() < RULES_GUEST_ACCOUNTS:
+    if body.reason is not Reason.CORRECTION or cards.rules() < RULES_GUEST_ACCOUNTS:
         return False
+    signed = (one.body for one in signed_adjustments(cards.account(body.card).claims))
+    if replace(body, number=body.number - 1) in signed:
+        return False  # A manager has confirmed it.
     sign_offs = (one for one in views.closes.sign_offs() if one.body.type is not SignOffType.RETIRED)
     recovered = {
         tap: tap.delta_minor

@@ -84,8 +84,10 @@ def draft_decision(
         )
     else:
         decision = _credit(case, action, kept, previous, config, disputed)
-        if kept.is_reissue and disputed is None and action is CaseAction.CREDIT:
-            decision = replace(decision, seen=decision.seen | _late_gaps(source, case))
+        if kept.is_reissue and disputed is None and action is CaseAction.CREDIT and (gaps := _late_gaps(source, case)):
+            # The amount is an upper bound, which must hold if the gaps' entries arrive.
+            bound_minor = max(0, cap_left_minor(case.account, decision.consumed, decision.cap_minor))
+            decision = replace(decision, seen=decision.seen | gaps, amount_minor=bound_minor)
     if len(decision.seen) > DECISION_TAPS_MAX or decision.number > ENTRY_SEQ_MAX:
         raise CannotResolve(f"case {case.id} has too many taps or decisions for a further decision")
     uncapped = replace(decision, amount_minor=AMOUNT_MINOR_MAX, cap_minor=AMOUNT_MINOR_MAX)

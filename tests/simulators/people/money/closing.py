@@ -95,7 +95,9 @@ def _confirm_corrections(festival: Festival) -> None:
     views = festival.office.views
     doubted = [one.body for one in views.cards.adjustments() if repeats_recovered_tap(views, views.cards, one.body)]
     if doubted:
-        festival.venue.publish(Kind.MANAGER_ADJUSTMENT, *(replace(one, number=2).encode() for one in doubted))
+        festival.venue.publish(
+            Kind.MANAGER_ADJUSTMENT, *(replace(one, number=one.number + 1).encode() for one in doubted)
+        )
 
 
 def _follow_up_claims(festival: Festival) -> None:

@@ -75,7 +75,7 @@ def test_a_charge_accepts_only_the_netted_purchases_that_the_manager_saw(scene, 
 @pytest.mark.parametrize("is_own", [False, True])
 def test_a_purchase_that_is_posted_for_a_gap_uses_no_late_credit_without_a_decision(scene, is_own):
     scene.old.top_up(scene.till, 5000)
-    fill(scene.office, [scene.old.sell(LogWriter(BROKEN), 2000)], wristband_minor=-2000, sales_minor=2000)
+    fill(scene.office, [scene.old.sell(lost := LogWriter(BROKEN), 2000)], wristband_minor=-2000, sales_minor=2000)
     assert scene.needs_decision()
     advice = "\n".join(show_lines(show_document(scene.replica().source, scene.old.card.hex())))
     (kept,) = (branch.name for branch in scene.case().branches if branch.is_reissue)
@@ -83,6 +83,8 @@ def test_a_purchase_that_is_posted_for_a_gap_uses_no_late_credit_without_a_decis
     with pytest.raises(CannotResolve, match="charge an amount"):
         scene.charge()
     scene.charge(2000) if is_own else scene.resolve(CaseAction.CREDIT, scene.reissue)
+    assert scene.balances() == [0, 18000 if is_own else 20000, 0] and not scene.needs_decision()
+    scene.logs.append(lost)
     assert scene.balances() == [0, 18000 if is_own else 20000, 0] and not scene.needs_decision()
 
 
