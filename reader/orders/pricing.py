@@ -128,7 +128,7 @@ def parse_order(
         minute = int(header["minute"])
     catalogue = catalogues.named(header["list"]) if header and header["list"] else catalogues.current()
     catalogue = (catalogue or Catalogue(())).priced_at(names)
-    if header and len(names) > 1:  # The page may still show the menu of its last bar, which had another seller.
+    if len(names) > 1:  # Another bar's product would be paid to this bar's seller.
         catalogue = catalogue.at(*names)
     selection = Selection(catalogue, currency)
     # The page sends only numbers and keywords, which must not be taken for a product called "Gift" or "#1".

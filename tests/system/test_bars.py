@@ -67,6 +67,7 @@ def test_move_leaves_earlier_sales_and_waits_for_the_night_if_the_seller_changes
     assert sell(first, "2 beer") == 1000
     assert "from night 2, and sells for Marie" in festival.run("venue", "bars", "set", "Truck", "Two")
     assert sell(second, "cola") == 300
+    assert "price list" in second.request("order taco")["reason"]
     second.request("close", "closed")
     second.request("open", "opened")
     assert "price list" in second.request("order @~ 1 #1")["reason"], "a page's order from the earlier menu"
