@@ -83,7 +83,7 @@ def in_effect(
         one
         for one in standing
         if not (one.gap and any(other is not one and other.covers(one.subject, one.gap[1]) for other in standing))
-        and not (is_unfinished(one) and one.serial in tills)
+        and not (is_unfinished(one) and one.serial in tills and (one.serial is not None or one.sales >= 0))
     ]
 
 

@@ -104,6 +104,7 @@ EPISODES = {
     ),
     "lost_return_is_told_from_a_lost_sale": "top_up=50 partition@C buy@C=5 return_cups@C lose@C buy write_off",
     "lost_returns_are_no_top_up": "top_up partition@C return_cups@C return_cups@C lose@C buy write_off",
+    "interrupted_return_costs_the_trader_nothing": "top_up return_cups@C!bc",
     "lost_void_is_no_return": "top_up=50 buy_cups buy@C=5 partition@C void_sale@C lose@C buy write_off",
     "found_returns_count_once": "top_up=50 partition@C buy@C=5 return_cups@C#30 lose@C buy end_event find",
     # Bars

@@ -33,7 +33,7 @@ _DOUBTS: Final = {
     Doubt.UNTRUSTED: "Signed after a cutoff or a fork",
     Doubt.UNKNOWN_WRITER: "Another device could have made them",
     Doubt.UNKNOWN_AMOUNT: "The amount is an estimate",
-    Doubt.UNKNOWN_OPERATION: "They could be sales or cash",
+    Doubt.UNKNOWN_OPERATION: "They could be sales or cash, or returned deposits",
     Doubt.UNKNOWN_CREDIT: "It could be cash, ticket credit or a replacement",
     Doubt.UNKNOWN_NIGHT: "The night, and so the trader, is unknown",
     Doubt.UNFINISHED: "Interrupted top-up or refund: accept if the guest is owed it",

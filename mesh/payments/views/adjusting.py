@@ -354,12 +354,13 @@ class TapSearch:
 
     def _of_unfinished(self, top_up: UnfinishedTopUp) -> UnpostedTaps:
         till, tap, money, _ = top_up
+        is_deposit = tap.operation is Operation.REFUND and Role.TILL not in till.roles  # The organiser bears those.
         draft = ManagerAdjustment(
             reason=Reason.MISSING_TAPS,
             subject=tap.tap_id,
             card=tap.card,
             wristband_minor=tap.amount_minor,
-            serial=top_up.serial,
+            serial=None if is_deposit else top_up.serial,
             sales_minor=-tap.amount_minor if top_up.is_refund else 0,
             top_ups_minor=0 if top_up.is_refund else tap.amount_minor,
             night=self._index.night_of(money.log_id, money.seq) if money and money.seq else self._index.newest,

@@ -64,7 +64,8 @@ def apply_adjustments(
 
 def _contains(outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
     if inner.gap == UNFINISHED_TOP_UP:
-        return posts_top_up_of(outer, inner.serial)
+        is_deposit = inner.serial is None and inner.sales_minor < 0
+        return not is_deposit and posts_top_up_of(outer, inner.serial)
     return inner.gap is not None and outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
 
 

@@ -304,7 +304,8 @@ def _unitemised(festival: Festival, deals: list[Deal]) -> Bounds:
 
 def _is_evident_return(festival: Festival, deal: Deal) -> bool:
     """Return True for cups that came back without a drink, if the wristband shows that and no till can have made it."""
-    if deal.wristband is None or deal.wristband.is_copied or any(one.is_till for one in festival.missing):
+    suspects = (one for one in festival.devices if one in festival.missing or one.name == deal.place)
+    if deal.wristband is None or deal.wristband.is_copied or any(one.is_till for one in suspects):
         return False
     taps = (one for one in festival.truth.deals() if one.wristband is deal.wristband)
     lost = [one for one in taps if not festival.truth.is_trusted(one, festival.venue.office.name)]

@@ -190,6 +190,7 @@ def write_off(festival: Festival, step: Step) -> None:
 
 
 def _close_night(festival: Festival) -> None:
+    festival.locate_deals()
     for station in festival.venue.readers:
         station.follow()
         station.close_night()
