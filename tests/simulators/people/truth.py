@@ -107,10 +107,12 @@ class Deal:
     night: int = 0
     bar: str = ""
     """Where its register stood, or the register's name if that was in no bar."""
+    paying_bar: str = ""
+    """The same, unless the register moved in a night that the office did not know of. A night has one seller."""
 
     @property
     def trader(self) -> str:
-        return SELLERS.get(self.bar, self.bar)
+        return SELLERS.get(self.paying_bar, self.paying_bar)
 
     @property
     def risk(self) -> int:

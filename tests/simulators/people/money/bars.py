@@ -51,7 +51,7 @@ def _move(festival: Festival, step: Step, from_night: int | None) -> None:
         for deal in festival.truth.deals_at(station.name):
             # An office that is not told to move earlier sales may move only those that it could not know of.
             if deal.night >= first_night and (from_night or not festival.truth.is_trusted(deal, office.name)):
-                deal.bar = bar
+                deal.bar, deal.paying_bar = bar if stated else deal.bar, bar
 
 
 @action

@@ -122,7 +122,7 @@ class Festival:
             for deal in self.truth.deals_at(device.name):
                 if (deal.moment or deal.begun) > self._located_until:
                     deal.night = device.shown_night() or 1
-                    deal.bar = self.truth.bar_of(device.certificate.name, deal.night)
+                    deal.bar = deal.paying_bar = self.truth.bar_of(device.certificate.name, deal.night)
         self._located_until = self.venue.knowledge.now
 
     def _note_positions(self) -> None:
