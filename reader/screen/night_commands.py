@@ -9,7 +9,7 @@ from typing import Final, Protocol
 from mesh.messages import _, sentences
 from mesh.payments.device.closing import ReaderNight
 from reader.display.night_text import CLOSE, OPEN, counted_text, night_status, night_text
-from reader.display.panel_parts import NightStatus
+from reader.display.panel_parts import NightStatus, Panel
 from reader.register.commands import Register, RegisterResult
 from reader.register.drawer import RegisterError
 from reader.register.reply import RegisterReply
@@ -81,7 +81,7 @@ class NightCommands:
             reply = _with_note(reply, _("An unpaid order is still waiting: cancel it if the guest has left."))
         if report is None and (await self._register.drawer.day()).has_moved_cash:
             reply = _with_note(reply, _("Count the drawer to get the Z report."))
-        return reply if report is None else _with_close(report, reply)
+        return reply if report is None else _with_report(reply, report)
 
     def _after_float(self, reply: RegisterReply, night_before: int) -> RegisterReply:
         self._counted_night, night = 0, self._keeper.night
@@ -90,7 +90,8 @@ class NightCommands:
 
     async def _after_count(self, reply: RegisterReply) -> RegisterReply:
         if self._is_stall:
-            return _with_close(reply, await self._keeper.close())
+            closed = await self._keeper.close()
+            return replace(reply, panel=_closing_panel(reply, closed), followed_by=closed)
         night = self._keeper.night
         if night.is_event_over or night.is_closed:
             return reply
@@ -114,9 +115,14 @@ def _is_correcting(state: TapState) -> bool:
     return isinstance(state.phase, Armed) and state.phase.basket.corrects is not None
 
 
-def _with_close(report: RegisterReply, closed: RegisterReply) -> RegisterReply:
-    panel = replace(report.panel, staff=report.panel.staff or closed.panel.staff)
-    return replace(report, panel=panel, followed_by=closed)
+def _with_report(closed: RegisterReply, report: RegisterReply) -> RegisterReply:
+    """Programs expect one event in answer to `close`, so the Z report becomes part of it."""
+    text, fields = f"{report.text}\n{closed.text}", {**closed.fields, "report": report.fields}
+    return replace(closed, text=text, fields=fields, panel=_closing_panel(report, closed), seconds=report.seconds)
+
+
+def _closing_panel(report: RegisterReply, closed: RegisterReply) -> Panel:
+    return replace(report.panel, staff=report.panel.staff or closed.panel.staff)
 
 
 def _with_note(reply: RegisterReply, note: str, separator: str = " ") -> RegisterReply:

@@ -85,9 +85,10 @@ def test_two_nights_on_the_page(tmp_path, stack, require_program):
         staff.touch("Close the night")
         staff.reads("Keep the night open")
         staff.touch("Close the night")
-        report = bar.program.until("report")
+        answer = bar.program.until("report", "closed")
+        assert (answer["event"], answer["night"]) == ("closed", night), "released programs expect no other answer"
+        report = answer["report"]
         assert (report["z"], report["sold_minor"], report["cashiers"].keys()) == (z, 500, {"Anna"})
-        assert bar.program.until("closed")["night"] == night
         staff.reads(f"Night {night} is closed.")
         staff.reads("GRAND TOTAL")
         assert "CASH DRAWER" not in staff.text(".sheet")
@@ -148,7 +149,7 @@ def test_till_needs_a_count_and_gets_a_new_cap_each_night(tmp_path, stack):
     assert z_reports(till) == []
     assert "drawer_not_counted" in {problem["code"] for problem in night_report(till)["problems"]}
     assert till.request("count 20", "report")["drawer"]["difference_minor"] == 0
-    assert till.request("close", "report", "closed")["event"] == "closed", "the count has ended the shift"
+    assert "report" not in till.request("close", "closed"), "the count has ended the shift"
 
     assert till.request("float 20", "drawer")["night"] == 2
     assert "top-up limit" in till.request("topup 20", "refused", "red")["reason"]
