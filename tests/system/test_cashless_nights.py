@@ -85,9 +85,9 @@ def test_two_nights_on_the_page(tmp_path, stack, require_program):
         staff.touch("Close the night")
         staff.reads("Keep the night open")
         staff.touch("Close the night")
-        answer = bar.program.until("report", "closed")
-        assert (answer["event"], answer["night"]) == ("closed", night), "released programs expect no other answer"
-        report = answer["report"]
+        closed = bar.program.until("report", "closed")
+        assert (closed["event"], closed["night"]) == ("closed", night), "released programs expect no other answer"
+        report = closed["report"]
         assert (report["z"], report["sold_minor"], report["cashiers"].keys()) == (z, 500, {"Anna"})
         staff.reads(f"Night {night} is closed.")
         staff.reads("GRAND TOTAL")
