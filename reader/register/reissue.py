@@ -31,6 +31,7 @@ from mesh.payments.running.device import Device
 from mesh.payments.service.notice_text import author_name
 from mesh.payments.views.missing_taps import wristband_source
 from mesh.payments.views.night.liveness import bars_out_of_touch
+from mesh.payments.views.night.stale_adjustments import stale_credit_minor
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import in_doubt_minor, paid_out_minor
@@ -142,8 +143,9 @@ async def _reissue(
 ) -> NewOrder:
     statement, number = await _statement(device, card, sighted), wristband_number(card)
     missing, currency = _missing_text(device, statement), _currency(device)
-    held = _HELD_BACK.format(amount=currency.format(statement.held_back_minor)) if statement.held_back_minor else ""
-    if not (amount_minor := statement.movable_minor - statement.held_back_minor):
+    held_minor = min(statement.movable_minor, statement.held_back_minor + stale_credit_minor(device.views, card))
+    held = _HELD_BACK.format(amount=currency.format(held_minor)) if held_minor else ""
+    if not (amount_minor := statement.movable_minor - held_minor):
         reason = held or _why_nothing_moves(device.cards.account(card)).format(number=number)
         outcome = _("The dispute was recorded") if is_dispute_recorded else _("Nothing was changed")
         raise CannotReissue(join(". ", (reason, missing, outcome)))
@@ -213,11 +215,12 @@ async def _replaced_records(device: Device, card: bytes) -> set[bytes]:
 
 async def _correct(device: Device, card: bytes, signed_record: bytes, sighted: Sequence[bytes]) -> NewOrder:
     statement, number = await _statement(device, card, [signed_record, *sighted]), wristband_number(card)
-    if statement.missing:
+    if statement.missing or stale_credit_minor(device.views, card):
         reason = _("the balance of wristband {number} cannot be synced yet.").format(number=number)
-        raise CannotReissue(
-            sentences(reason, with_full_stop(_missing_text(device, statement)), _("Nothing was changed"))
+        cause = (
+            with_full_stop(_missing_text(device, statement)) if statement.missing else _("Please ask at the office.")
         )
+        raise CannotReissue(sentences(reason, cause, _("Nothing was changed")))
     if statement.balance_minor <= decode_record(signed_record[:RECORD_BYTES]).balance:
         raise CannotReissue(
             _("the balance of wristband {number} is already up to date. Nothing was changed").format(number=number)

@@ -14,6 +14,7 @@ from mesh.office.adjustments.expiry import plan_expiry
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.payouts.planning import ClaimHold, plan_run
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.views.adjusting import Verdict
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.payable import Hold
@@ -45,6 +46,12 @@ def held(festival):
     return {
         reason: one.amount_minor for one in plan_run(festival.office, festival.claims).held for reason in one.reasons
     }
+
+
+def on_wristband(festival):
+    person = festival.people[0, ""]
+    screen = festival.counters.look(festival.devices[0], person, person.chips[-1])
+    return decode_record(screen.account.signed_record[:RECORD_BYTES]).balance
 
 
 def problems(festival):
@@ -180,3 +187,19 @@ def test_a_replacements_correction_that_counts_twice_stops_cash_and_can_be_cance
         play(event, "pay_by_hand=80")
         assert event.adjust("adjust cancel", partial(plan_cancellation, wanted_id=adjustment_id(correction)))
         assert "agree" in summary_verdict(event) and closing_summary(event.venue.ledger).lost_minor == 3000
+
+
+@pytest.mark.parametrize("visit", ["ask_at_till@A", "lose_wristband ask_at_till@A"], ids=["sync", "replacement"])
+@pytest.mark.parametrize(("is_confirmed", "owed_minor"), [(False, 5000), (True, 8000)])
+def test_a_correction_that_may_count_twice_is_not_written_to_a_wristband(visit, is_confirmed, owed_minor):
+    with after("top_up=20 partition@B top_up@B=30 lose@B write_off") as event:
+        bands = event.truth.guests[0].wristbands
+        source, target = map(parse_party, ("venue", f"wristband:{event.number(bands[0])}"))
+        correct = partial(plan_correction, amount="30", source=source, target=target, note="receipt")
+        (correction,) = event.adjust("adjust correct", correct).adjustments
+        play(event, f"find {visit}")
+        assert on_wristband(event) == 5000
+        cancel = partial(plan_cancellation, wanted_id=adjustment_id(correction))
+        event.adjust("adjust", correct if is_confirmed else cancel)
+        play(event, "ask_at_till@A")
+        assert on_wristband(event) == event.payable(bands[-1]).amount_minor == owed_minor

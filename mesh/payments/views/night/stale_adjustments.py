@@ -100,10 +100,19 @@ def is_stale_correction(views: DeviceViews, body: ManagerAdjustment) -> bool:
     return is_obsolete_correction(views.cards, body) or repeats_recovered_tap(views, views.cards, body)
 
 
-def has_stale_correction(views: DeviceViews, card: bytes) -> bool:
-    """Return True if this wristband has one, or any that it replaced."""
+def _stale_corrections(views: DeviceViews, card: bytes) -> list[ManagerAdjustment]:
+    """Return those of this wristband, and of any that it replaced."""
     accounts = map(views.cards.account, with_predecessors(views.cards, card))
-    return any(is_stale_correction(views, one.body) for account in accounts for one in account.adjustments)
+    return [one.body for account in accounts for one in account.adjustments if is_stale_correction(views, one.body)]
+
+
+def has_stale_correction(views: DeviceViews, card: bytes) -> bool:
+    return bool(_stale_corrections(views, card))
+
+
+def stale_credit_minor(views: DeviceViews, card: bytes) -> int:
+    """Sum the credits that may count twice. Once they are written to a wristband, they can be spent."""
+    return sum(max(0, one.wristband_minor) for one in _stale_corrections(views, card))
 
 
 def untied_credit_minor(views: DeviceViews, tickets: TicketsView) -> int:
