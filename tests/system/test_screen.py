@@ -205,15 +205,15 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
         until_gone(selling)
 
         refund_one_line(staff)
+        staff.touch("More", "Tablets", "Pair a tablet")
+        staff.reads("Scan this with the tablet's camera")
+        staff.touch("Back", "Back", "Back")
         staff.touch("More", "Cash drawer", "Count and close")
         staff.type("140.5")
         staff.touch("OK", "End shift")
         staff.reads("Counted")
         staff.touch("Continue", "Keep the night open")
         close_and_open(staff, selling)
-        staff.touch("More", "Tablets", "Pair a tablet")
-        staff.reads("Scan this with the tablet's camera")
-        staff.touch("Back", "Back", "Back")
         staff.reads("Popular")
         staff.reads("TEST")
         staff.reads("4 left")  # Of Drink 1.
