@@ -11,7 +11,6 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import cache, partial
-from sys import intern
 from typing import Final, NamedTuple
 
 from mesh.core.device_name import plain_name
@@ -246,6 +245,7 @@ class _RowReader:
         sheet, short, count, section, previous = self._sheet, 0, 0, 0, ""
         indexes = [sheet.columns.get(use, len(sheet.names) + 1) for use in USES]
         marks_tests = {"order", "add-on to"} <= sheet.columns.keys()  # As pretix does, also without its other columns.
+        intern = cache(str)  # Rows share equal cells. `sys.intern` would grow a table that outlives the import.
         for line, cells in records:
             code, *texts, pseudonym = (cell_at(cells, index) for index in indexes)
             amount, order, position, parent, name, product, status, blocked = map(intern, texts)
