@@ -45,10 +45,20 @@ def updated(directory, held, nights=None):
     return index
 
 
+def by_date(report):
+    totals = Counter()
+    for serial, days in report.days.items():
+        for key, one in ((key, one) for key, postings in days.items() for one in postings):
+            group = serial, key.day, one.account, one.method, one.rate
+            totals.update({(group, "gross"): one.amount_minor, (group, "net"): one.net_minor or 0})
+    return totals
+
+
 def assert_current(directory, held, scope=WHOLE_EVENT, nights=None):
     index = updated(directory, held, nights)
     found, expected = index.report(scope.night, no_name), compute_takings(stored_shifts(held, scope), start_of_hour)
     assert (found.hours, found.products) == (expected.hours, expected.products)
+    assert by_date(found) == by_date(expected)
     assert index.by_cashier(scope.night) == expected.by_cashier()
     if scope.night is None:
         listed = [(register, one.z, one.receipts, one.sold_minor) for register, one in index.shifts(None) if one.z]

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import groupby
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
@@ -16,6 +17,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.till import ClosingTotals
+from mesh.payments.formatting.labels import format_time
 from mesh.payments.views.config.bars import NO_BARS, Bars
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.nights import find_nights
@@ -24,9 +26,9 @@ from mesh.payments.views.register.day import AdjustmentGroup, BusinessDay, Cashi
 from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
 from mesh.payments.views.reports.labels import CREDITS_LABEL, UNPOSTED_LABEL, register_labels
 from mesh.payments.views.sales.journal import JournalRecord
-from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount
+from mesh.payments.views.sales.postings import LINE_KINDS, Posting, Postings, SalesAccount
 from mesh.payments.views.sales.takings import Takings, sum_takings
-from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, postings_of, tally
+from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, merge_postings, tally
 
 _WITHOUT_LINES: Final = {
     SalesAccount.UNITEMISED: OPEN_AMOUNT_LABEL,
@@ -35,10 +37,21 @@ _WITHOUT_LINES: Final = {
 }
 """The product rows for wristband amounts that no receipt line explains."""
 ADJUSTED_LABEL: Final = "Missing sales and corrections"
+_DATED_MS: Final = range(2**28, 2**44)
+"""From 1970 to 2527, which every system can convert to local time."""
 
 
 BarHour: TypeAlias = tuple[int | None, int | None, str]
 """(serial, start of the hour or None for adjustments, bar or "" for a register on its own)."""
+
+
+class SalesDay(NamedTuple):
+    """The part of a register's records that has one seller and one local date. See :class:`JournalRecord`."""
+
+    night: int
+    day: str
+    bar: str
+    is_detached: bool
 
 
 class ShiftTotals(NamedTuple):
@@ -97,6 +110,10 @@ class TakingsReport:
     """`hours` and `adjusted`, divided by bar."""
     bar_receipts: defaultdict[tuple[int, str], CashierTotal] = field(default_factory=lambda: defaultdict(CashierTotal))
     """The totals of `shifts`, by serial and bar."""
+    days: defaultdict[int, dict[SalesDay, Postings]] = field(default_factory=lambda: defaultdict(dict))
+    """The merged postings of each register, by serial."""
+    placed: list[PlacedAdjustment] = field(default_factory=list)
+    """The adjustments in `adjusted`."""
 
     def add_hour(self, register: DeviceCertificate, start_ms: int, bar: str, takings: Takings) -> None:
         """Add a register's takings, which must not be modified afterwards."""
@@ -110,7 +127,8 @@ class TakingsReport:
 
     def add_adjustments(self, adjustments: Iterable[PlacedAdjustment], night: int | None) -> None:
         """Add the sales and top-ups of a night's adjustments, or of all. They have no products and no VAT rate."""
-        for one, device, its_night in (placed for placed in adjustments if night in {None, placed.night}):
+        self.placed.extend(selected := [placed for placed in adjustments if night in {None, placed.night}])
+        for one, device, its_night in selected:
             if device is not None:
                 self.devices[device.serial] = device
             serial, takings = None if device is None else device.serial, Takings()
@@ -213,7 +231,7 @@ def compute_takings(
             for start_ms, of_hour in group_by_hour(of_bar, hour_of).items():
                 add_records(takings := Takings(), of_hour)
                 report.add_hour(register, start_ms, bar, takings)
-        all_postings.update(postings_of(records))
+            all_postings.update(add_days(report.days[register.serial], of_bar, bar))
     for posting, times in all_postings.items():
         report.products.add(posting, times, name_of)
     return report
@@ -227,6 +245,22 @@ def group_by_bar(records: Iterable[JournalRecord], bars: Bars, register: str) ->
     for record in records:
         groups[bars.group_of(register, record.night, record.time_ms)].append(record)
     return groups
+
+
+def add_days(days: dict[SalesDay, Postings], records: Iterable[JournalRecord], bar: str) -> Counter[Posting]:
+    """Merge the records of one bar into a register's days, and return their tally."""
+    total = Counter[Posting]()
+    for day, of_day in group_by_hour(records, local_date).items():
+        for (night, is_detached), part in groupby(of_day, attrgetter("night", "is_detached")):
+            total.update(postings := tally(part))
+            postings.update(days.get(key := SalesDay(night, day, bar, is_detached), ()))
+            days[key] = merge_postings(postings)
+    return total
+
+
+def local_date(time_ms: int) -> str:
+    """Return an ISO date, also for a time that is out of range: accounting programs would reject anything else."""
+    return format_time(min(max(time_ms, _DATED_MS.start), _DATED_MS.stop), "%Y-%m-%d", zone=None)
 
 
 def add_records(takings: Takings, records: Sequence[JournalRecord]) -> None:

@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import cbor2
 
-from gateway.settlement.accounting.takings import TakingsReport, add_records, group_by_bar
+from gateway.settlement.accounting.takings import SalesDay, TakingsReport, add_days, add_records, group_by_bar
 from gateway.settlement.reports.takings_report import start_of_hour
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Fields
@@ -41,12 +41,12 @@ from mesh.payments.views.register.day import CashierTotal, sum_receipts
 from mesh.payments.views.register.sales import ProductNameLookup
 from mesh.payments.views.sales.journal import Journal, JournalRecord, post_shifts
 from mesh.payments.views.sales.log_order import money_logs_by_id
-from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount
+from mesh.payments.views.sales.postings import LINE_KINDS, Posting, Postings, SalesAccount
 from mesh.payments.views.sales.sale_reader import read_sale
 from mesh.payments.views.sales.takings import SUMMED_FIELDS, Takings, sum_takings
-from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, tally
+from mesh.payments.views.sales.totals import SalesTotal, group_by_hour
 
-_FORMAT: Final = 5
+_FORMAT: Final = 6
 """Raise this whenever the sales model or the layout of the files changes."""
 _AMOUNTS: Final = attrgetter(*SUMMED_FIELDS)
 _FINGERPRINT_BYTES: Final = 8
@@ -100,10 +100,11 @@ class _Totals:
     shifts: Sequence[ShiftSummary] = (ShiftSummary(),)
     """The last one is open, and may be empty."""
     signed_in: int | None = None
+    days: Mapping[SalesDay, Postings] = field(default_factory=dict)
 
     def plus(self, records: Iterable[JournalRecord], bars: Bars, register: str) -> _Totals:
         hours, lines, nights = dict(self.hours), dict(self.lines), defaultdict[int, list[JournalRecord]](list)
-        cashiers = dict(self.cashiers)
+        cashiers, days = dict(self.cashiers), dict(self.days)
         for record in records:
             if record.postings:
                 nights[record.night].append(record)
@@ -112,13 +113,14 @@ class _Totals:
                 for start_ms, of_hour in group_by_hour(of_bar, start_of_hour).items():
                     hours[night, start_ms, bar] = sum_takings([hours.get((night, start_ms, bar), Takings())])
                     add_records(hours[night, start_ms, bar], of_hour)
-                for posting, times in tally(of_bar).items():
+                for posting, times in add_days(days, of_bar, bar).items():
                     key = _intern((night, int(posting.account), posting.catalogue, posting.product, posting.rate, bar))
                     lines[key] = replace(lines.get(key, SalesTotal()))
                     lines[key].credit(posting, times)
             for number, total in sum_receipts(of_night).cashiers.items():
                 cashiers[night, number] = cashiers.get((night, number), CashierTotal()) + total
-        return replace(self, hours=hours, lines=lines, minutes=self._minutes_plus(nights, hours), cashiers=cashiers)
+        minutes = self._minutes_plus(nights, hours)
+        return replace(self, hours=hours, lines=lines, minutes=minutes, cashiers=cashiers, days=days)
 
     def _minutes_plus(
         self, nights: Mapping[int, Sequence[JournalRecord]], hours: Collection[tuple[int, int, str]]
@@ -135,14 +137,14 @@ class _Totals:
         hours = [(key, _AMOUNTS(one), dict(one.by_method)) for key, one in self.hours.items()]
         lines = [(key, one.quantity, one.gross_minor, one.net_minor) for key, one in self.lines.items()]
         cashiers = [(key, *astuple(one)) for key, one in self.cashiers.items()]
-        tables = hours, lines, list(self.minutes.items()), cashiers, self.shifts
+        tables = hours, lines, list(self.minutes.items()), cashiers, self.shifts, list(self.days.items())
         fields = self.basis, self.last_seq, self.is_extensible, self.seen, self.signed_in, tables
         return zlib.compress(cbor2.dumps(fields), level=0)  # For its checksum.
 
     @classmethod
     def decode(cls, data: bytes) -> _Totals:
         basis, last_seq, is_extensible, seen, signed_in, tables = cbor2.loads(zlib.decompress(data))
-        hour_rows, line_rows, minute_rows, cashier_rows, shift_rows = tables
+        hour_rows, line_rows, minute_rows, cashier_rows, shift_rows, day_rows = tables
         hours: dict[Any, Takings] = {}
         for key, amounts, by_method in hour_rows:
             hours[tuple(key)] = takings = Takings(**dict(zip(SUMMED_FIELDS, amounts, strict=True)))
@@ -151,7 +153,13 @@ class _Totals:
         minutes: dict[Any, int] = {tuple(key): minor for key, minor in minute_rows}
         cashiers: dict[Any, CashierTotal] = {tuple(key): CashierTotal(*total) for key, *total in cashier_rows}
         shifts = [ShiftSummary(*row) for row in shift_rows]
-        return cls(basis, last_seq, is_extensible, seen, hours, lines, minutes, cashiers, shifts, signed_in)
+        days = {
+            SalesDay(*key): tuple(
+                Posting(SalesAccount(row[0]), row[1], PaymentMethod(row[2]), *row[3:]) for row in rows
+            )
+            for key, rows in day_rows
+        }
+        return cls(basis, last_seq, is_extensible, seen, hours, lines, minutes, cashiers, shifts, signed_in, days)
 
 
 @lru_cache(maxsize=4096)
@@ -296,6 +304,7 @@ class TakingsIndex:
         report = TakingsReport(bars=self._bars)
         lines = defaultdict[tuple[int, bytes, int, int | None], SalesTotal](SalesTotal)
         for register, totals in self._registers.values():
+            report.days[register.serial] = {key: one for key, one in totals.days.items() if night in (None, key.night)}
             for (number, start_ms, bar), takings in totals.hours.items():
                 if night in (None, number):
                     report.add_hour(register, start_ms, bar, takings)

@@ -37,7 +37,7 @@ from mesh.payments.views.night.report import DeviceState
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.shifts import journal_entries
 from mesh.payments.views.night.stale_adjustments import is_stale_correction
-from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
+from mesh.payments.views.night.wristbands import TapReader, WristbandFindings, examine_wristbands
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.sales.log_order import money_logs_by_id
 from mesh.payments.views.sales.sale_reader import read_sale
@@ -102,14 +102,18 @@ class BarNightReader:
     """Reads the registers of a device, a ledger or an archive. `day_of` formats Unix milliseconds as a local date."""
 
     def __init__(
-        self, holdings: Holdings, day_of: Callable[[int], str], on_progress: Callable[[int, int], None] | None = None
+        self,
+        holdings: Holdings,
+        day_of: Callable[[int], str],
+        on_progress: Callable[[int, int], None] | None = None,
+        wristbands: WristbandFindings | None = None,
     ) -> None:
         self.holdings, self._day_of, self._on_progress = holdings, day_of, on_progress
         self.nights = find_nights(holdings.views)
         self.registers = [device for device in holdings.views.devices.all() if device.roles & SELLING]
         self.labels = register_labels(self.registers)
         taps = TapReader(holdings)
-        wristbands = examine_wristbands(holdings, taps)
+        wristbands = wristbands or examine_wristbands(holdings, taps)
         self._unposted = wristbands.unposted
         missing = find_missing_on_wristbands(holdings, taps, wristbands.with_gaps)
         before_reissues = find_missing_before_reissues(holdings, taps, wristbands.replaced)

@@ -19,7 +19,7 @@ from mesh.payments.views.night.adjustments import NightAdjustment
 from mesh.payments.views.sales.journal import Journal, post_shifts
 from mesh.payments.views.sales.postings import SalesAccount
 from mesh.payments.views.sales.takings import Takings
-from mesh.payments.views.sales.totals import SalesTotal, tally
+from mesh.payments.views.sales.totals import SalesTotal, Tally, tally
 
 
 class Item(StrEnum):
@@ -108,10 +108,14 @@ def compute_figures(entries: Iterable[Fields], adjustments: Sequence[AppliedAdju
 
     No other night is needed, which may be another trader's: the wristband account always equals the posted taps.
     """
-    journal, takings = Journal(deduplicate=True), Takings()
+    journal = Journal(deduplicate=True)
     postings = tally(record for shift in post_shifts(entries, journal) for record in shift)
-    totals = defaultdict[tuple[Item, int | None, PaymentMethod], SalesTotal](SalesTotal)
-    for posting, times in (postings + tally(journal.unposted())).items():
+    return group_postings(postings + tally(journal.unposted()), adjustments)
+
+
+def group_postings(postings: Tally, adjustments: Sequence[AppliedAdjustment] = ()) -> Figures:
+    totals, takings = defaultdict[tuple[Item, int | None, PaymentMethod], SalesTotal](SalesTotal), Takings()
+    for posting, times in postings.items():
         takings.add(posting, times)
         # The ticket shop took the money for a ticket's credit, so the trader does not owe it.
         if (item := _ITEMS.get(posting.account)) is not None and posting.method is not PaymentMethod.TICKET:

@@ -96,7 +96,7 @@ class EventMoney:
         stored += adjusted_takings(holdings, self._adjustments)
         self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
         shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
-        self._shifts = adjust_drawers(shifts, self._adjustments, nights, holdings.views.money_rules())
+        self.shifts = adjust_drawers(shifts, self._adjustments, nights, holdings.views.money_rules())
         self._losses = list_losses(holdings, self.wristbands.losses)
         self._other_unposted_minor = self._untrusted_top_ups_minor = 0
         if holdings.views.money_rules() >= RULES_ADJUSTMENTS:
@@ -108,7 +108,7 @@ class EventMoney:
         """Return the amounts for a night. With `night_only`, the sales and top-ups of other nights are left out."""
         holdings, wording, wristbands, event = self._holdings, self._wording, self.wristbands, self._amounts
         amounts = _restrict(event, self._index, number) if night_only else event
-        drawers = drawers_of_night(self._shifts, number)
+        drawers = drawers_of_night(self.shifts, number)
         closed = {  # A close can arrive before the count that preceded it.
             str(part.device.serial)
             for part in self._nights[number - 1].devices

@@ -60,6 +60,8 @@ class JournalRecord(NamedTuple):
     """The float, cash movement or count. Its amount includes the supplement's excess."""
     night: int = 0
     """The number of the entry's night, if the journal can look it up. A receipt has the night of its first tap."""
+    is_detached: bool = False
+    """True for a receipt whose tap is missing, or in an earlier shift or night."""
 
 
 _Unmatched = tuple[SalesAccount, int, int, int, int, int, int]
@@ -180,11 +182,14 @@ class Journal:
         night = self._night
         if night and taps and (first_tap := self._unmatched.get(taps[0][0])) is not None:
             night = first_tap[-1]  # A restart may have come between the tap and its receipt.
+        is_detached = night != self._night
         for tap_id, amount_minor in taps:
+            is_detached |= tap_id not in self._unmatched
             if excess_minor := amount_minor - self._withdraw_tap(tap_id, time_ms):
                 earlier_minor = self._unposted.get(tap_id, (0,))[0]
                 self._unposted[tap_id] = earlier_minor + excess_minor, self._shift, cashier, time_ms, night
-        return (JournalRecord(self._shift, cashier, time_ms, postings, number, total_minor, is_refund, None, night),)
+        receipt = postings, number, total_minor, is_refund
+        return (JournalRecord(self._shift, cashier, time_ms, *receipt, None, night, is_detached),)
 
     def _post_card_refund(self, refund: CardRefund, time_ms: int) -> tuple[JournalRecord, ...]:
         if (key := refund.void + bytes([refund.is_due])) in self._seen:

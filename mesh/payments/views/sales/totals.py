@@ -7,10 +7,10 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, groupby
 from operator import attrgetter
-from typing import Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 from mesh.payments.views.sales.journal import JournalRecord
-from mesh.payments.views.sales.postings import LINE_KINDS, Posting
+from mesh.payments.views.sales.postings import LINE_KINDS, Posting, Postings
 
 Tally: TypeAlias = Mapping[Posting, int]
 """The number of times that each posting occurs."""
@@ -73,6 +73,17 @@ def sum_lines(postings: Tally, key: Callable[[Posting], _Key]) -> dict[_Key, Sal
         if posting.account in LINE_KINDS:
             totals[key(posting)].credit(posting, times)
     return dict(totals)
+
+
+def merge_postings(postings: Tally) -> Postings:
+    """Return one posting for each account, payment method and VAT rate, without products or quantities."""
+    totals, key = defaultdict[Any, SalesTotal](SalesTotal), attrgetter("account", "method", "rate", "is_tender")
+    for posting, times in postings.items():
+        totals[key(posting)].credit(posting, times)
+    return tuple(
+        Posting(account, -total.gross_minor, method, 0, total.net_minor and -total.net_minor, rate, is_tender=is_tender)
+        for (account, method, rate, is_tender), total in totals.items()
+    )
 
 
 def vat_by_rate(postings: Iterable[Posting] | Tally) -> dict[int | None, SalesTotal]:
