@@ -1,4 +1,4 @@
-"""Managers' adjustments, as docs/spec/adjustments.md defines them. Part of the independent audit (`run.py`)."""
+"""Managers' adjustments, as docs/spec/money.md defines them. Part of the independent audit (`run.py`)."""
 
 from __future__ import annotations
 

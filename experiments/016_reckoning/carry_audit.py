@@ -1,4 +1,4 @@
-"""Balances that follow a replaced wristband, as docs/spec/cases.md defines them. Part of the audit (`run.py`)."""
+"""Balances that follow a replaced wristband, as docs/spec/money.md defines them. Part of the audit (`run.py`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Wristband histories and disputes under accounting rules version 4, implemented from docs/spec/disputes.md."""
+"""Wristband histories and disputes under accounting rules version 4, implemented from docs/spec/money.md."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ BLANK = bytes(16)
 
 
 class Reimbursement(NamedTuple):
-    """A till's reimbursement of a clone's purchases (tap.md)."""
+    """A till's reimbursement of a clone's purchases (money.md)."""
 
     wristband: bytes
     consumed: bytes
@@ -23,7 +23,7 @@ class Reimbursement(NamedTuple):
 
 
 class Decision(NamedTuple):
-    """A manager's decision (cases.md) or ruling (disputes.md)."""
+    """A manager's decision or ruling (cases.md)."""
 
     wristband: bytes
     consumed: bytes

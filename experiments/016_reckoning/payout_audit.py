@@ -1,4 +1,4 @@
-"""Bank payouts and donations, as docs/spec/payouts.md defines them. Part of the independent audit (`run.py`)."""
+"""Bank payouts and donations, as docs/spec/money.md defines them. Part of the independent audit (`run.py`)."""
 
 from __future__ import annotations
 

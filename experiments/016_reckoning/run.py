@@ -8,10 +8,8 @@ one hexadecimal entry per line, as printed by `tapmesh log show --raw`. Entries 
 duplicated; only their signatures are trusted. Without an archive, pass --rules=N if `tapmesh venue show` reports an
 older version of the money rules. Amounts are in the currency's minor unit.
 
-The rules are in docs/spec/: entry.md, revocation.md, evidence.md, tap.md, card.md, cases.md and settlement.md. Start
-reading at `audit`. `signed_logs.py` verifies the entries. `history_audit.py` implements disputes.md,
-`payout_audit.py` payouts.md, `adjustment_audit.py` adjustments.md, `sales_audit.py` sales.md, and
-`ticket_audit.py` tickets.md.
+The rules are in docs/spec/money.md, earlier-rules.md and sales.md, and the pages that they refer to. Start reading at
+`audit`. `signed_logs.py` verifies the entries, and each `*_audit.py` implements the part that it is named for.
 """
 
 from __future__ import annotations
@@ -111,7 +109,7 @@ class Ledger:
     double_spends: dict[tuple[bytes, bytes], list[Tap]] = field(default_factory=dict)
     """The taps that consumed a record, by (wristband, record hash prefix)."""
     forks: dict[tuple[bytes, bytes], list[Tap]] = field(default_factory=dict)
-    """The same, including links (disputes.md). A link is represented by the stored tap whose id it has."""
+    """The same, including links (money.md). A link is represented by the stored tap whose id it has."""
     claimed: set[tuple[bytes, bytes]] = field(default_factory=set)
     """The records at which a claim can make a case without a double spend."""
     payouts: list[payout_audit.Payout] = field(default_factory=list)

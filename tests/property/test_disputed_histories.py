@@ -1,4 +1,4 @@
-"""Devices, the ledger, the backends and the independent audit agree on disputed histories (docs/spec/disputes.md)."""
+"""Devices, the ledger, the backends and the independent audit agree on disputed histories (docs/spec/money.md)."""
 
 from collections import Counter, defaultdict
 from contextlib import closing

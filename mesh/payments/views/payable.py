@@ -1,4 +1,4 @@
-"""How much of an account a bank payout may pay now, and why it is held back (docs/spec/payouts.md)."""
+"""How much of an account a bank payout may pay now, and why it is held back (docs/spec/money.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decide which of a wristband's adjustments are in effect (accounting rules version 5, docs/spec/adjustments.md).
+"""Decide which of a wristband's adjustments are in effect (accounting rules version 5, docs/spec/money.md).
 
 * Among those with one reason and subject, the highest number wins, then the smallest entry id. Two offices therefore
   post one gap once.

@@ -1,4 +1,4 @@
-"""Carry a replaced wristband's balance over to its replacement (accounting rules version 6, docs/spec/cases.md).
+"""Carry a replaced wristband's balance over to its replacement (accounting rules version 6, docs/spec/money.md).
 
 A reissue moves the balance that its till knew of. Whatever the old account gains or loses later follows the guest:
 

@@ -1,4 +1,4 @@
-"""The state of bank payouts and donations (docs/spec/payouts.md). Devices and the ledger share this module.
+"""The state of bank payouts and donations (docs/spec/money.md). Devices and the ledger share this module.
 
 A payout debits the account, and consumes no wristband record. Its state depends only on the set of entries:
 

@@ -1,4 +1,4 @@
-"""What a replaced wristband's overdraft means for its replacements (accounting rules version 5, docs/spec/cases.md).
+"""What a replaced wristband's overdraft means for its replacements (accounting rules version 5, docs/spec/money.md).
 
 A till moves the balance that it knows of. Purchases, payouts and rival reissues that it did not know of overdraw the
 old account. Purchases from before the replacement are probably the guest's own, so their amount is held back until a

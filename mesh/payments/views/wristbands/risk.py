@@ -1,4 +1,4 @@
-"""The amounts *at risk* and *lost*, which every report takes from here (docs/spec/night.md).
+"""The amounts *at risk* and *lost*, which every report takes from here (docs/spec/money.md).
 
 * *Lost* is what the venue has paid for and no guest has: reimbursements and overdrafts.
 * *At risk* is the most that deciding the open cases can add to that.
