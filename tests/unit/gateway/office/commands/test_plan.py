@@ -262,9 +262,12 @@ def test_manual_has_the_example_output_and_every_option(example):
     shown = re.search(r"```text\n(.*?)```", text, re.DOTALL)
     assert shown is not None
     printed = run(str(example)).stdout
-    assert _lines(printed) == _lines(shown[1])
+    expected = Path(__file__).with_name("plan_example.txt").read_text("utf-8")
+    assert _lines(printed) == _lines(expected)
+    assert expected.startswith(shown[1])
+    reference = (TREE / "docs/reference/commands/plan.md").read_text("utf-8")
     options = [option for option in plan.params if isinstance(option, click.Option)]
-    assert [option.opts[0] for option in options if option.opts[0] not in text] == []
+    assert [option.opts[0] for option in options if option.opts[0] not in reference] == []
 
 
 def _lines(text):

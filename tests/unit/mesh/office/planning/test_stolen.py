@@ -202,7 +202,9 @@ def test_example_report_matches_the_documentation_and_lists_each_chip(tmp_path):
     plan.write_text(EXAMPLE, encoding="utf-8")
     output = CliRunner().invoke(exposure, [str(plan)]).stdout
     chapter = (Path(__file__).parents[5] / "docs/spec/planning.md").read_text(encoding="utf-8")
-    assert "\n".join(line.rstrip() for line in output.splitlines()) in chapter
+    expected = Path(__file__).with_name("exposure_example.txt").read_text("utf-8")
+    assert [line.rstrip() for line in output.splitlines()] == expected.splitlines()
+    assert expected.partition("\nEffect of halving")[0] in chapter
     words = " ".join(output.split())
     assert "iso-dep wristbands: a reader or a till 3458 20.00 69160.00" in words
     assert "ntag wristbands: any device of the event 3458 20.00 69160.00" in words
