@@ -27,10 +27,6 @@ _LOAD_ERRORS: Final = (ImportError, AttributeError, SyntaxError)
 _REINSTALL: Final = "The other commands still work; reinstall tapmesh with its dependencies to repair this one."
 
 
-class CommandUnavailable(LocalError):
-    """A subcommand is installed but cannot be loaded."""
-
-
 class LazyGroup(click.Group):
     """A click group that loads its commands from entry points. `found` overrides the installed ones, by name."""
 
@@ -106,7 +102,7 @@ def _disable_summary_truncation(command: click.Command) -> None:
 
 def _placeholder_command(name: str, problem: str, remedy: str) -> click.Command:
     def fail(**_ignored: object) -> None:
-        raise CommandUnavailable(f"'tapmesh {name}' {problem}. Nothing was changed. {remedy}")
+        raise LocalError(f"'tapmesh {name}' {problem}. Nothing was changed. {remedy}")
 
     arguments = click.Argument(["anything"], nargs=-1, type=click.UNPROCESSED)
     settings = {"ignore_unknown_options": True, "help_option_names": []}

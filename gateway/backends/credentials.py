@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from gateway.backends.secret import BadSecret, read_signing_keys
+from gateway.backends.secret import read_signing_keys
 from gateway.upstreams.webhook_auth import WebhookAuth
+from mesh.errors import LocalError
 from mesh.shell.system.files import read_secret_lines
 
 _HEADER: Final = re.compile(r"([A-Za-z0-9_-]+):\s*([ -~]+)")
@@ -47,13 +48,13 @@ def read_credentials(auth: WebhookAuth, directory: Path) -> Credentials:
 def _read_line(path: Path, what: str) -> str:
     lines = read_secret_lines(path, meaning=f"the webhook's {what}")
     if len(lines) != 1:
-        raise BadSecret(f"{path} must contain the webhook's {what} on one line, but has {len(lines)} lines")
+        raise LocalError(f"{path} must contain the webhook's {what} on one line, but has {len(lines)} lines")
     return lines[0]
 
 
 def _read_token(path: Path) -> str:
     if not (match := _TOKEN.fullmatch(_read_line(path, "token"))):
-        raise BadSecret(f"{path} has an invalid token: it must be printable ASCII without spaces")
+        raise LocalError(f"{path} has an invalid token: it must be printable ASCII without spaces")
     return match[1]
 
 
@@ -61,8 +62,8 @@ def _read_headers(path: Path) -> dict[str, str]:
     headers = {}
     for number, line in enumerate(read_secret_lines(path, meaning="the webhook's headers"), 1):
         if not (match := _HEADER.fullmatch(line)):
-            raise BadSecret(f"header {number} in {path} is invalid: write 'Name: value' in printable ASCII")
+            raise LocalError(f"header {number} in {path} is invalid: write 'Name: value' in printable ASCII")
         if _RESERVED.fullmatch(match[1].lower()):
-            raise BadSecret(f"{path} must not contain the header {match[1]}, which tapmesh sets itself")
+            raise LocalError(f"{path} must not contain the header {match[1]}, which tapmesh sets itself")
         headers[match[1].lower()] = match[2]
     return headers

@@ -24,10 +24,6 @@ _SECRET_BYTES: Final = 32
 _BYTES_ALLOWED: Final = range(24, 65)
 
 
-class BadSecret(LocalError):
-    """The secret file is empty or has an invalid line."""
-
-
 def read_secrets(directory: Path) -> list[bytes]:
     """Return the device's secrets, generating one if the file does not exist."""
     path = directory / SECRET_FILE
@@ -41,7 +37,7 @@ def read_signing_keys(path: Path) -> list[bytes]:
     """Return the secrets in an existing file."""
     lines = " ".join(read_secret_lines(path, meaning="the secret for backends")).split()
     if not lines:
-        raise BadSecret(f"{path} is empty: add a secret (whsec_...). Or delete {SECRET_FILE} to generate a new one")
+        raise LocalError(f"{path} is empty: add a secret (whsec_...). Or delete {SECRET_FILE} to generate a new one")
     return [_parse_secret(line, path) for line in lines]
 
 
@@ -61,7 +57,7 @@ def _parse_secret(line: str, path: Path) -> bytes:
     except ValueError:
         secret = b""
     if not line.startswith(_PREFIX) or len(secret) not in _BYTES_ALLOWED:
-        raise BadSecret(
+        raise LocalError(
             f"{path} has an invalid secret: each line must be {_PREFIX} and 24 to 64 bytes in base64. Webhook "
             f"delivery is paused until this is fixed; taps stay queued"
         )

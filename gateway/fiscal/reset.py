@@ -29,10 +29,6 @@ from mesh.payments.entries.sale import SaleBody
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 
-class NoSuchRegister(LocalError):
-    """The named register has no active system."""
-
-
 @dataclass(frozen=True, slots=True)
 class ResetResult:
     """The register's new system, and the sales that the accountant must declare."""
@@ -82,7 +78,7 @@ def _active_system(outbox: FiscalOutbox, register: str) -> FiscalSystem:
     active = {system.register: system for system in outbox.systems() if not system.is_decommissioned}
     if register not in active:
         names = ", ".join(active) or "none"
-        raise NoSuchRegister(f"{register!r} has no system. Registers with one: {names}. Nothing was changed")
+        raise LocalError(f"{register!r} has no system. Registers with one: {names}. Nothing was changed")
     return active[register]
 
 

@@ -22,10 +22,6 @@ SETTINGS_VERSION: Final = 1
 _KEY_BYTES: Final = 32
 
 
-class BadPageSettings(LocalError):
-    """The settings cannot be made or read."""
-
-
 @dataclass(frozen=True, slots=True)
 class Organiser:
     """What the page says about the event, besides the venue configuration. Empty values are left out."""
@@ -39,11 +35,11 @@ class Organiser:
 
     def __post_init__(self) -> None:
         if self.legal_url and not (self.legal_url.startswith("https://") and urlsplit(self.legal_url).netloc):
-            raise BadPageSettings("the address of the privacy notice must begin with https://")
+            raise LocalError("the address of the privacy notice must begin with https://")
         try:
             self.zone()
         except (ZoneInfoNotFoundError, ValueError, OSError) as error:
-            raise BadPageSettings(f"unknown time zone {self.time_zone!r}: use a name like Europe/Berlin") from error
+            raise LocalError(f"unknown time zone {self.time_zone!r}: use a name like Europe/Berlin") from error
 
     def zone(self) -> ZoneInfo | None:
         return ZoneInfo(self.time_zone) if self.time_zone else None
@@ -92,7 +88,7 @@ def read_page_settings(path: Path) -> PageSettings:
             return PageSettings(root, keys[0], keys[1], keys[2], organiser)
     except (ValueError, KeyError, TypeError, RecursionError, PeerError):
         pass
-    raise BadPageSettings(
+    raise LocalError(
         f"{path} is not a settings file for this version of the guest page. Create one at the office with "
         "'tapmesh guest-page settings'"
     )

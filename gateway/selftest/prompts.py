@@ -81,10 +81,6 @@ class OperatorAction:
         return {"do": self.kind, "product": self.product, "way": self.method.name.lower()}
 
 
-class OperatorInputClosed(LocalError):
-    """Standard input was closed while a reply was expected."""
-
-
 class OperatorInput:
     """A line reader for standard input, with timeouts."""
 
@@ -98,7 +94,7 @@ class OperatorInput:
                 return None
             data = os.read(STANDARD_INPUT, _READ_BYTES)
             if not data:
-                raise OperatorInputClosed("standard input has ended: run this command in a terminal")
+                raise LocalError("standard input has ended: run this command in a terminal")
             self._lines += self._decoder.feed(data)
         return self._lines.popleft().lower()
 

@@ -18,15 +18,11 @@ ORDER_PREFIX: Final = "selftest-"
 _TIMEOUT_S: Final = 10.0
 
 
-class ShopUnavailable(LocalError):
-    """The settlement service's shop API is unreachable or rejected the request."""
-
-
 class ShopClient:
     """Places and cancels orders at the settlement service on this machine."""
 
     def __init__(self, directory: Path, port: int) -> None:
-        """Check the connection without side effects, or raise :class:`ShopUnavailable`."""
+        """Check the connection without side effects, or raise `LocalError`."""
         self._port, self._secret = port, ""
         self._unavailable_message = (
             f"cannot reach the settlement service's shop API on port {port}, so the last unit cannot be sold online. "
@@ -34,19 +30,19 @@ class ShopClient:
             "running. If it uses another port, pass --shop PORT"
         )
         if not (directory / SECRET_FILE).exists():
-            raise ShopUnavailable(self._unavailable_message)
+            raise LocalError(self._unavailable_message)
         self._secret = read_shop_secrets(directory)[0].decode("ascii", "replace")
         if (
             self._request("GET", f"{ORDER_PREFIX}0")[0] != HTTPStatus.METHOD_NOT_ALLOWED
         ):  # 405 proves that the secret is valid.
-            raise ShopUnavailable(self._unavailable_message)
+            raise LocalError(self._unavailable_message)
 
     def place_order(self, bar: str, product: str, number: int) -> tuple[str, bool]:
         """Order `number` units. Return the order id, and True if they were in stock."""
         order = f"{ORDER_PREFIX}{secrets.token_hex(4)}"
         status, reply = self._request("PUT", order, {"bar": bar, "product": product, "number": number})
         if status not in {HTTPStatus.OK, HTTPStatus.CONFLICT}:
-            raise ShopUnavailable(f"the online shop's order was rejected: {reply.get('error')}. The stock is unchanged")
+            raise LocalError(f"the online shop's order was rejected: {reply.get('error')}. The stock is unchanged")
         return order, status == HTTPStatus.OK
 
     def cancel_order(self, order: str) -> None:
@@ -61,4 +57,4 @@ class ShopClient:
                 reply = json.loads(response.read())
                 return response.status, reply if isinstance(reply, dict) else {}
         except (OSError, HTTPException, ValueError) as error:
-            raise ShopUnavailable(self._unavailable_message) from error
+            raise LocalError(self._unavailable_message) from error

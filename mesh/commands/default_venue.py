@@ -11,10 +11,6 @@ from mesh.office.location import is_venue, last_venue, nearby_venues
 from mesh.payments.service.settings import VENUE_VARIABLE
 
 
-class NoVenue(LocalError):
-    """No event directory was given, and none is the obvious one."""
-
-
 def default_venue() -> Path:
     """Return the event that is the current directory or directly in it, or else the one last used, and say which."""
     nearby, last = nearby_venues(), last_venue()
@@ -25,7 +21,7 @@ def default_venue() -> Path:
             cause = f"there are several events here ({', '.join(path.name for path in nearby)})"
         else:
             cause = "there is no event here" + ("" if last is None else f", and {last} no longer contains one")
-        raise NoVenue(
+        raise LocalError(
             f"{cause}. Run this at the office, and pass the event directory with --venue or {VENUE_VARIABLE}. Nothing "
             "was changed"
         )

@@ -19,10 +19,6 @@ _Command = TypeVar("_Command", bound=Callable[..., Any])
 _HOME_AND_CLEAR: Final = "\x1b[H\x1b[J"
 
 
-class NoDirectory(LocalError):
-    """The device directory was not given, does not exist or is inaccessible."""
-
-
 def raise_if_damaged(problems: Sequence[str]) -> None:
     """End a command that has shown what it could read."""
     if problems:
@@ -49,18 +45,18 @@ def inspection_options(*, refresh: str, unit: str = "") -> Callable[[_Command], 
 
 
 def resolve_device_directory(argument: Path | None, option: Path | None) -> Path:
-    """Return the directory given as DIR or with `--dir`, or raise :class:`NoDirectory`."""
+    """Return the directory given as DIR or with `--dir`, or raise `LocalError`."""
     directory = argument or option
     if directory is None:
-        raise NoDirectory("no device directory was given: pass DIR or --dir DIR; nothing was changed")
+        raise LocalError("no device directory was given: pass DIR or --dir DIR; nothing was changed")
     try:
         exists = directory.is_dir()
     except PermissionError as error:
-        raise NoDirectory(
+        raise LocalError(
             f"{directory} belongs to another user: run this command as that user; nothing was changed"
         ) from error
     if not exists:
-        raise NoDirectory(
+        raise LocalError(
             f"directory {directory} does not exist; nothing was changed. Pass the device directory, as in 'tapmesh "
             "reader run --dir'"
         )

@@ -16,12 +16,12 @@ from mesh.commands.progress import progress_bar
 from mesh.core.certificate import VenueRoot, parse_venue_root
 from mesh.core.chain import Genesis, parse_genesis, split_batch
 from mesh.core.entry import Entry, decode_entry
-from mesh.errors import PeerError, StorageError
+from mesh.errors import LocalError, PeerError, StorageError
 from mesh.payments.entries.definition import DisplayValue
 from mesh.payments.entries.table import entry_fields, kind_name
 from mesh.payments.formatting.labels import format_time
 from mesh.payments.storage.stored_state import StoredState
-from mesh.payments.storage.stores import NotFoundInStore, Stores, read_surviving, require_store
+from mesh.payments.storage.stores import Stores, read_surviving, require_store
 from mesh.payments.storage.verify import Blame, StoreFinding, VerificationReport, verify_store
 from mesh.replication.trust import LogTrust
 from mesh.shell.identity.keys import read_certificate
@@ -154,9 +154,9 @@ def _list_logs(stores: Stores, prefix: str = "") -> Iterator[_ListedLog]:
 def _find_log(stores: Stores, prefix: str) -> _ListedLog:
     found = list(_list_logs(stores, prefix.lower()))
     if not found:
-        raise NotFoundInStore(f"no log id begins with {prefix!r}; 'tapmesh log ls' lists them")
+        raise LocalError(f"no log id begins with {prefix!r}; 'tapmesh log ls' lists them")
     if len(names := {listed.stored.log_id.hex() for listed in found}) > 1:
-        raise NotFoundInStore(f"several logs begin with {prefix!r}: {', '.join(sorted(names))}; give more digits")
+        raise LocalError(f"several logs begin with {prefix!r}: {', '.join(sorted(names))}; give more digits")
     return found[0]
 
 
@@ -227,14 +227,6 @@ def _format_value(value: DisplayValue) -> str:
     return value if isinstance(value, str) else json.dumps(value)
 
 
-class InvalidEntriesFound(PeerError):
-    """The files are intact, but a device signed entries that break the rules."""
-
-
-class CorruptFileFound(StorageError):
-    """A database file is damaged or was altered after its entries were accepted."""
-
-
 def _finding_line(finding: StoreFinding) -> str:
     log = "" if finding.log_id is None else f", log {finding.log_id.hex()}"
     author = "" if finding.device is None else f" of {finding.device!r}"
@@ -272,12 +264,12 @@ def _raise_for_findings(report: VerificationReport) -> None:
     if report.unchecked:
         summary += f", {report.unchecked} entries could not be checked because the start of their log is damaged"
     if any(finding.blame is Blame.FILE for finding in report.findings):
-        raise CorruptFileFound(
+        raise StorageError(
             f"{summary}; at least one is file corruption. Nothing was changed. Keep a copy of the files. 'tapmesh "
             "device set-aside' quarantines replica.db, and the device then syncs again from its peers. Never remove "
             "own.db: it may be the only copy of this device's sales"
         )
-    raise InvalidEntriesFound(
+    raise PeerError(
         f"{summary}; the file is intact. Entries that break the rules are ignored or untrusted, and all others are "
         "valid. Take the named devices out of service"
     )

@@ -44,14 +44,6 @@ from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import write_new_file
 
 
-class ZReportMismatch(PeerError):
-    """The totals that a register signed at closing differ from the sum of its entries."""
-
-
-class NoSuchZReport(LocalError):
-    """The register signed no report with this number."""
-
-
 @click.command()
 @source_options
 @click.option("--of", "name", help="Show only this register [default: all, or on a register only itself].")
@@ -129,7 +121,7 @@ def _raise_if_inconsistent(logs: RegisterJournals) -> None:
             if any(journal.missing for journal, _ in mismatches)
             else "Keep the register's directory, and compare its printed Z report with this one"
         )
-        raise ZReportMismatch(
+        raise PeerError(
             f"{names}: the stored sales do not match the totals that the register signed at closing. {advice}"
         )
 
@@ -144,7 +136,7 @@ def _report_sections(logs: RegisterJournals, scope: Scope, number: int | None) -
         if not journals:
             names = {journal.register.name for journal in logs.journals}
             subject = f" of {names.pop()}" if len(names) == 1 else ""
-            raise NoSuchZReport(f"Z report {number}{subject} was not found. Leave out --z to list the Z reports")
+            raise LocalError(f"Z report {number}{subject} was not found. Leave out --z to list the Z reports")
     labels = register_labels([journal.register for journal in logs.journals])
     period = "" if scope.night is None else f", {scope.title}"
     for journal in journals:

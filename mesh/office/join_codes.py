@@ -42,14 +42,6 @@ WELCOME_FILE: Final = "welcome.pem"
 SHEETS_DIRECTORY: Final = "sheets"
 
 
-class NoCode(Refusal):
-    """There is no open code for that name."""
-
-
-class TooManySheets(LocalError):
-    """The event has reached `JOIN_SHEETS_MAX`."""
-
-
 @dataclass(frozen=True, slots=True)
 class InvitationResult:
     """The result for one listed device. `code` is None if it has already joined or has a valid code."""
@@ -121,7 +113,7 @@ class JoinOffice:
         self._write_sheet([join.JoinSheetLine(assignment, None, None)])
 
     def withdraw(self, name: str, now_s: float) -> None:
-        """Void the unused code for a name, or raise :class:`NoCode`."""
+        """Void the unused code for a name, or raise `Refusal`."""
         for record in self.lines():
             if (
                 record.place.name == name
@@ -130,7 +122,7 @@ class JoinOffice:
                 self._write_sheet([join.JoinSheetLine(record.place, None, None)])
                 return
         hint = option("; 'tapmesh venue codes' lists them")
-        raise NoCode(f"there is no unused code for {name!r}", hint, ". Nothing was changed")
+        raise Refusal(f"there is no unused code for {name!r}", hint, ". Nothing was changed")
 
     def void_codes(self, name: str) -> None:
         """Void every code for a name. A used code would otherwise become valid again when the name is released."""
@@ -204,7 +196,7 @@ def _sheet_paths(authority: Authority) -> list[Path]:
 def _next_sheet_number(authority: Authority) -> int:
     number = max((int(path.stem) for path in _sheet_paths(authority)), default=0) + 1
     if number > JOIN_SHEETS_MAX:
-        raise TooManySheets(
+        raise LocalError(
             f"this event has reached the limit of {JOIN_SHEETS_MAX} join code sheets; no codes were created"
         )
     return number

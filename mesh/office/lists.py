@@ -293,10 +293,6 @@ async def record_delivery(venue: Path, quantities: Mapping[tuple[str, int], int]
 # -- Vouchers ----------------------------------------------------------------------------------------------------------
 
 
-class NoVoucherKey(LocalError):
-    """The venue has no shared key with which registers could verify vouchers."""
-
-
 @dataclass(frozen=True, slots=True)
 class VoucherBatch:
     numbers: tuple[str, ...]
@@ -310,7 +306,7 @@ async def make_vouchers(venue: Path, count: int, face_value: str) -> VoucherBatc
         document = device.venue.document()
         key = None if document is None else device.views.card_mac_key(document)
     if document is None or key is None:
-        raise NoVoucherKey(
+        raise LocalError(
             "this event predates voucher support, so its registers have no voucher key; no file was written. See "
             "'tapmesh venue edit --allow-ntag', which creates the key"
         )

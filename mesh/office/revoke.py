@@ -56,14 +56,6 @@ class AmbiguousDeviceName(LocalError):
     """Several devices match the name; nothing was signed."""
 
 
-class CutoffExcludesPayouts(Refusal):
-    """The cutoff would invalidate bank payouts that the bank may have paid; nothing was signed."""
-
-
-class RevocationNumbersExhausted(LocalError):
-    """No further statement can be made about a device; nothing was signed."""
-
-
 @dataclass(frozen=True, slots=True)
 class DeviceRecord:
     """What the office knows of a device."""
@@ -192,9 +184,9 @@ async def _preview(
 
 
 def require_payouts_covered(preview: RevocationPreview) -> None:
-    """Raise :class:`CutoffExcludesPayouts` if the cutoff would put released bank payouts in doubt."""
+    """Raise `Refusal` if the cutoff would put released bank payouts in doubt."""
     if preview.doubted_runs:
-        raise CutoffExcludesPayouts(
+        raise Refusal(
             f"this cutoff excludes exported bank payouts (run {', '.join(map(short_id, preview.doubted_runs))}), "
             "which the bank may have paid; nothing was signed. Choose a later cutoff",
             option(", such as --cut held"),
@@ -315,7 +307,7 @@ def _sign(authority: Authority, serial: int, last: int, cutoff: Cutoff) -> Revoc
     if was_copied(authority.directory / ROOT_KEY_FILE):
         number += 1 + secrets.randbelow(_GAP_MAX)
     if number > REVOCATION_NUMBER_MAX:
-        raise RevocationNumbersExhausted(
+        raise LocalError(
             "this device's revocation has been changed too many times; its current revocation stays in effect"
         )
     body = sign_revocation(authority.key.sign, serial=serial, number=number, cut=cutoff)

@@ -15,10 +15,6 @@ from mesh.payments.views.config.settings import SETTINGS
 from mesh.remedies import Caution
 
 
-class BadSellerDetails(LocalError):
-    """A seller detail contradicts another, or fiscal mode."""
-
-
 def seller_changes(typed: Mapping[str, str | None], currency: Currency, config: VenueConfig | None) -> dict[str, Any]:
     """Return the normalised fields that change, or raise `LocalError`. A new event has no `config` yet."""
     current = {field: getattr(config, field, None) or "" for field in SELLER_OPTIONS}
@@ -26,7 +22,7 @@ def seller_changes(typed: Mapping[str, str | None], currency: Currency, config: 
     new = current | {field: _normalise(field, SETTINGS[field].parse(currency, text)) for field, text in given.items()}
     siret, vat_number = new["siret"], new["vat_number"]
     if siret and _is_french(vat_number) and siret[:SIREN_DIGITS] != vat_number[-SIREN_DIGITS:]:
-        raise BadSellerDetails(
+        raise LocalError(
             f"SIRET {siret} and VAT number {vat_number} belong to different companies: the first nine digits of one "
             "must be the last nine of the other. Nothing was changed"
         )
@@ -38,7 +34,7 @@ def require_fiscal_vat_number(config: VenueConfig, fiscal: str | None, seller: M
     is_fiscal = config.fiscal is not None if fiscal is None else fiscal != NO_FISCAL
     vat_number = seller.get("vat_number", config.vat_number)
     if is_fiscal and vat_number and not _is_french(vat_number):
-        raise BadSellerDetails(
+        raise LocalError(
             f"fiscal mode requires a French VAT number (FR, 2 characters and the 9-digit SIREN), not {vat_number}. "
             "Nothing was changed. Change the VAT number too, or leave fiscal mode off"
         )

@@ -26,10 +26,6 @@ from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from mesh.shell.identity.authority import Authority
 
 
-class BadSignOff(LocalError):
-    """The device, the night or the reason is unsuitable; nothing was changed."""
-
-
 @dataclass(frozen=True, slots=True)
 class SignedOff:
     device: DeviceCertificate
@@ -64,7 +60,7 @@ class _ManagerLogs:
 
 def check_reason(reason: str) -> None:
     if len(reason) > REASON_CHARS_MAX or not reason.isprintable():
-        raise BadSignOff(f"the reason must be one line of at most {REASON_CHARS_MAX} characters; nothing was changed")
+        raise LocalError(f"the reason must be one line of at most {REASON_CHARS_MAX} characters; nothing was changed")
 
 
 async def sign_off(
@@ -74,7 +70,7 @@ async def sign_off(
     night: int | None = None,
     reason: str = "",
 ) -> list[SignedOff]:
-    """Close or write off selling devices, all or none. Raises :class:`BadSignOff`.
+    """Close or write off selling devices, all or none. Raises `LocalError`.
 
     Without `night`, each decision is for the first night that waits for its device, or else the current one.
     `SignOffType.LOST` takes no night.
@@ -83,7 +79,7 @@ async def sign_off(
     check_reason(reason)
     _require_trusted(manager)
     if other := next((device for device in devices if not device.roles & SELLING), None):
-        raise BadSignOff(
+        raise LocalError(
             f"{other.name} is not a reader or till, so it is not needed to complete a night; nothing was changed"
         )
     nights = find_nights(views)
@@ -129,7 +125,7 @@ async def record_retirements(manager: Device, authority: Authority) -> None:
 
 
 async def end_event(manager: Device, night: int | None = None) -> EventEnd:
-    """Make a night the last, by default the current one, in place of any other. Raises :class:`BadSignOff`."""
+    """Make a night the last, by default the current one, in place of any other. Raises `LocalError`."""
     _require_trusted(manager)
     views = manager.views
     nights = find_nights(views)
@@ -137,7 +133,7 @@ async def end_event(manager: Device, night: int | None = None) -> EventEnd:
     night = night or current
     _require_begun(night, max(current, opened_night(views)))
     if archived := [one.number for one in nights[night:] if one.is_ended and not one.is_corrections]:
-        raise BadSignOff(
+        raise LocalError(
             f"night {archived[-1]} is archived, so the event cannot end with night {night}; nothing was changed"
         )
     is_new = await _commit(manager, _end_marks(views, night))
@@ -145,11 +141,11 @@ async def end_event(manager: Device, night: int | None = None) -> EventEnd:
 
 
 async def resume_event(manager: Device, night: int | None = None) -> EventEnd:
-    """Withdraw the end of the event, which must be `night` if that is given. Raises :class:`BadSignOff`."""
+    """Withdraw the end of the event, which must be `night` if that is given. Raises `LocalError`."""
     _require_trusted(manager)
     last = manager.views.closes.last_night()
     if last is not None and night not in {None, last}:
-        raise BadSignOff(f"the event ended with night {last}, not with night {night}; nothing was changed")
+        raise LocalError(f"the event ended with night {last}, not with night {night}; nothing was changed")
     return EventEnd(None, await _commit(manager, _end_marks(manager.views, None)))
 
 
@@ -173,14 +169,14 @@ def _corrections(nights: Sequence[Night]) -> tuple[DeviceCertificate, ...]:
 
 def _require_begun(night: int, newest: int) -> None:
     if night > newest:
-        raise BadSignOff(
+        raise LocalError(
             f"night {night} has not begun: the latest night known to this office is night {newest}. Nothing was changed"
         )
 
 
 def _require_trusted(manager: Device) -> None:
     if manager.certificate.serial in manager.trust.revocations:
-        raise BadSignOff(f"{manager.certificate.name} is revoked, so its decision would have no effect")
+        raise LocalError(f"{manager.certificate.name} is revoked, so its decision would have no effect")
 
 
 async def _commit(manager: Device, entries: Iterable[tuple[Kind, bytes]]) -> bool:

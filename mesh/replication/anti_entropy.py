@@ -58,10 +58,6 @@ gateway's acknowledgements, which a peer of an earlier release would send before
 """
 
 
-class TooManyAdvertisedLogs(PeerError):
-    """The peer advertised more logs than a venue can have."""
-
-
 @dataclass(slots=True)
 class _Response:
     """The response to the frames of one step that have arrived so far."""
@@ -276,7 +272,7 @@ class AntiEntropy:
         self._backlog.on_advertised(link.peer.serial, log_id, head)
         logs_max = LOGS_MAX if link.peer.quota is None else CHAINED_LOGS_MAX
         if len(link.has) > logs_max + len(self._frontier.logs):
-            raise TooManyAdvertisedLogs(f"the peer advertises more than {logs_max} logs")
+            raise PeerError(f"the peer advertises more than {logs_max} logs")
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,13 +10,14 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Operation
+from mesh.errors import LocalError
 from reader.chips.iso_dep import INS_READ_BINARY, INS_UPDATE_BINARY, SELECT_NDEF, SELECT_TYPE_4, STATUS_OK
 from reader.chips.link import ChipLink
 from reader.chips.ntag21x import WRITE
 from reader.chips.ntag424_layout import NATIVE_CLASS, Native
 from reader.hardware_test.event import KEYS, TERMS
 from reader.hardware_test.report import Step
-from reader.hardware_test.sample import NoWristband, Sample, StepFailed, Tear, key_generation
+from reader.hardware_test.sample import Sample, StepFailed, Tear, key_generation
 from reader.hardware_test.till import Till, open_till
 from reader.tap.events import Balance, Green, Red
 from reader.wristbands.authorisation import DeclineReason
@@ -109,7 +110,7 @@ class Scenario:
                 if was_removed:
                     break
             else:
-                raise NoWristband("the wristband was not pulled away")
+                raise LocalError("the wristband was not pulled away")
             step.detail = "during a write" if till.torn_writes > torn_before else "between two writes"
             if till.keeps_field and till.needed_field_reset:
                 step.detail += "; found only after a field reset: if that happens again, set keep_field = false"

@@ -10,11 +10,12 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import Operation
+from mesh.errors import LocalError
 from reader.chips.line import POLLS_PER_FIELD
 from reader.chips.link import open_driver
 from reader.chips.profile import ChipProfile, DetectedChip, NoReaderDevice
 from reader.hardware_test.event import NAME, ThrowawayJournal, ThrowawayVenue, open_throwaway_till
-from reader.hardware_test.sample import ATTEMPTS_MAX, POLL_S, WAIT_S, NoWristband, Sample, StepFailed
+from reader.hardware_test.sample import ATTEMPTS_MAX, POLL_S, WAIT_S, Sample, StepFailed
 from reader.program.tap_loop import MISSES_TO_BE_GONE, TapLoop, no_card_terminal
 from reader.tap.commands import Barrier, Command, NewOrder
 from reader.tap.events import Amber, Balance, Green, Red, Screen, TapNotice
@@ -56,7 +57,7 @@ class Till:
     def _take_outcome(self) -> Green | Red | Balance:
         self._is_tapping = False
         if self._outcome is None:
-            raise NoWristband("the wristband was not put back in time")
+            raise LocalError("the wristband was not put back in time")
         if isinstance(self._outcome, Exception):
             raise self._outcome
         return self._outcome

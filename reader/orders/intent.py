@@ -46,10 +46,6 @@ INTENT_VERSION: Final = 1
 _UNREADABLE: Final = "an unfinished tap in this device's store cannot be read: stop using this device"
 
 
-class BadIntent(StorageError):
-    """A stored intent cannot be decoded. The store is damaged and the process must stop."""
-
-
 @dataclass(frozen=True, slots=True)
 class Basket:
     """An amount that waits for a wristband. Its tap id is assigned once and never used for another basket."""
@@ -336,7 +332,7 @@ NO_SALES: Final = SalesState()
 
 
 def decode_open_intents(stored: Iterable[bytes]) -> list[OpenIntent]:
-    """Decode stored intents, oldest first. Raise :class:`BadIntent` or a codec error."""
+    """Decode stored intents, oldest first. Raise `StorageError` or a codec error."""
     return sorted(map(_decode_open_intent, stored), key=lambda opened: opened.sequence)
 
 
@@ -345,11 +341,11 @@ def _decode_open_intent(data: bytes) -> OpenIntent:
         case [int(sequence), bool(committed), bytes(intent), *paid] if paid in ([], [True]):
             return OpenIntent(decode_intent(intent), committed, sequence, bool(paid))
         case _:
-            raise BadIntent(_UNREADABLE)
+            raise StorageError(_UNREADABLE)
 
 
 def decode_intent(data: bytes) -> Intent:
-    """Invert :meth:`Intent.encode`. Raise :class:`BadIntent` or a codec error."""
+    """Invert :meth:`Intent.encode`. Raise `StorageError` or a codec error."""
     match decode_array(data, bytes_max=INTENT_BYTES_MAX):
         case [
             int(version),
@@ -367,13 +363,13 @@ def decode_intent(data: bytes) -> Intent:
                 Operation(operation) if 0 <= operation <= max(Operation) else None, optional
             )
         case _:
-            raise BadIntent(_UNREADABLE)
+            raise StorageError(_UNREADABLE)
     sizes = (len(tap_id), len(card), len(document))
     has_record_sizes = len(written) in {SIGNED_RECORD_BYTES, MAC_RECORD_BYTES} and len(witness) in {0, len(written)}
     if sizes != (TAP_ID_BYTES, 8, 32) or not has_record_sizes:
-        raise BadIntent("an unfinished tap in this device's store has fields of the wrong size")
+        raise StorageError("an unfinished tap in this device's store has fields of the wrong size")
     if not 0 <= operation <= max(Operation) or not 0 <= amount <= AMOUNT_MINOR_MAX or slot not in {0, 1}:
-        raise BadIntent("an unfinished tap in this device's store has fields out of range")
+        raise StorageError("an unfinished tap in this device's store has fields out of range")
     return Intent(tap_id, card, Operation(operation), amount, witness, written, slot, document, *details)
 
 
@@ -398,7 +394,7 @@ def _decode_optional_fields(
         case [b"", None, bytes(supplement), bytes(adjustment)] if operation in WITHOUT_RECEIPT:
             return b"", None, decode_supplement(supplement), decode_adjustment(adjustment)
         case _:
-            raise BadIntent("an unfinished tap in this device's store has invalid optional fields")
+            raise StorageError("an unfinished tap in this device's store has invalid optional fields")
 
 
 def new_basket(

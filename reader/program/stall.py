@@ -62,24 +62,16 @@ network = false
 """
 
 
-class NoStall(LocalError):
-    """There is no stall in the directory; nothing was changed."""
-
-
-class StallNotCreated(LocalError):
-    """The name or location is unusable; nothing was left on disk."""
-
-
 class StallInUse(LocalError):
     """Another process is running or creating this stall."""
 
 
 def is_stall(directory: Path) -> bool:
-    """Return True for a stall and False for a missing path. Raises :class:`NoStall` for anything else."""
+    """Return True for a stall and False for a missing path. Raises `LocalError` for anything else."""
     if (directory / OFFICE / AUTHORITY_DIRECTORY).exists() and (directory / CERTIFICATE_FILE).exists():
         return True
     if directory.exists() or directory.is_symlink():
-        raise NoStall(
+        raise LocalError(
             f"{directory} already exists and is not a stall; nothing was changed. A new stall needs a directory that "
             "does not exist yet"
         )
@@ -88,13 +80,13 @@ def is_stall(directory: Path) -> bool:
 
 def require_stall(directory: Path) -> None:
     if not is_stall(directory):
-        raise NoStall(f"there is no stall in {directory}: check the path. Nothing was changed")
+        raise LocalError(f"there is no stall in {directory}: check the path. Nothing was changed")
 
 
 def check_new_stall(directory: Path, name: str) -> None:
     """Raise `LocalError` if a stall with this name cannot be created in `directory`."""
     if (problem := check_device_name(name)) is not None:
-        raise StallNotCreated(f"invalid stall name {name!r}: {problem}. Nothing was created")
+        raise LocalError(f"invalid stall name {name!r}: {problem}. Nothing was created")
     require_creatable(directory)
 
 
@@ -127,7 +119,7 @@ def _staging_directory(directory: Path) -> Iterator[Path]:
             staging.mkdir(mode=0o700, exist_ok=True)
             is_ours = stack.enter_context(try_locking(staging))
         except OSError as error:
-            raise StallNotCreated(f"cannot create {directory}: {error.strerror}. Nothing was changed") from error
+            raise LocalError(f"cannot create {directory}: {error.strerror}. Nothing was changed") from error
         if not is_ours:
             raise StallInUse(f"another program is creating {directory}; nothing was changed")
         try:

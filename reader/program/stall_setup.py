@@ -20,19 +20,7 @@ from mesh.payments.formats.cash_rounding import NO_ROUNDING, default_increment, 
 from mesh.payments.formats.currencies import known_currency
 from mesh.payments.formats.currency import Currency
 from mesh.shell.identity.keys import load_identity
-from reader.program.stall import (
-    OFFICE,
-    NoStall,
-    change_cash_rounding,
-    change_prices,
-    change_seller,
-    check_new_stall,
-    make_stall,
-)
-
-
-class StallMismatch(LocalError):
-    """The given name or currency differs from the existing stall's; nothing was changed."""
+from reader.program.stall import OFFICE, change_cash_rounding, change_prices, change_seller, check_new_stall, make_stall
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +37,7 @@ class StallSetup:
 
 def create_stall(directory: Path, setup: StallSetup, default_currency: str, dialogue: ImportDialogue) -> None:
     if setup.name is None:
-        raise NoStall(
+        raise LocalError(
             f"there is no stall in {directory} yet. To create one, give its name: tapmesh stall open {directory} "
             "--name 'Crêpes Marie'. Nothing was created"
         )
@@ -82,7 +70,7 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
     """Check the name and currency against an existing stall, and update the prices and rounding that were given."""
     name = load_identity(directory).certificate.name
     if setup.name is not None and plain_name(setup.name) != name:
-        raise StallMismatch(
+        raise LocalError(
             f"the stall in {directory} is called {name!r} and cannot be renamed; nothing was changed. Use "
             "another directory for a new stall"
         )
@@ -92,7 +80,7 @@ def update_stall(directory: Path, setup: StallSetup, dialogue: ImportDialogue) -
     office = trio.run(partial(load_office, directory / OFFICE, read_only=dialogue.dry_run))
     currency = office.config.currency
     if setup.currency is not None and known_currency(setup.currency) != currency:
-        raise StallMismatch(
+        raise LocalError(
             f"{name} sells in {currency.code}, which cannot be changed; nothing was changed. For another "
             "currency, create a new stall in another directory"
         )

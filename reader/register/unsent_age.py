@@ -28,10 +28,6 @@ GROUP_MS: Final = 300_000
 _VERSION: Final = 1
 
 
-class BadUnsentSales(PeerError):
-    """The saved state cannot be decoded."""
-
-
 @dataclass(frozen=True, slots=True)
 class ClockReading:
     boot_id: str
@@ -142,7 +138,7 @@ def decode_unsent_sales(data: bytes) -> UnsentSales:
             clock = ClockReading(boot_id, uptime_ms, wall_ms)
             return UnsentSales(clock, receipt, counted, started, shutdown, off, deque(map(_group, groups)))
         case _:
-            raise BadUnsentSales("the ages of unsent sales cannot be read")
+            raise PeerError("the ages of unsent sales cannot be read")
 
 
 def _group(value: Value) -> SaleGroup:
@@ -150,4 +146,4 @@ def _group(value: Value) -> SaleGroup:
         case [int(receipt), int(counted_ms), int(off_ms)]:
             return SaleGroup(receipt, counted_ms, off_ms)
         case _:
-            raise BadUnsentSales("a group of unsent sales cannot be read")
+            raise PeerError("a group of unsent sales cannot be read")

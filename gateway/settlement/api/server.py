@@ -31,20 +31,16 @@ _DESCRIPTORS_WANTED: Final = 16_384
 _CLOSE_S: Final = 2.0
 
 
-class WrongRole(LocalError):
-    """The device's certificate lacks the settlement role."""
-
-
 class AddressTaken(LocalError):
     """The listening address cannot be bound."""
 
 
 def require_settlement(identity: Identity) -> None:
-    """Raise :class:`WrongRole` unless this device may sign acknowledgements."""
+    """Raise `LocalError` unless this device may sign acknowledgements."""
     certificate = identity.certificate
     if Role.SETTLEMENT not in certificate.roles:
         roles = ", ".join(sorted(role.value for role in certificate.roles)) or "none"
-        raise WrongRole(
+        raise LocalError(
             f"{certificate.name!r} is not enrolled as settlement (its roles: {roles}), so devices would reject its "
             f"acknowledgements. Nothing was started: enrol a device with --role settlement and use its directory"
         )

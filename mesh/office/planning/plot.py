@@ -26,10 +26,6 @@ _STEPS: Final = 240
 _TICKS_S: Final = (0.1, 1, 10, 60, 300, 900, 1800, 3600, 7200, 14400, 28800, 86400, 345600)
 
 
-class CannotPlot(LocalError):
-    """The plot file cannot be written."""
-
-
 @dataclass(frozen=True, slots=True)
 class Curve:
     """The distribution of the sorted `delays_s`. `letter` and `colour` style it in the terminal, `stroke` in SVG."""
@@ -74,11 +70,11 @@ def terminal_plot(analysis: PlanAnalysis, columns: int, *, colours: bool) -> str
 
 
 def require_plot_file(path: Path) -> None:
-    """Validate the `--plot` path before the simulation starts, or raise :class:`CannotPlot`."""
+    """Validate the `--plot` path before the simulation starts, or raise `LocalError`."""
     if path.suffix != SUFFIX:
-        raise CannotPlot(f"{path} should end in {SUFFIX}: plots are SVG files. Nothing was done")
+        raise LocalError(f"{path} should end in {SUFFIX}: plots are SVG files. Nothing was done")
     if not path.resolve().parent.is_dir():
-        raise CannotPlot(f"{path} cannot be written: there is no directory {path.resolve().parent}. Nothing was done")
+        raise LocalError(f"{path} cannot be written: there is no directory {path.resolve().parent}. Nothing was done")
 
 
 def save_plot(analysis: PlanAnalysis, path: Path) -> None:
@@ -87,13 +83,13 @@ def save_plot(analysis: PlanAnalysis, path: Path) -> None:
 
 
 def write_svg(chart: Any, path: Path) -> None:
-    """Write a leather chart, or raise :class:`CannotPlot`."""
+    """Write a leather chart, or raise `LocalError`."""
     svg: str = chart.to_svg(width=960, height=540)
     try:
         # leather hard-codes a font that only macOS has.
         path.write_text(svg.replace('font-family="Monaco"', 'font-family="sans-serif"'), encoding="utf-8")
     except OSError as error:
-        raise CannotPlot(f"{path} cannot be written: {error.strerror}") from error
+        raise LocalError(f"{path} cannot be written: {error.strerror}") from error
 
 
 def _chart(analysis: PlanAnalysis) -> Any:

@@ -17,21 +17,17 @@ from mesh.payments.entries.fields import is_bytes_of
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
 
-class BadAbortedCredit(PeerError):
-    """Malformed ABORTED_CREDIT entry body."""
-
-
 def encode_aborted_credit(card: bytes) -> bytes:
     return encode([card])
 
 
 def decode_aborted_credit(body: bytes) -> bytes:
-    """Return the wristband id in an ABORTED_CREDIT body, or raise :class:`BadAbortedCredit` or another `PeerError`."""
+    """Return the wristband id in an ABORTED_CREDIT body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [card] if is_bytes_of(card, WRISTBAND_ID_BYTES):
             return card
         case _:
-            raise BadAbortedCredit("an ABORTED_CREDIT body must be [card]")
+            raise PeerError("an ABORTED_CREDIT body must be [card]")
 
 
 ABORTED_CREDIT: Final = EntryDefinition(

@@ -23,10 +23,6 @@ from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
 
 
-class BadAdjustment(PeerError):
-    """Malformed ADJUSTMENT entry body."""
-
-
 class CreditReason(IntEnum):
     """The reason for a credit without a receipt. The names appear in typed orders and in JSON, in lower case."""
 
@@ -55,7 +51,7 @@ class Adjustment:
 
 
 def decode_adjustment(body: bytes) -> Adjustment:
-    """Decode and validate an ADJUSTMENT body, or raise :class:`BadAdjustment` or another `PeerError`."""
+    """Decode and validate an ADJUSTMENT body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [bytes(top_up), corrected, reason] if (
             len(top_up) in {0, TAP_ID_BYTES}
@@ -64,7 +60,7 @@ def decode_adjustment(body: bytes) -> Adjustment:
         ):
             return Adjustment(top_up, corrected, reason)
         case _:
-            raise BadAdjustment("an ADJUSTMENT body must be [top_up(0 or 16), corrected_minor, reason]")
+            raise PeerError("an ADJUSTMENT body must be [top_up(0 or 16), corrected_minor, reason]")
 
 
 def _show(adjustment: Adjustment) -> dict[str, DisplayValue]:

@@ -34,10 +34,6 @@ TERMS_BYTES_MAX: Final = 2048
 PAYOUT_KINDS: Final = (Kind.BANK_PAYOUT, Kind.PAYOUT_RELEASE, Kind.PAYOUT_REVERSAL, Kind.PAYOUT_CORRECTION)
 
 
-class BadBankPayout(PeerError):
-    """Malformed body of one of `PAYOUT_KINDS`."""
-
-
 class PayoutMethod(IntEnum):
     TRANSFER = 0
     """A SEPA credit transfer."""
@@ -132,7 +128,7 @@ def split_release(
 
 
 def decode_bank_payout(body: bytes) -> BankPayout:
-    """Decode and validate a BANK_PAYOUT body, or raise :class:`BadBankPayout` or another `PeerError`."""
+    """Decode and validate a BANK_PAYOUT body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [run, claim, card, amount, method, payee, [*earlier]] if (
             is_bytes_of(run, ID_BYTES)
@@ -146,11 +142,11 @@ def decode_bank_payout(body: bytes) -> BankPayout:
         ):
             return BankPayout(run, claim, card, amount, PayoutMethod(method), payee, ids)
         case _:
-            raise BadBankPayout("a BANK_PAYOUT body must be [run, claim, card, amount_minor, method, payee, earlier]")
+            raise PeerError("a BANK_PAYOUT body must be [run, claim, card, amount_minor, method, payee, earlier]")
 
 
 def decode_payout_release(body: bytes) -> PayoutRelease:
-    """Decode and validate a PAYOUT_RELEASE body, or raise :class:`BadBankPayout` or another `PeerError`."""
+    """Decode and validate a PAYOUT_RELEASE body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [run, created_ms, bytes(terms), digest, count, [*payouts]] if (
             is_bytes_of(run, ID_BYTES)
@@ -162,7 +158,7 @@ def decode_payout_release(body: bytes) -> PayoutRelease:
         ):
             return PayoutRelease(run, created_ms, terms, digest, count, tuple(map(_decode_ref, payouts)))
         case _:
-            raise BadBankPayout("a PAYOUT_RELEASE body must be [run, created_ms, terms, digest, count, payouts]")
+            raise PeerError("a PAYOUT_RELEASE body must be [run, created_ms, terms, digest, count, payouts]")
 
 
 def _decode_ref(value: object) -> PayoutRef:
@@ -170,11 +166,11 @@ def _decode_ref(value: object) -> PayoutRef:
         case [card, payout_id] if is_bytes_of(card, WRISTBAND_ID_BYTES) and is_bytes_of(payout_id, ID_BYTES):
             return PayoutRef(card, payout_id)
         case _:
-            raise BadBankPayout("a released payout must be [card, payout id]")
+            raise PeerError("a released payout must be [card, payout id]")
 
 
 def decode_payout_reversal(body: bytes) -> PayoutReversal:
-    """Decode and validate a PAYOUT_REVERSAL body, or raise :class:`BadBankPayout` or another `PeerError`."""
+    """Decode and validate a PAYOUT_REVERSAL body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [card, payout_id, reason] if (
             is_bytes_of(card, WRISTBAND_ID_BYTES)
@@ -183,11 +179,11 @@ def decode_payout_reversal(body: bytes) -> PayoutReversal:
         ):
             return PayoutReversal(card, payout_id, ReversalReason(reason))
         case _:
-            raise BadBankPayout("a PAYOUT_REVERSAL body must be [card, payout id, reason]")
+            raise PeerError("a PAYOUT_REVERSAL body must be [card, payout id, reason]")
 
 
 def decode_payout_correction(body: bytes) -> PayoutCorrection:
-    """Decode and validate a PAYOUT_CORRECTION body, or raise :class:`BadBankPayout` or another `PeerError`."""
+    """Decode and validate a PAYOUT_CORRECTION body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [card, payout_id, number, reason] if (
             is_bytes_of(card, WRISTBAND_ID_BYTES)
@@ -197,7 +193,7 @@ def decode_payout_correction(body: bytes) -> PayoutCorrection:
         ):
             return PayoutCorrection(card, payout_id, number, None if reason is None else ReversalReason(reason))
         case _:
-            raise BadBankPayout("a PAYOUT_CORRECTION body must be [card, payout id, number, reason]")
+            raise PeerError("a PAYOUT_CORRECTION body must be [card, payout id, number, reason]")
 
 
 def decode_payout_body(kind: int, body: bytes) -> PayoutBody:

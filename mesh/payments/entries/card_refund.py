@@ -23,10 +23,6 @@ from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
 
 
-class BadCardRefund(PeerError):
-    """Malformed CARD_REFUND entry body."""
-
-
 class RefundState(IntEnum):
     DUE = 0
     REFUNDED = 1
@@ -53,7 +49,7 @@ class CardRefund:
 
 
 def decode_card_refund(body: bytes) -> CardRefund:
-    """Decode and validate a CARD_REFUND body, or raise :class:`BadCardRefund` or another `PeerError`."""
+    """Decode and validate a CARD_REFUND body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [bytes(void), state, amount, cashier, bytes(reference)] if (
             len(void) == TAP_ID_BYTES
@@ -63,7 +59,7 @@ def decode_card_refund(body: bytes) -> CardRefund:
         ):
             return CardRefund(void, RefundState(state), amount, cashier, reference)
         case _:
-            raise BadCardRefund("a CARD_REFUND body must be [void(16), state, amount_minor, cashier, reference]")
+            raise PeerError("a CARD_REFUND body must be [void(16), state, amount_minor, cashier, reference]")
 
 
 CARD_REFUND: Final = EntryDefinition(Kind.CARD_REFUND, Lane.MONEY, decode_card_refund, writers=SELLING)

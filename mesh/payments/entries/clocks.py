@@ -27,10 +27,6 @@ LEDGER: Final = b""
 OFFSET_S_MAX: Final = TIME_MS_MAX // 1000
 
 
-class BadClocks(PeerError):
-    """Malformed CLOCKS entry body."""
-
-
 class ClockOffset(NamedTuple):
     party: bytes
     """A device's key id, a phone's id, or `LEDGER`."""
@@ -45,10 +41,10 @@ def encode_clocks(offsets: Iterable[ClockOffset]) -> bytes:
 
 
 def decode_clocks(body: bytes) -> tuple[ClockOffset, ...]:
-    """Decode and validate a CLOCKS body, or raise :class:`BadClocks` or another `PeerError`."""
+    """Decode and validate a CLOCKS body, or raise `PeerError`."""
     readings = decode_array(body, bytes_max=HEARTBEAT_BYTES_MAX)
     if len(readings) > CLOCK_READINGS_MAX:
-        raise BadClocks(f"a CLOCKS body has at most {CLOCK_READINGS_MAX} readings")
+        raise PeerError(f"a CLOCKS body has at most {CLOCK_READINGS_MAX} readings")
     return tuple(map(_parse_reading, readings))
 
 
@@ -61,7 +57,7 @@ def _parse_reading(value: Value) -> ClockOffset:
         ):
             return ClockOffset(party, offset_s, age_s)
         case _:
-            raise BadClocks("a reading must be [party(0, 4 or 8), offset, age]")
+            raise PeerError("a reading must be [party(0, 4 or 8), offset, age]")
 
 
 def _show(offsets: tuple[ClockOffset, ...]) -> dict[str, DisplayValue]:

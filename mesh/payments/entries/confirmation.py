@@ -27,10 +27,6 @@ Confirmation: TypeAlias = Mapping[bytes, Collection[int]]
 """The ids of updates, by the key id of the device that has them."""
 
 
-class BadConfirmation(PeerError):
-    """Malformed CONFIRMATION entry body."""
-
-
 def pack_ids(ids: Iterable[int]) -> bytes:
     return b"".join(update_id.to_bytes(UPDATE_ID_BYTES) for update_id in sorted(ids))
 
@@ -44,12 +40,12 @@ def encode_confirmation(confirmation: Confirmation) -> bytes:
 
 
 def decode_confirmation(body: bytes) -> Confirmation:
-    """Decode and validate a CONFIRMATION body, or raise :class:`BadConfirmation` or another `PeerError`."""
+    """Decode and validate a CONFIRMATION body, or raise `PeerError`."""
     rows = [_parse_row(row) for row in decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX)]
     if not 1 <= len(rows) <= CONFIRMATION_DEVICES_MAX:
-        raise BadConfirmation(f"a CONFIRMATION body must name 1 to {CONFIRMATION_DEVICES_MAX} devices")
+        raise PeerError(f"a CONFIRMATION body must name 1 to {CONFIRMATION_DEVICES_MAX} devices")
     if any(after <= before for (before, _), (after, _) in pairwise(rows)):
-        raise BadConfirmation("key ids must be unique and in ascending order")
+        raise PeerError("key ids must be unique and in ascending order")
     return dict(rows)
 
 
@@ -58,9 +54,9 @@ def _parse_row(row: Value) -> tuple[bytes, tuple[int, ...]]:
         case [bytes(device), bytes(packed)] if len(device) == KEY_ID_BYTES and len(packed) % UPDATE_ID_BYTES == 0:
             ids = unpack_ids(packed)
         case _:
-            raise BadConfirmation("a row must be [key id(4), update ids(8 each)]")
+            raise PeerError("a row must be [key id(4), update ids(8 each)]")
     if not 1 <= len(ids) <= CONFIRMATION_UPDATES_MAX or any(after <= before for before, after in pairwise(ids)):
-        raise BadConfirmation(f"a row must have 1 to {CONFIRMATION_UPDATES_MAX} unique update ids in ascending order")
+        raise PeerError(f"a row must have 1 to {CONFIRMATION_UPDATES_MAX} unique update ids in ascending order")
     return device, ids
 
 

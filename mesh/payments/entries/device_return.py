@@ -17,10 +17,6 @@ from mesh.payments.entries.definition import MANAGERS, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 
-class BadDeviceReturn(PeerError):
-    """Malformed DEVICE_RETURN entry body."""
-
-
 @dataclass(frozen=True, slots=True)
 class DeviceReturn:
     serial: int
@@ -33,12 +29,12 @@ class DeviceReturn:
 
 
 def decode_device_return(body: bytes) -> DeviceReturn:
-    """Decode and validate a DEVICE_RETURN body, or raise :class:`BadDeviceReturn` or another `PeerError`."""
+    """Decode and validate a DEVICE_RETURN body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [serial, number, bool(is_back)] if is_encoded_serial(serial) and is_int_in(number, 1, UINT32_MAX):
             return DeviceReturn(int.from_bytes(serial, "big"), number, is_back)
         case _:
-            raise BadDeviceReturn("a DEVICE_RETURN body must be [serial, number, is_back]")
+            raise PeerError("a DEVICE_RETURN body must be [serial, number, is_back]")
 
 
 DEVICE_RETURN: Final[EntryDefinition[DeviceReturn]] = EntryDefinition(

@@ -24,10 +24,6 @@ from mesh.payments.entries.sale import NONCE_BYTES
 from mesh.payments.entries.staff import NO_CASHIER
 
 
-class BadGiveaway(PeerError):
-    """Malformed GIVEAWAY entry body."""
-
-
 class GiveawayReason(IntEnum):
     """The numbers are stored, and the names appear in JSON. Each `CreditReason` and `DiscountReason` has a namesake."""
 
@@ -69,7 +65,7 @@ class Giveaway:
 
 
 def decode_giveaway(body: bytes) -> Giveaway:
-    """Decode and validate a GIVEAWAY body, or raise :class:`BadGiveaway` or another `PeerError`."""
+    """Decode and validate a GIVEAWAY body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [bytes(reference), cashier, supervisor, list(pairs)] if (
             len(reference) in {0, NONCE_BYTES}
@@ -80,7 +76,7 @@ def decode_giveaway(body: bytes) -> Giveaway:
         ):
             return Giveaway(amounts, cashier, supervisor, reference)
         case _:
-            raise BadGiveaway("a GIVEAWAY body must be [reference, cashier, supervisor, amounts by ascending reason]")
+            raise PeerError("a GIVEAWAY body must be [reference, cashier, supervisor, amounts by ascending reason]")
 
 
 def _parse_amount(pair: Value) -> tuple[GiveawayReason, int]:
@@ -88,7 +84,7 @@ def _parse_amount(pair: Value) -> tuple[GiveawayReason, int]:
         case [reason, minor] if is_int_in(reason, 0, max(GiveawayReason)) and is_int_in(minor, 1, TOTAL_MINOR_MAX):
             return GiveawayReason(reason), minor
         case _:
-            raise BadGiveaway("an amount of a GIVEAWAY must be [reason, amount_minor]")
+            raise PeerError("an amount of a GIVEAWAY must be [reason, amount_minor]")
 
 
 def _show(giveaway: Giveaway) -> dict[str, DisplayValue]:

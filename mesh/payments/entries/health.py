@@ -30,10 +30,6 @@ from mesh.payments.entries.definition import EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 
-class BadHealth(PeerError):
-    """Malformed HEALTH entry body."""
-
-
 class FaultCode(StrEnum):
     """The faults that this release knows. The specification gives the meaning of their amounts and details."""
 
@@ -86,14 +82,14 @@ def _is_text(text: str) -> bool:
 
 
 def decode_health(body: bytes) -> Health:
-    """Decode and validate a HEALTH body, or raise :class:`BadHealth` or another `PeerError`."""
+    """Decode and validate a HEALTH body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [revision, str(directory), list(faults)] if (
             is_int_in(revision, 0, UINT32_MAX) and _is_text(directory) and len(faults) <= HEALTH_FAULTS_MAX
         ):
             return Health(revision, directory, tuple(map(_parse_fault, faults)))
         case _:
-            raise BadHealth(f"a HEALTH body must be [revision, directory, at most {HEALTH_FAULTS_MAX} faults]")
+            raise PeerError(f"a HEALTH body must be [revision, directory, at most {HEALTH_FAULTS_MAX} faults]")
 
 
 def _parse_fault(value: Value) -> Fault:
@@ -103,7 +99,7 @@ def _parse_fault(value: Value) -> Fault:
         ):
             return Fault(code, amount, detail)
         case _:
-            raise BadHealth("a fault must be [code, amount, detail]")
+            raise PeerError("a fault must be [code, amount, detail]")
 
 
 HEALTH: Final = EntryDefinition(Kind.HEALTH, Lane.TELEMETRY, decode_health)

@@ -35,10 +35,6 @@ from mesh.payments.entries.wristband_record import KEY_ID_BYTES
 _SKEW_S_MAX: Final = TIME_MS_MAX // 1000
 
 
-class BadHeartbeat(PeerError):
-    """Malformed HEARTBEAT entry body."""
-
-
 class ContactType(IntEnum):
     LEFT = 0
     """A link was closed on purpose, by either end."""
@@ -88,18 +84,18 @@ class Heartbeat:
 
 
 def decode_heartbeat(body: bytes) -> Heartbeat:
-    """Decode and validate a HEARTBEAT body, or raise :class:`BadHeartbeat` or another `PeerError`."""
+    """Decode and validate a HEARTBEAT body, or raise `PeerError`."""
     match decode_array(body, bytes_max=HEARTBEAT_BYTES_MAX):
         case [next_s, skew_s, str(zone), list(links), list(contacts), uplink]:
             pass
         case _:
-            raise BadHeartbeat("a HEARTBEAT body must be [next, skew, zone, links, contacts, uplink]")
+            raise PeerError("a HEARTBEAT body must be [next, skew, zone, links, contacts, uplink]")
     if not is_int_in(next_s, 1, HEARTBEAT_INTERVAL_S_MAX) or not is_int_in(skew_s, -_SKEW_S_MAX, _SKEW_S_MAX):
-        raise BadHeartbeat("a heartbeat's interval or clock skew is out of range")
+        raise PeerError("a heartbeat's interval or clock skew is out of range")
     if len(zone) > ZONE_CHARS_MAX or not zone.isprintable():
-        raise BadHeartbeat(f"a zone must have at most {ZONE_CHARS_MAX} printable characters")
+        raise PeerError(f"a zone must have at most {ZONE_CHARS_MAX} printable characters")
     if len(links) > LINKS_MAX or len(contacts) > HEARTBEAT_CONTACTS_MAX:
-        raise BadHeartbeat(f"a heartbeat lists at most {LINKS_MAX} links and {HEARTBEAT_CONTACTS_MAX} contacts")
+        raise PeerError(f"a heartbeat lists at most {LINKS_MAX} links and {HEARTBEAT_CONTACTS_MAX} contacts")
     return Heartbeat(
         next_s,
         zone,
@@ -115,7 +111,7 @@ def _parse_link(value: Value) -> PeerLink:
         case [peer, lag] if is_bytes_of(peer, KEY_ID_BYTES) and is_int_in(lag, 0, UINT32_MAX):
             return PeerLink(peer, lag)
         case _:
-            raise BadHeartbeat("a link must be [key id(4), lag]")
+            raise PeerError("a link must be [key id(4), lag]")
 
 
 def _parse_contact(value: Value) -> PastContact:
@@ -127,7 +123,7 @@ def _parse_contact(value: Value) -> PastContact:
         ):
             return PastContact(ContactType(number), party, age_s)
         case _:
-            raise BadHeartbeat("a contact must be [type, key id(4) or phone(8), age]")
+            raise PeerError("a contact must be [type, key id(4) or phone(8), age]")
 
 
 def _parse_uplink(value: Value) -> UplinkState | None:
@@ -139,7 +135,7 @@ def _parse_uplink(value: Value) -> UplinkState | None:
         case [down_s, backlog] if is_int_in(down_s, 0, UINT32_MAX) and is_int_in(backlog, 0, UINT32_MAX):
             return UplinkState(down_s, backlog)
         case _:
-            raise BadHeartbeat("an uplink must be [seconds down or null, unforwarded entries] or null")
+            raise PeerError("an uplink must be [seconds down or null, unforwarded entries] or null")
 
 
 def _show(heartbeat: Heartbeat) -> dict[str, DisplayValue]:

@@ -21,10 +21,6 @@ from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
 
-class BadReissueOverride(PeerError):
-    """Malformed REISSUE_OVERRIDE entry body."""
-
-
 @dataclass(frozen=True, slots=True)
 class ReissueOverride:
     wristband: bytes
@@ -37,7 +33,7 @@ class ReissueOverride:
 
 
 def decode_reissue_override(body: bytes) -> ReissueOverride:
-    """Decode and validate a REISSUE_OVERRIDE body, or raise :class:`BadReissueOverride` or another `PeerError`."""
+    """Decode and validate a REISSUE_OVERRIDE body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [bytes(wristband), amount, cashier] if (
             len(wristband) == WRISTBAND_ID_BYTES
@@ -46,7 +42,7 @@ def decode_reissue_override(body: bytes) -> ReissueOverride:
         ):
             return ReissueOverride(wristband, amount, cashier)
         case _:
-            raise BadReissueOverride("a REISSUE_OVERRIDE body must be [wristband(8), amount_minor, cashier]")
+            raise PeerError("a REISSUE_OVERRIDE body must be [wristband(8), amount_minor, cashier]")
 
 
 def _show(body: ReissueOverride) -> dict[str, DisplayValue]:

@@ -20,10 +20,6 @@ from mesh.payments.entries.tap import show_record
 from mesh.payments.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, decode_record
 
 
-class BadSighting(PeerError):
-    """Malformed SIGHTING entry body."""
-
-
 def logs_sightings(roles: Collection[Role], rules: int) -> bool:
     """Return True if the sightings of a device with these roles count under this version of the accounting rules."""
     is_reader = Role.READER in roles and rules >= RULES_GUEST_ACCOUNTS
@@ -35,14 +31,14 @@ def encode_sighting(sealed: bytes) -> bytes:
 
 
 def decode_sighting(body: bytes) -> bytes:
-    """Return the record with its unverified signature or MAC, or raise :class:`BadSighting` or another `PeerError`."""
+    """Return the record with its unverified signature or MAC, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [bytes(sealed)] if (
             len(sealed) in {SIGNED_RECORD_BYTES, MAC_RECORD_BYTES} and decode_record(sealed[:RECORD_BYTES]).seq
         ):
             return sealed
         case _:
-            raise BadSighting("a SIGHTING body must be [record], with its signature or MAC")
+            raise PeerError("a SIGHTING body must be [record], with its signature or MAC")
 
 
 SIGHTING: Final = EntryDefinition(Kind.SIGHTING, Lane.CONTROL, decode_sighting, show_record, SELLING)

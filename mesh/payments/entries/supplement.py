@@ -29,10 +29,6 @@ TOP_UP_METHODS: Final = frozenset({PaymentMethod.CASH, PaymentMethod.CARD})
 SUPPLEMENT_KINDS: Final = frozenset({int(Kind.SUPPLEMENT), int(Kind.TICKET_SUPPLEMENT)})
 
 
-class BadSupplement(PeerError):
-    """Malformed SUPPLEMENT entry body."""
-
-
 @dataclass(frozen=True, slots=True)
 class Supplement:
     cashier: int
@@ -62,7 +58,7 @@ class Supplement:
 
 
 def decode_supplement(body: bytes, kind: int | None = None) -> Supplement:
-    """Decode a body of this kind, by default of either, or raise :class:`BadSupplement` or another `PeerError`."""
+    """Decode a body of this kind, by default of either, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [cashier, method, bytes(reference), rounding, excess, *rest] if (
             is_int_in(cashier, 0, UINT32_MAX)
@@ -74,7 +70,7 @@ def decode_supplement(body: bytes, kind: int | None = None) -> Supplement:
             supervisor = next((number for number in rest[:1] if is_int_in(number, 0, UINT32_MAX)), 0)
             return Supplement(cashier, PaymentMethod(method), reference, rounding, excess, supervisor)
         case _:
-            raise BadSupplement("a SUPPLEMENT body must be [cashier, method, reference, rounding_minor, excess_minor]")
+            raise PeerError("a SUPPLEMENT body must be [cashier, method, reference, rounding_minor, excess_minor]")
 
 
 def _is_allowed(method: int, reference: bytes, kind: int | None) -> bool:

@@ -35,10 +35,6 @@ TicketAck: TypeAlias = Mapping[bytes, frozenset[bytes]]
 """The lists that a till has, each with the tickets of which that till loaded more than the list leaves."""
 
 
-class BadTicketEntry(PeerError):
-    """Malformed TICKET_LIST, TICKET_LOAD or TICKET_ACK entry body."""
-
-
 @dataclass(frozen=True, slots=True)
 class TicketList:
     """Some rows of an import. For each ticket, the highest `number` counts, and then the smallest amount."""
@@ -98,7 +94,7 @@ def decode_credit_part(reference: bytes) -> CreditPart:
 
 
 def decode_ticket_list(body: bytes) -> TicketList:
-    """Decode and validate a TICKET_LIST body, or raise :class:`BadTicketEntry` or another `PeerError`."""
+    """Decode and validate a TICKET_LIST body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [number, bool(is_withdrawal), bytes(rows), bytes(pairs)] if (
             is_int_in(number, 1, UINT32_MAX) and len(rows) % _ROW.size == len(pairs) % _CODE.size == 0
@@ -107,11 +103,11 @@ def decode_ticket_list(body: bytes) -> TicketList:
             are_unique = (len(amounts) * _ROW.size, len(codes) * _CODE.size) == (len(rows), len(pairs))
             if are_unique and (rows or pairs) and max(amounts.values(), default=0) <= AMOUNT_MINOR_MAX:
                 return TicketList(number, is_withdrawal, amounts, codes)
-    raise BadTicketEntry("a TICKET_LIST body must be [number, is_withdrawal, rows, codes], with no ticket repeated")
+    raise PeerError("a TICKET_LIST body must be [number, is_withdrawal, rows, codes], with no ticket repeated")
 
 
 def decode_ticket_load(body: bytes) -> TicketLoad:
-    """Decode and validate a TICKET_LOAD body, or raise :class:`BadTicketEntry` or another `PeerError`."""
+    """Decode and validate a TICKET_LOAD body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [ticket, start, amount, card, tap_id, written, write_seq] if (
             is_bytes_of(ticket, TICKET_ID_BYTES)
@@ -125,7 +121,7 @@ def decode_ticket_load(body: bytes) -> TicketLoad:
         ):
             return TicketLoad(ticket, start, amount, card, tap_id, written, write_seq)
         case _:
-            raise BadTicketEntry("a TICKET_LOAD body must be [ticket, start, amount, card, tap_id, written, write_seq]")
+            raise PeerError("a TICKET_LOAD body must be [ticket, start, amount, card, tap_id, written, write_seq]")
 
 
 def encode_ticket_ack(ack: TicketAck) -> bytes:
@@ -133,10 +129,10 @@ def encode_ticket_ack(ack: TicketAck) -> bytes:
 
 
 def decode_ticket_ack(body: bytes) -> TicketAck:
-    """Decode and validate a TICKET_ACK body, or raise :class:`BadTicketEntry` or another `PeerError`."""
+    """Decode and validate a TICKET_ACK body, or raise `PeerError`."""
     ack = dict(map(_parse_ack_row, decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX)))
     if encode_ticket_ack(ack) != body:
-        raise BadTicketEntry("a TICKET_ACK's lists and tickets must be unique and in ascending order")
+        raise PeerError("a TICKET_ACK's lists and tickets must be unique and in ascending order")
     return ack
 
 
@@ -146,7 +142,7 @@ def _parse_ack_row(row: Value) -> tuple[bytes, frozenset[bytes]]:
             starts = range(0, len(packed), TICKET_ID_BYTES)
             return list_id, frozenset(packed[start : start + TICKET_ID_BYTES] for start in starts)
         case _:
-            raise BadTicketEntry("a row of a TICKET_ACK body must be [list id(8), tickets(16 each)]")
+            raise PeerError("a row of a TICKET_ACK body must be [list id(8), tickets(16 each)]")
 
 
 def _show_list(listed: TicketList) -> dict[str, DisplayValue]:

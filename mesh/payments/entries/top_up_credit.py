@@ -22,10 +22,6 @@ from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.entries.wristband_record import KEY_ID_BYTES, WRISTBAND_ID_BYTES
 
 
-class BadTopUpCredit(PeerError):
-    """Malformed TOP_UP_CREDIT entry body."""
-
-
 @dataclass(frozen=True, slots=True)
 class TopUpCredit:
     card: bytes
@@ -41,7 +37,7 @@ class TopUpCredit:
 
 
 def decode_top_up_credit(body: bytes) -> TopUpCredit:
-    """Decode and validate a TOP_UP_CREDIT body, or raise :class:`BadTopUpCredit` or another `PeerError`."""
+    """Decode and validate a TOP_UP_CREDIT body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [card, till, amount, count, number] if (
             is_bytes_of(card, WRISTBAND_ID_BYTES)
@@ -52,7 +48,7 @@ def decode_top_up_credit(body: bytes) -> TopUpCredit:
         ):
             return TopUpCredit(card, till, amount, count, number)
         case _:
-            raise BadTopUpCredit("a TOP_UP_CREDIT body must be [card, till, amount_minor, count, number]")
+            raise PeerError("a TOP_UP_CREDIT body must be [card, till, amount_minor, count, number]")
 
 
 TOP_UP_CREDIT: Final = EntryDefinition(Kind.TOP_UP_CREDIT, Lane.CONTROL, decode_top_up_credit, writers=MANAGERS)

@@ -60,10 +60,6 @@ class DeviceMismatch(LocalError):
     """The directory and the code belong to different devices."""
 
 
-class KeyNotInToken(LocalError):
-    """A token was named for a device whose keys are in files already; nothing was changed."""
-
-
 @dataclass(frozen=True, slots=True)
 class OfficeClock:
     boot_ms: int
@@ -212,7 +208,7 @@ def _prepare_directory(directory: Path, assignment: DeviceAssignment, token: Tok
         )
 
     if token is not None and not (directory / keys.LOG_TOKEN_FILE).exists():
-        raise KeyNotInToken(
+        raise LocalError(
             f"the device in {directory} already has key files, which cannot be moved into a token. Nothing was "
             "changed: join without --signer, or use a new directory and an unused code"
         )

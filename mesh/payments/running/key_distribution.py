@@ -34,10 +34,6 @@ class ManagerDevice(Protocol):
     async def append(self, lane: Lane, kind: Kind, body: bytes, /) -> object: ...
 
 
-class KeyGenerationsExhausted(LocalError):
-    """The bundle key has reached its highest generation number; nothing was changed."""
-
-
 @dataclass(frozen=True, slots=True)
 class KeyRotation:
     """A new bundle key, with the names of its recipients and of the devices for which encryption failed."""
@@ -51,7 +47,7 @@ async def rotate(device: ManagerDevice, random_bytes: Callable[[int], bytes] = o
     """Generate a new bundle key and publish a sealed box for every entitled device."""
     generation = device.views.bundle_keys.generation() + 1
     if generation > BUNDLE_GENERATION_MAX:
-        raise KeyGenerationsExhausted(
+        raise LocalError(
             "the bundle key cannot be rotated again: a manager used up its generation numbers. Revoke that manager "
             "with a cutoff before those rotations ('tapmesh venue revoke'), then rotate"
         )

@@ -19,10 +19,6 @@ from mesh.payments.storage.stores import Stores, read_surviving, require_store
 from mesh.payments.views.monitoring.lost_devices import RecoveryReport, RecoveryView
 
 
-class UnknownDeviceName(LocalError):
-    """No other device of that name is known here."""
-
-
 @dataclass(frozen=True, slots=True)
 class LostDeviceHistory:
     """The recovered history of all devices with one name. `problems` lists read errors."""
@@ -58,7 +54,7 @@ def _recover(stores: Stores, state: StoredState, wanted: str) -> LostDeviceHisto
     serials = {device.serial for device in views.devices.all() if same_device_name(device.name, wanted)} - {own.serial}
     if not serials:
         others = ", ".join(sorted({repr(device.name) for device in views.devices.all() if device != own}))
-        raise UnknownDeviceName(
+        raise LocalError(
             f"no other device named {wanted!r} is known in {directory} (known devices: {others or 'none'}). If it lost "
             "its disk, sync this device with the others first. Use --of to select another device"
         )

@@ -20,7 +20,7 @@ from mesh.errors import PeerError, TapmeshError
 from mesh.limits import ENROLMENT_BYTES_MAX, FRAME_BYTES_MAX
 from mesh.payments.service.spool import submit
 from mesh.replication.events import BatchImported
-from mesh.shell.storage.bootstrap import BadBootstrapBundle, save_bootstrap
+from mesh.shell.storage.bootstrap import save_bootstrap
 from mesh.shell.system.files import CannotRead, read_file
 
 if TYPE_CHECKING:
@@ -74,11 +74,11 @@ def verify_bootstrap(bundle: Iterable[bytes], root: VenueRoot) -> list[BatchImpo
             case [bytes(log_id), int(count), bytes(blob)]:
                 batch = validate_batch(log_id, split_batch(count, blob))
             case _:
-                raise BadBootstrapBundle("a batch in a bootstrap bundle must be [log_id, count, entries]")
+                raise PeerError("a batch in a bootstrap bundle must be [log_id, count, entries]")
         if batch.first_seq == 0:
             genesis_by_log[log_id] = parse_genesis(batch.entries[0], root)
         if log_id not in genesis_by_log:
-            raise BadBootstrapBundle("a bootstrap bundle must contain each log from its beginning")
+            raise PeerError("a bootstrap bundle must contain each log from its beginning")
         if first_bad_signature(batch, genesis_by_log[log_id].certificate.log_key) is not None:
             raise BadSignature("an entry of the bootstrap bundle has a bad signature: ask the office for a new file")
         batches.append(BatchImported(genesis_by_log[log_id], batch))

@@ -83,10 +83,6 @@ class UnknownZone(LocalError):
     """The device's zone is invalid, or is neither configured nor implied by the venue configuration."""
 
 
-class WrongRole(LocalError):
-    """The device's certificate lacks the role that this program requires."""
-
-
 @dataclass(frozen=True, slots=True)
 class ProgramOptions:
     """The values of the options that :func:`device_options` defines."""
@@ -475,7 +471,7 @@ def require_network(role: Role | None, *, network: bool) -> None:
 
 def require_role(certificate: DeviceCertificate, role: Role) -> None:
     if role not in certificate.roles:
-        raise WrongRole(
+        raise LocalError(
             f"{certificate.name} is enrolled as {roles_text(certificate)}, not as {role.value}; "
             f"nothing was started. Use the device that was enrolled for this, or enrol another one"
         )

@@ -45,10 +45,6 @@ _NAMED_GAPS_MAX: Final = 5
 _Result = TypeVar("_Result")
 
 
-class NotFoundInStore(LocalError):
-    """The directory has no store, or no single log matches the given prefix."""
-
-
 @dataclass(slots=True)
 class Stores:
     """A directory's open stores by file name, own.db first. If there are `problems`, some are temporary copies."""
@@ -112,7 +108,7 @@ def store_paths(directory: Path) -> list[Path]:
 
 def require_store(directory: Path) -> None:
     if not store_paths(directory):
-        raise NotFoundInStore(
+        raise LocalError(
             f"no store found in {directory}: it is not a device directory, or the device was never started"
         )
 

@@ -25,10 +25,10 @@ from typing import Final, TypeAlias
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis, split_batch
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, Entry, decode_entry, entry_id, verify_signature
-from mesh.errors import PeerError
+from mesh.errors import LocalError, PeerError
 from mesh.payments.entries.table import validation_error
 from mesh.payments.storage.salvage import BatchPlace, BranchRow, SourceFile
-from mesh.payments.storage.stores import NotFoundInStore, find_lost_entries, store_paths
+from mesh.payments.storage.stores import find_lost_entries, store_paths
 from mesh.payments.storage.verify_cutoffs import CutoffChecker, LogPastCutoff
 from mesh.payments.views.wristbands.evidence import verify_proof
 from mesh.shell.storage.store import OWN_FILE, StoredBatch
@@ -103,13 +103,11 @@ class _LogWalk:
 def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int | None], None]) -> VerificationReport:
     """Verify a device directory or one store file, calling `on_progress(entries done, total)`.
 
-    Raises :class:`NotFoundInStore` if there is no store. All other problems become findings.
+    Raises `LocalError` if there is no store. All other problems become findings.
     """
     paths = store_paths(path) if path.is_dir() else [path]
     if not paths or not path.exists():
-        raise NotFoundInStore(
-            f"no store found at {path}: pass a device directory, or a copy of its own.db or replica.db"
-        )
+        raise LocalError(f"no store found at {path}: pass a device directory, or a copy of its own.db or replica.db")
     report, cutoffs = VerificationReport(), CutoffChecker(root)
     report.add([StoreFinding(OWN_FILE, None, None, None, Blame.FILE, text) for text in find_lost_entries(path)])
     with ThreadPoolExecutor(max_workers=max(1, os.cpu_count() or 1)) as pool:

@@ -56,28 +56,12 @@ RELEASED_DIRECTORY: Final = "released"
 REVOKED_DIRECTORY: Final = "revoked"
 
 
-class NoAuthority(LocalError):
-    """The directory has no root key."""
-
-
 class NameTaken(Refusal):
     """A certificate was issued for this name, or one easily confused with it; nothing was signed."""
 
 
-class KeyTaken(LocalError):
-    """A certificate was issued for a key of this request; nothing was signed."""
-
-
-class NoRoles(LocalError):
-    """A certificate needs at least one role; nothing was signed."""
-
-
 class AuthorityRestored(Refusal):
     """The authority was restored or copied, so its registry may be stale; nothing was signed."""
-
-
-class AuthorityBusy(LocalError):
-    """Another command is signing with this authority right now."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +143,7 @@ class Authority:
     ) -> DeviceCertificate:
         """Issue a certificate and add it to the registry, or raise `LocalError` without signing."""
         if not roles:
-            raise NoRoles("a device needs at least one role")
+            raise LocalError("a device needs at least one role")
         self.require_up_to_date()
         with self._lock():
             issued = self.issued()
@@ -186,7 +170,7 @@ class Authority:
         """Lock the registry, so that two concurrent commands cannot both find a name free."""
         with try_locking(self.directory) as is_ours:
             if not is_ours:
-                raise AuthorityBusy(f"another program is using {self.directory}: try again when it has finished")
+                raise LocalError(f"another program is using {self.directory}: try again when it has finished")
             yield
 
 
@@ -215,7 +199,7 @@ def check_not_issued(
     """Reject a request that reuses any issued key or the name of an active device."""
     for certificate in issued:
         if {request.link_key, request.log_key} & {certificate.link_key, certificate.log_key}:
-            raise KeyTaken(
+            raise LocalError(
                 f"{certificate.name!r} ({certificate.fingerprint}) is already enrolled with a key in this request. To "
                 "enrol the same hardware again, generate new keys in a new directory."
             )
@@ -251,9 +235,9 @@ def _read_issued(path: Path, root: VenueRoot) -> DeviceCertificate:
 
 
 def open_authority(directory: Path) -> Authority:
-    """Open `DIR/authority`, or raise :class:`NoAuthority`, `CannotRead`, `KeyFileExposed`, or a `PeerError`."""
+    """Open `DIR/authority`, or raise `LocalError`, `CannotRead`, `KeyFileExposed`, or a `PeerError`."""
     if not (directory / ROOT_KEY_FILE).exists():
-        raise NoAuthority(f"{directory} has no root key. {Advice.NO_AUTHORITY.text()}")
+        raise LocalError(f"{directory} has no root key. {Advice.NO_AUTHORITY.text()}")
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the root certificate"))
     key = load_private_key(directory / ROOT_KEY_FILE)
     if key.public_key().public_bytes_raw() != root.public_key:

@@ -18,14 +18,6 @@ from mesh.shell.system.files import AlreadyExists, CannotRead, make_new_director
 REQUEST_FILE: Final = "request.cbor"
 
 
-class BadName(LocalError):
-    """The device name is invalid; nothing was created."""
-
-
-class AlreadyEnrolled(LocalError):
-    """The device has a certificate; it was not touched."""
-
-
 class VenueMismatch(LocalError):
     """The device and the enrolment response have different root certificates; nothing was changed."""
 
@@ -37,7 +29,7 @@ def make_device(directory: Path, name: str, *, token: TokenUri | None = None) ->
     """
     problem = check_device_name(name)
     if problem is not None:
-        raise BadName(f"invalid device name {name!r}: {problem}")
+        raise LocalError(f"invalid device name {name!r}: {problem}")
     key_uri = None if token is None else keys.name_token_key(token, f"tapmesh {name}")
     make_new_directory(directory)
     link = keys.create_key_file(directory / keys.LINK_KEY_FILE)
@@ -58,7 +50,7 @@ def read_request(path: Path) -> EnrolmentRequest:
 
 def require_no_certificate(directory: Path) -> None:
     if (directory / keys.CERTIFICATE_FILE).exists():
-        raise AlreadyEnrolled(
+        raise LocalError(
             f"the device in {directory} is already enrolled and was not changed; {Advice.ALREADY_ENROLLED.text()}"
         )
 

@@ -42,10 +42,6 @@ _NO_CHECK_TIME: Final = ssl.VerifyFlags(0x200000)
 _Stream = TypeVar("_Stream", bound=trio.abc.Stream)
 
 
-class NoPeerCertificate(PeerError):
-    """The peer presented no certificate."""
-
-
 class HandshakeRefused(PeerError):
     """The handshake failed: wrong venue, wrong protocol, missing certificate or broken connection."""
 
@@ -119,7 +115,7 @@ def peer_certificate(stream: TlsStream | trio.SSLStream[_Stream], root: VenueRoo
     """Return the peer's validated certificate after the handshake, or raise :class:`PeerError`."""
     der = stream.getpeercert(binary_form=True)
     if not isinstance(der, bytes):
-        raise NoPeerCertificate("the peer presented no certificate")
+        raise PeerError("the peer presented no certificate")
     return parse_device_certificate(der, root)
 
 

@@ -37,14 +37,6 @@ SAVED_BOOTSTRAP_FILE: Final = "venue.starter"
 _BATCH_FRAME_BYTES_MAX: Final = BATCH_BYTES_MAX + 64
 
 
-class BadBootstrapBundle(PeerError):
-    """A bundle is malformed or has a gap; nothing was stored."""
-
-
-class BootstrapConflict(PeerError):
-    """A bundle and this device have different entries at one log position; nothing was stored."""
-
-
 @dataclass(frozen=True, slots=True)
 class _VerifiedLog:
     genesis: chain.Genesis
@@ -164,14 +156,14 @@ def _group_by_log(batches: Iterable[bytes]) -> dict[bytes, list[bytes]]:
             case [bytes(log_id), int(count), bytes(blob)] if len(log_id) == LOG_ID_BYTES and count is not True:
                 by_log.setdefault(log_id, []).extend(chain.split_batch(count, blob))
             case _:
-                raise BadBootstrapBundle("a batch in a bootstrap bundle must be [log_id, count, entries]")
+                raise PeerError("a batch in a bootstrap bundle must be [log_id, count, entries]")
     return by_log
 
 
 def _verify_log(log_id: bytes, entries: list[bytes], root: VenueRoot) -> _VerifiedLog:
     batch = chain.validate_batch(log_id, entries)
     if batch.first_seq != 0:
-        raise BadBootstrapBundle("a bootstrap bundle must contain each log from its beginning")
+        raise PeerError("a bootstrap bundle must contain each log from its beginning")
     genesis = chain.parse_genesis(entries[0], root)
     bad = chain.first_bad_signature(batch, genesis.certificate.log_key)
     if bad is not None:
@@ -199,7 +191,7 @@ def _select_new_entries(store: BatchStore, stored: StoredLog | None, batch: chai
         case _:
             return batch.tail(len(batch.entries))
     if any(local != bundled for local, bundled in zip(local_entries, batch.entries, strict=False)):
-        raise BootstrapConflict(
+        raise PeerError(
             f"this device and the bootstrap bundle have different entries at one position of log "
             f"{batch.log_id.hex()}: its author's key signed twice. Nothing was stored; sync the device so that it "
             f"records the fork proof."

@@ -30,10 +30,6 @@ class ReplayableStore(Protocol):
     def stored_batches(self, log_id: bytes, segment: Segment | None = None) -> Iterator[StoredBatch]: ...
 
 
-class BrokenStoredChain(PeerError):
-    """A log's stored batches do not form a hash chain."""
-
-
 class LogReplay:
     """One stored log, less the part that is `covered`. Raises `CheckpointUnusable` unless that part is stored."""
 
@@ -74,7 +70,7 @@ class LogReplay:
     def batches(self) -> Iterator[EntryBatch]:
         """Yield the uncovered batches. Raises `PeerError` for a broken chain, which SQLite's checks cannot detect."""
         if entry_id(self.log.genesis)[:LOG_ID_BYTES] != self.log.log_id:
-            raise BrokenStoredChain("its genesis belongs to another log")
+            raise PeerError("its genesis belongs to another log")
         self._tips = {branch.number: [Position(branch.from_seq - 1, branch.prev)] for branch in self.log.branches}
         self._fork_points = {
             self._find_fork_point(branch): branch.prev for branch in self.log.branches if branch.parent is not None
@@ -90,9 +86,9 @@ class LogReplay:
             yield from map(self._validate, _group_rows(self.store.stored_batches(self.log.log_id)))
         for branch in self.log.branches:
             if (end := self._tips[branch.number][-1]) != branch.head:
-                raise BrokenStoredChain(f"it ends at seq {end.seq}, not at {branch.head.seq}")
+                raise PeerError(f"it ends at seq {end.seq}, not at {branch.head.seq}")
         if self._fork_points:
-            raise BrokenStoredChain("a branch forks from an entry that is not stored")
+            raise PeerError("a branch forks from an entry that is not stored")
 
     def read(self, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
         """Yield the stored entries in a range of seqs, covered or not. Raises `PeerError` for a broken chain."""
@@ -110,7 +106,7 @@ class LogReplay:
                 yield validate_batch(log_id, batch.entries[:-excess]) if excess > 0 else batch
                 seq, prev = batch.last_seq + 1, batch.tip_id
             if seq <= segment.last_seq and self.log in self.store.logs():  # A running device may have joined branches.
-                raise BrokenStoredChain(f"its chain breaks at seq {seq}")
+                raise PeerError(f"its chain breaks at seq {seq}")
 
     def pop_branches(self) -> list[Branch]:
         """Return the stored branches with the positions that :meth:`batches` has passed, and forget those."""
@@ -128,12 +124,12 @@ class LogReplay:
             ancestor = found
             if ancestor.from_seq <= seq <= ancestor.head.seq:
                 return ancestor.number, seq
-        raise BrokenStoredChain(f"the branch from seq {branch.from_seq} has no parent branch")
+        raise PeerError(f"the branch from seq {branch.from_seq} has no parent branch")
 
     def _tips_before(self, number: int, first_seq: int, prev: bytes) -> list[Position]:
         tips = self._tips.get(number)
         if tips is None or tips[-1] != Position(first_seq - 1, prev):
-            raise BrokenStoredChain(f"the batch at seq {first_seq} has no stored predecessor")
+            raise PeerError(f"the batch at seq {first_seq} has no stored predecessor")
         return tips
 
     def _skip(self, number: int, known: Branch) -> None:
@@ -150,7 +146,7 @@ class LogReplay:
         batch = validate_batch(self.log.log_id, entries[first_seq - start :])
         for row in rows:
             if batch.first_seq != first_seq or row.tip != batch.ids[row.last_seq - first_seq]:
-                raise BrokenStoredChain(f"the batch at seq {row.first_seq} does not match its row's metadata")
+                raise PeerError(f"the batch at seq {row.first_seq} does not match its row's metadata")
         return batch
 
     def _validate(self, rows: Sequence[StoredBatch]) -> EntryBatch:
@@ -162,7 +158,7 @@ class LogReplay:
         for (branch, seq), prev in list(self._fork_points.items()):
             if branch == first.branch and batch.first_seq <= seq <= batch.last_seq:
                 if batch.ids[seq - batch.first_seq] != prev:
-                    raise BrokenStoredChain(f"a branch does not link to the entry at seq {seq}")
+                    raise PeerError(f"a branch does not link to the entry at seq {seq}")
                 del self._fork_points[branch, seq]
         return batch
 

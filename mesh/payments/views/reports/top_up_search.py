@@ -32,10 +32,6 @@ _MINUTE_MS: Final = 60_000
 _DAY_MS: Final = 24 * 60 * _MINUTE_MS
 
 
-class NoSuchTill(LocalError):
-    """No till of this name has a stored log."""
-
-
 @dataclass(frozen=True, slots=True)
 class TopUpQuery:
     """The facts that a top-up must match. None matches anything."""
@@ -130,7 +126,7 @@ def parse_moment(text: str, field: str) -> datetime | time:
 def find_top_ups(
     holdings: Holdings, query: TopUpQuery, limit: int = MATCHES_SHOWN, index: TopUpIndex | None = None
 ) -> TopUpMatches:
-    """Return up to `limit` matching top-ups, including those that issued a wristband. Raise :class:`NoSuchTill`."""
+    """Return up to `limit` matching top-ups, including those that issued a wristband. Raise `LocalError`."""
     index, wanted_minor = index or TopUpIndex(), query.amount_minor
     logs = [(log_id, till, index.read(holdings, log_id)) for log_id, till in _till_logs(holdings, query.till)]
     corrections = sorted((*correction, till) for _, till, log in logs for correction in log.corrections)
@@ -163,7 +159,7 @@ def _till_logs(holdings: Holdings, name: str | None) -> list[tuple[bytes, str]]:
     if named := [(log_id, till) for log_id, till in logs if folded_name(till) == folded_name(name.strip())]:
         return named
     known = ", ".join(sorted({till for _, till in logs})) or "none"
-    raise NoSuchTill(f"no till named {name!r} is known here (known tills: {known})")
+    raise LocalError(f"no till named {name!r} is known here (known tills: {known})")
 
 
 def _rank(time_ms: int, query: TopUpQuery) -> int | None:
