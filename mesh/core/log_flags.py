@@ -4,6 +4,7 @@
 
     nonce = "flags" || flags(1) || random(10)
           / "flags" || flags(1) || night(2) || random(8)    with NUMBERS_NIGHTS
+          / "flags" || flags(1) || night(2) || bar(3) || random(5)    with NUMBERS_NIGHTS and STATES_BAR
           / "flags" || flags(1) || number(3) || random(7)   with NUMBERS_LOGS
 
 Released devices reject a genesis with another field or lane, but accept any nonce. Their own nonces are entirely
@@ -22,6 +23,7 @@ from mesh.limits import NIGHTS_MAX
 _PREFIX: Final = b"flags"
 _NIGHT_BYTES: Final = 2
 _NUMBER_BYTES: Final = 3
+BAR_TAG_BYTES: Final = 3
 ACKNOWLEDGEMENT_KINDS: Final = frozenset({Kind.RECEIPT, Kind.ACK_BATCH})
 """The kinds that a device writes to its acknowledgement log."""
 
@@ -41,14 +43,17 @@ class LogFlag(IntFlag):
     """The nonce has the log's number among its author's logs (:mod:`mesh.core.lineage`)."""
     RECORDS_GIVEAWAYS = 64
     """The process that opened this money log checks permissions and writes GIVEAWAY entries."""
+    STATES_BAR = 128
+    """The nonce of this money log has the tag of the bar that its author worked for (docs/spec/bars.md)."""
 
 
-def flagged_nonce(flags: LogFlag, random_nonce: bytes, night: int | None = None) -> bytes:
-    """Overwrite the beginning of a random nonce with `flags`, and with the author's night if it knows that."""
+def flagged_nonce(flags: LogFlag, random_nonce: bytes, night: int | None = None, bar_tag: bytes = b"") -> bytes:
+    """Overwrite the beginning of a random nonce with `flags`, and with the author's night and bar if it knows them."""
     if night is None:
         start = _PREFIX + bytes([flags])
     else:
-        start = _PREFIX + bytes([flags | LogFlag.NUMBERS_NIGHTS]) + night.to_bytes(_NIGHT_BYTES, "big")
+        flags |= LogFlag.NUMBERS_NIGHTS | (LogFlag.STATES_BAR if bar_tag else 0)
+        start = _PREFIX + bytes([flags]) + night.to_bytes(_NIGHT_BYTES, "big") + bar_tag
     return start + random_nonce[len(start) :]
 
 
@@ -68,6 +73,11 @@ def stated_night(genesis: Genesis) -> int | None:
         return None
     night = int.from_bytes(genesis.nonce[len(_PREFIX) + 1 :][:_NIGHT_BYTES], "big")
     return night if 1 <= night <= NIGHTS_MAX else None
+
+
+def stated_bar_tag(genesis: Genesis) -> bytes:
+    start = len(_PREFIX) + 1 + _NIGHT_BYTES
+    return genesis.nonce[start : start + BAR_TAG_BYTES] if has_flag(genesis, LogFlag.STATES_BAR) else b""
 
 
 def stated_log_number(genesis: Genesis) -> int | None:

@@ -72,7 +72,7 @@ class OpenLogs:
         """The night that each new genesis states."""
         self.lineage: Lineage | None = None
         """If set, it numbers each new log and chooses the heads that its genesis lists."""
-        self._money_flags = LogFlag(0)
+        self._money_flags, self._bar_tag = LogFlag(0), b""
         self._recovered = RecoveredLogs()
         self._geneses: dict[LogSlot, KnownHead] = {}
         self._certificate = certificate
@@ -89,6 +89,13 @@ class OpenLogs:
         """Record further money in this night. A money log never spans two nights."""
         if night != self.night:
             self.night = night
+            self.finish(Lane.MONEY)
+            self._prepared.clear()
+
+    def enter_bar(self, tag: bytes) -> None:
+        """Record further money for this bar. A money log never spans two bars."""
+        if tag != self._bar_tag:
+            self._bar_tag = tag
             self.finish(Lane.MONEY)
             self._prepared.clear()
 
@@ -124,7 +131,8 @@ class OpenLogs:
             nonce = numbered_nonce(random_nonce, self.lineage.next_number)
             return encode_genesis(self._certificate, nonce, lane, known)
         flags |= LogFlag.READS_ACK_BATCHES | (self._money_flags if lane is Lane.MONEY else 0)
-        return encode_genesis(self._certificate, flagged_nonce(flags, random_nonce, self.night), lane, known)
+        nonce = flagged_nonce(flags, random_nonce, self.night, self._bar_tag if lane is Lane.MONEY else b"")
+        return encode_genesis(self._certificate, nonce, lane, known)
 
     def sign(
         self, drafts: Sequence[EntryDraft], time_ms: int, random_bytes: Callable[[int], bytes]

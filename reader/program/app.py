@@ -26,7 +26,7 @@ from mesh.shell.system.output import Output
 from reader.chips.profile import Antenna
 from reader.display.translation import ENGLISH, Translator
 from reader.payments.abilities import Abilities
-from reader.program.closing import announce_closing, announce_lost_entries, announce_opening
+from reader.program.closing import announce_closing, announce_lost_entries, announce_opening, enter_bar
 from reader.program.disk_check import monitor_disk
 from reader.program.equipment import Equipment, EquipmentOptions, open_equipment
 from reader.program.journal import DeviceJournal, open_journal
@@ -106,6 +106,7 @@ async def serve(
     await announce_rules_version(device)
     await announce_lost_entries(device)
     await announce_opening(device)
+    await enter_bar(device)
     report_missing_keys(device)
     journal = await open_journal(device)
     fiscal = FiscalDeadline(device, lambda: journal.receipt)
@@ -272,6 +273,7 @@ class _ReaderApp:
         displays = self.displays.show_reply, self._console.show_reply
         nursery.start_soon(self._night.list_torn_credits)
         nursery.start_soon(self._night.follow, *displays, lambda: closing_obstacle(self.tap_loop.machine))
+        nursery.start_soon(self._night.follow_bar, self._console.show_reply, lambda: self.tap_loop.machine)
         nursery.start_soon(self._input.follow_staff_list)
         nursery.start_soon(verify_acknowledgements, device)
         nursery.start_soon(monitor_disk, self._journal.storage, device, self.displays.show_rejection)

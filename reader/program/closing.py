@@ -1,4 +1,4 @@
-"""Announce that a reader has started or stopped. Neither opens or closes a night (:mod:`reader.program.night`)."""
+"""Announce that a reader has started, stopped or moved. None opens or closes a night (:mod:`reader.program.night`)."""
 
 from __future__ import annotations
 
@@ -8,10 +8,13 @@ from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
 from mesh.limits import REOPENING_LOGS_MAX
 from mesh.payments.entries.end import EndBody, UnfinishedTap, end_bodies
+from mesh.payments.entries.transaction import CREDITS
 from mesh.payments.running.device import Device
 from mesh.payments.running.rules_version import announce_upgrade
+from mesh.payments.views.config.bars import bar_tag
 from mesh.payments.views.monitoring.shutdowns import StoppedReader
 from mesh.payments.views.night.record import DeviceRecord
+from mesh.payments.views.register.workplaces import bars_in_night
 from mesh.shell.storage.own_logs import LogWriter
 from reader.orders.intent import OpenIntent
 
@@ -63,3 +66,18 @@ async def announce_closing(device: Device, open_intents: Sequence[OpenIntent]) -
             writer.finish(Lane.MONEY)
 
         await device.with_pen(write)
+
+
+async def enter_bar(device: Device, open_intents: Sequence[OpenIntent] = ()) -> None:
+    """Work for the bar at which the office has placed this register. Call this between orders."""
+    bar, was_stopped = device.venue.bars().group_of(device.certificate.name), _last_shutdown(device) is not None
+    is_move = bar != bars_in_night(device.views, device.certificate)[-1]
+    if is_move and any(tap.operation in CREDITS for tap in unfinished_taps(open_intents)):
+        await device.open_lane(Lane.MONEY)
+        await announce_closing(device, open_intents)  # Their guests have paid at the bar of that log.
+    device.bar = bar
+    await device.with_pen(lambda writer: writer.enter_bar(bar_tag(bar)))
+    if is_move:  # The office learns of it now, because the first sale may never arrive.
+        await device.open_lane(Lane.MONEY)
+        if was_stopped:
+            await announce_closing(device, open_intents)

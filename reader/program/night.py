@@ -33,9 +33,11 @@ from mesh.shell.system.output import Json
 from reader.display.night_text import closed_text, night_text
 from reader.display.panel_parts import Light, Panel
 from reader.orders.intent import OpenIntent
-from reader.program.closing import announce_closing, unfinished_taps
+from reader.program.closing import announce_closing, enter_bar, unfinished_taps
 from reader.register.drawer import COUNT_FIRST
 from reader.register.reply import RegisterReply, notice_reply
+from reader.tap.machine import TapState
+from reader.tap.phases import Idle
 
 POLL_S: Final = 0.2
 FOLLOW_TIME_SHARE: Final = 0.01
@@ -141,6 +143,20 @@ class NightKeeper:
                 elif step is None:
                     pause_s = min(max(POLL_S, (trio.current_time() - began) / FOLLOW_TIME_SHARE), FOLLOW_PAUSE_S_MAX)
             await trio.sleep(pause_s)
+
+    async def follow_bar(self, announce: _Display, machine: Callable[[], TapState]) -> None:
+        """Make each move that the office asks for, once no order is open. Run this as a background task."""
+        device = self._device
+        while True:
+            async with self._lock:
+                state = machine()
+                is_idle = isinstance(state.phase, Idle) and state.phase.unpaid is None and state.partial is None
+                if is_idle and device.bar != device.venue.bars().group_of(device.certificate.name) and self._has_room():
+                    await enter_bar(device, self._open_intents())
+                    self._on_change()
+                    text = _("This register now sells for {bar}.").format(bar=device.bar or device.certificate.name)
+                    announce(notice_reply("bar", "", text, bar=device.bar))
+            await trio.sleep(POLL_S)
 
     async def list_torn_credits(self) -> None:
         """List the credits that are torn when no close will follow. Run this as a background task."""

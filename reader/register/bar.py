@@ -8,13 +8,9 @@ from mesh.payments.running.device import Device
 
 def own_names(device: Device) -> tuple[str, ...]:
     """Return the names by which lists address this register now. The last is that of its bar."""
-    return device.venue.bars().names_of(device.certificate.name, _night(device))
+    return device.venue.bars().names_of(device.certificate.name, device.bar)
 
 
 def own_methods(device: Device) -> frozenset[PaymentMethod]:
     """Return the payment methods that this register may take now."""
-    return device.venue.bars().methods(device.certificate, _night(device))
-
-
-def _night(device: Device) -> int:
-    return 1 if device.night is None else device.night.number
+    return device.venue.bars().methods(device.certificate, device.bar)

@@ -20,6 +20,7 @@ from mesh.payments.running.device import Device
 from mesh.payments.service.status import StatusReporter
 from mesh.payments.views.lists.stock import StockPlaces, stock_levels_at
 from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.register.workplaces import bars_with_sales
 from mesh.payments.views.sales.log_order import money_logs
 from mesh.replication.backlog import Backlog
 from reader.display.panel_parts import order_choices
@@ -120,7 +121,7 @@ class PageInfo:
         """Recompute low stock, reading only the sales since the last refresh."""
         name, views = self._device.certificate.name, self._device.views
         places = StockPlaces(views.stock, views.venue.bars(), views.catalogue)
-        if not (delivered := places.delivered_only_to(name)):
+        if not (delivered := places.delivered_only_to(name, bars_with_sales(views, self._device.certificate))):
             self._low_stock = {}
             return
 

@@ -93,7 +93,9 @@ def test_a_correction_for_a_lost_tills_replacement_is_named_when_the_till_is_fou
     with after("top_up=70 partition@B lose_wristband ask_at_till@B lose@B buy@C write_off") as event:
         adjustments.decide_missing_taps(event)
         guest = event.truth.guests[0]
-        adjustments.repay_till(event, guest, event.devices[1].name, 7000, guest.wristbands[:1])
+        adjustments.repay_till(
+            event, guest, event.truth.deals_at(event.devices[1].name)[-1], 7000, guest.wristbands[:1]
+        )
         assert "stale_adjustment" not in problems(event)
         play(event, "find claim")
         (stale,) = closing_summary(event.venue.ledger).stale_adjustments

@@ -108,16 +108,20 @@ EPISODES = {
     "lost_void_is_no_return": "top_up=50 buy_cups buy@C=5 partition@C void_sale@C lose@C buy write_off",
     "found_returns_count_once": "top_up=50 partition@C buy@C=5 return_cups@C#30 lose@C buy end_event find",
     # Bars
-    "move_waits_for_the_night_if_the_seller_changes": (
-        "place_register@B place_register@C top_up=100 buy@B buy@C move_register@C#2 buy@C=5 next_night buy@C=2"
+    "move_divides_a_night_between_two_sellers": (
+        "move_register@B move_register@C top_up=100 buy@B buy@C move_register@C#2 buy@C=5 next_night buy@C=2"
     ),
-    "move_leaves_unsynced_sales_at_their_bar": "place_register@C top_up=50 partition@C buy@C move_register@C#1 buy@C=5",
-    "move_follows_the_last_night": "place_register@C top_up=50 move_register@C#2 rest@C end_event unpack buy@C",
-    "move_leaves_sales_after_the_event": "place_register@C top_up end_event open_late buy@C move_register@C#2",
+    "move_leaves_unsynced_sales_at_their_bar": "move_register@C top_up=50 partition@C buy@C move_register@C#1 buy@C=5",
+    "move_leaves_an_unknown_night": "top_up=50 partition@C forget_to_open open_late@C buy@C move_register@C#2",
+    "lost_sale_counts_at_the_new_bar": "top_up=50 buy@C move_register@C#2 partition@C buy@C=5 lose@C buy write_off",
+    "torn_top_up_stays_at_its_bar": "top_up top_up@B!ac move_register@B#2 Bob.top_up@B",
+    "correction_stays_at_its_bar": "move_register@A mistype_top_up@A move_register@A#2 top_up@A notice_mistakes",
+    "move_follows_the_last_night": "move_register@C top_up=50 move_register@C#2 rest@C end_event unpack buy@C",
+    "move_leaves_sales_after_the_event": "move_register@C top_up end_event open_late buy@C move_register@C#2",
     "lost_sale_after_the_close_is_not_the_next_traders": (
         "top_up=50 forget_to_open partition@C buy@C move_register@C next_night lose@C buy"
     ),
-    "replacement_sells_for_the_same_bar": "place_register@C#2 top_up=50 buy@C lose@C revoke replace_register buy@C=5",
+    "replacement_sells_for_the_same_bar": "move_register@C#2 top_up=50 buy@C lose@C revoke replace_register buy@C=5",
     # Nights
     "nobody_opens_the_second_night": "top_up=100 forget_to_open partition@B buy@C=5 buy@B=40 next_night",
     "credit_torn_after_the_close_is_listed": "top_up rest@B unpack top_up@B!ac",

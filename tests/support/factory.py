@@ -70,6 +70,7 @@ class LogWriter:
         time_ms: int = NOON_MS,
         flags: LogFlag | None = None,
         night: int | None = None,
+        bar: bytes = b"",
     ) -> None:
         """Open log `number` of `device` in `lane`; its genesis names the heads of the logs in `known`."""
         self.device = device
@@ -77,7 +78,7 @@ class LogWriter:
         heads = [KnownHead(log.log_id, log.head_seq, log.head_id) for log in known]
         nonce = derive_seed(device.certificate.serial, lane, number)[:16]
         if flags is not None or night is not None:
-            nonce = flagged_nonce(flags or LogFlag(0), nonce, night)
+            nonce = flagged_nonce(flags or LogFlag(0), nonce, night, bar)
         body = encode_genesis(device.certificate.der, nonce, lane, heads)
         self.log_id: bytes = b""
         self.entries: list[bytes] = []

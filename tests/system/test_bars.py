@@ -60,23 +60,30 @@ def sell(reader, order):
     return reader.request("charged", "paid")["amount_minor"]
 
 
-def test_move_leaves_earlier_sales_and_waits_for_the_night_if_the_seller_changes(festival):
+def test_move_leaves_earlier_sales_with_their_bar_and_seller(festival):
     first, second = (festival.add(name, "--kind=bar", "--bar=main") for name in ("One", "Two"))
     assert [sell(first, "beer"), sell(second, "cola")] == [500, 300]
-    assert "One is in Beach from now on" in festival.run("venue", "bars", "set", "Beach", "One")
+    assert "One is in Beach" in festival.run("venue", "bars", "set", "Beach", "One")
+    first.program.until("bar")
     assert sell(first, "2 beer") == 1000
-    assert "from night 2, and sells for Marie" in festival.run("venue", "bars", "set", "Truck", "Two")
-    assert sell(second, "cola") == 300
-    assert "price list" in second.request("order taco")["reason"]
-    second.request("close", "closed")
-    second.request("open", "opened")
+    assert "sells for Marie" in festival.run("venue", "bars", "set", "Truck", "Two")
+    second.program.until("bar")
     assert "price list" in second.request("order @~ 1 #1")["reason"], "a page's order from the earlier menu"
     assert sell(second, "cola") == 350
-    assert festival.sold() == {"Beach": 1000, "Main": 1100, "Truck": 350}
+    assert festival.sold() == {"Beach": 1000, "Main": 800, "Truck": 350}
     (marie,) = festival.report("traders", "list")["traders"]
     assert marie["sales_minor"] == 350
     journals = run_ok(TAPMESH, "report", festival.office / "manager", "--of", "Truck")
     assert "Two, amounts" in journals and "One, amounts" not in journals
+
+
+def test_an_open_order_is_paid_before_the_move(festival):
+    register = festival.add("One", "--kind=bar", "--bar=Main")
+    register.request("order beer", "amber")
+    register.request("card", "amber")
+    festival.run("venue", "bars", "set", "Truck", "One")
+    register.request("charged", "paid")
+    assert festival.sold() == {"Main": 500}
 
 
 def test_bar_without_cash_refuses_it_but_refunds_and_counts_what_it_took(festival):
@@ -106,7 +113,7 @@ def test_pages_follow_the_bar_and_a_desk_stays_on_top_ups(festival, require_prog
         staff.reads("Card")
         assert "3.00" in staff.text(".guest .sum") and "Cash" not in staff.text(".actions")
         staff.choose("Cancel")
-        festival.run("venue", "bars", "set", "Truck", "One", "--from-night=1")
+        festival.run("venue", "bars", "set", "Truck", "One")
         staff.reads("Taco")
         staff.reads("4 left")
         assert "Cola3.50" in staff.text(".keys") and "Beer" not in staff.text(".keys")

@@ -61,7 +61,7 @@ def test_two_nights_on_the_page(tmp_path, stack, require_program):
     office = create_office(tmp_path / "event")
     publish_list(office, CATALOGUE, "product;price;vat\nBeer;5;19\n")
     publish_list(office, STAFF, "name;pin;supervisor\nAnna;4711;no\n")
-    bars = Bars((Bar("Main", frozenset({PaymentMethod.CARD})),), (("Main 1", (Placement(0, 1, "Main"),)),))
+    bars = Bars((Bar("Main", frozenset({PaymentMethod.CARD})),), (Placement(1, "Main 1", "Main"),))
     trio.run(edit_document, office, ConfigEdit(bars=bars))
     bar = Reader(enrol(office, "Main 1", "reader"), stack)
     load_bootstrap_bundle(office, bar.directory)

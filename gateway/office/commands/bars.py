@@ -13,18 +13,10 @@ from gateway.office.commands.publish import fetch_if_reachable, network_options,
 from mesh.commands.options import venue_option
 from mesh.commands.output import echo_lines
 from mesh.commands.unpublished import has_devices
-from mesh.limits import NIGHTS_MAX
 from mesh.office.bars import METHOD_NAMES, describe_methods, move_register, remove_bar, set_bar
 from mesh.office.state import load_office
 from mesh.office.venue import read_config
 from mesh.payments.formatting.table import format_table
-
-_FROM_NIGHT = click.option(
-    "--from-night",
-    type=click.IntRange(1, NIGHTS_MAX),
-    metavar="N",
-    help="Move the registers, with their sales, from the start of this night.",
-)
 
 
 @click.group()
@@ -52,12 +44,9 @@ def show(venue: Path) -> None:
     type=click.Choice(["wristband", *METHOD_NAMES]),
     help="Payment method; repeatable. Wristbands are always taken [default for a new bar: all but cash].",
 )
-@_FROM_NIGHT
 @venue_option
 @network_options
-def set_command(
-    name: str, registers: tuple[str, ...], takes: tuple[str, ...], from_night: int | None, venue: Path, **network: Any
-) -> None:
+def set_command(name: str, registers: tuple[str, ...], takes: tuple[str, ...], venue: Path, **network: Any) -> None:
     """Create or change the bar NAME, and move REGISTERS to it. Their earlier sales stay where they were.
 
     \b
@@ -66,18 +55,17 @@ def set_command(
       tapmesh venue bars set "Main Bar" --takes cash --takes card --venue ./event
     """
     methods = [METHOD_NAMES[one] for one in takes if one in METHOD_NAMES] if takes else None
-    _publish(lambda: set_bar(venue, name, registers, methods, from_night), venue, network)
+    _publish(lambda: set_bar(venue, name, registers, methods), venue, network)
 
 
 @bars.command()
 @click.argument("name")
-@_FROM_NIGHT
 @venue_option
 @network_options
-def remove(name: str, from_night: int | None, venue: Path, **network: Any) -> None:
+def remove(name: str, venue: Path, **network: Any) -> None:
     """Remove the empty bar NAME, or take the register NAME out of its bar."""
     is_bar = read_config(venue).bars.get(name) is not None
-    _publish(lambda: remove_bar(venue, name) if is_bar else move_register(venue, name, "", from_night), venue, network)
+    _publish(lambda: remove_bar(venue, name) if is_bar else move_register(venue, name, ""), venue, network)
 
 
 def _publish(action: Callable[[], Awaitable[list[str]]], venue: Path, network: dict[str, Any]) -> None:

@@ -12,7 +12,6 @@ import trio
 
 from gateway.office.device_rows import STATES, device_rows
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
-from gateway.office.pages.closing import parse_night
 from gateway.office.text.keys import key_warnings
 from gateway.office.text.revoke import found_lines, preview_lines
 from mesh.core.certificate import DeviceCertificate
@@ -39,6 +38,7 @@ from mesh.office.venue import read_config
 from mesh.payments.formats.join import DeviceAssignment
 from mesh.payments.service.night import read_night
 from mesh.payments.views.register.predecessors import find_predecessor
+from mesh.payments.views.register.workplaces import bars_in_night
 from mesh.remedies import WriteOffPermanently
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.web.qr import qr_svg
@@ -73,10 +73,13 @@ def devices(visit: Visit) -> Page:
 def bars_page(visit: Visit) -> Page:
     with visit.replica() as replica:
         rows = device_rows(open_authority(visit.venue / AUTHORITY_DIRECTORY), replica)
-        night = replica.report.night
+        views, former = replica.holdings.views, {row.fingerprint for row in rows if row.is_former}
+        stated = {
+            one.name: bars_in_night(views, one)[-1] for one in views.devices.all() if one.fingerprint not in former
+        }
     registers = sorted({row.name for row in rows if row.roles & SELLING and not row.is_former}, key=natural_order)
     methods = {"methods": METHOD_NAMES, "default_methods": DEFAULT_METHODS, "describe_methods": describe_methods}
-    return Page("bars.html", registers=registers, night=night, **methods)
+    return Page("bars.html", registers=registers, stated=stated, **methods)
 
 
 @routes.action("/devices/bars", "Saving the bar")
@@ -86,16 +89,12 @@ def save_bar(form: Submission) -> Done:
     if form.flag("new") and (bar := read_config(form.venue).bars.get(plain_name(form.text("name")))):
         raise LocalError(f"there already is a bar named {bar.name}. Nothing was changed")
     methods = [method for name, method in METHOD_NAMES.items() if name in form.all("takes")]
-    return Done(*trio.run(set_bar, form.venue, form.text("name"), form.all("register"), methods, _from_night(form)))
+    return Done(*trio.run(set_bar, form.venue, form.text("name"), form.all("register"), methods))
 
 
 @routes.action("/devices/move", "Moving the register")
 def move(form: Submission) -> Done:
-    return Done(*trio.run(move_register, form.venue, form.text("name"), form.text("bar"), _from_night(form)))
-
-
-def _from_night(form: Submission) -> int | None:
-    return parse_night(form.text("night")) if form.text("night") else None
+    return Done(*trio.run(move_register, form.venue, form.text("name"), form.text("bar")))
 
 
 @routes.page("/devices/show")
@@ -123,19 +122,18 @@ def _device_page(visit: Visit, action: str) -> Page:
         }
         # A problem that names no serial number is about the device that has the name now.
         serials = {str(device.serial)} if successors else {str(device.serial), ""}
-        periods, prices = (
-            TraderBook.read(replica.holdings).periods(device.serial, ALL_NIGHTS),
-            views.catalogue.current(),
-        )
+        bar, prices = bars_in_night(views, device)[-1], views.catalogue.current()
+        periods = TraderBook.read(replica.holdings).periods(device.serial, ALL_NIGHTS, bar)
         return Page(
             "device.html",
             device=device,
             row=rows.pop(device.fingerprint),
             namesakes=list(rows.values()),
             relations=relations,
+            bar=bar,
             sells=bool(device.roles & SELLING),
             traders=[(name, nights_text(nights)) for nights, name in periods],
-            menu=prices.at(*replica.config.bars.names_of(device.name, report.night)).products if prices else (),
+            menu=prices.at(*replica.config.bars.names_of(device.name, bar)).products if prices else (),
             problems=[one for one in report.problems if one.subject == device.name and one.serial in serials],
             night=report.night,
             zones={zone: zone for zone in replica.config.zones},

@@ -121,7 +121,7 @@ def z_reports_page(visit: Visit) -> Page:
     rows = [
         (labels[register.serial], register, shift, differences.get((register.serial, shift.z, shift.counted_minor)))
         for register, shift in sales.index.shifts(period.scope.night)
-        if matches_search(search, labels[register.serial], *(one.bar for one in sales.bars.history(register.name)))
+        if matches_search(search, labels[register.serial], *sales.bars.history(register.name))
     ]
     rows.sort(key=lambda row: natural_order(row[0]))
     return Page("z_reports.html", night=night, periods=sales.periods, period=period, search=search, shifts=rows)

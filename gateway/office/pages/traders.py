@@ -40,12 +40,14 @@ def traders(visit: Visit) -> Page:
     with visit.replica() as replica:
         book, nights = TraderBook.read(replica.holdings), replica.report.nights
         registers = [device for device in replica.holdings.views.devices.all() if device.roles & SELLING]
+        alone = [device for device in registers if drafts.is_outlet(replica.holdings.views, book.bars, device)]
     labels, bars = register_labels(registers), defaultdict[str | None, list[str]](list)
-    alone = [device for device in registers if not book.bars.group_of(device.name)]
-    choices = {bar.name: bar.name for bar in book.bars} | {
+    choices = {bar.name: bar.name for bar in book.bars.records} | {
         device.fingerprint: labels[device.serial] for device in alone
     }
-    outlets = {bar_serial(bar.name): bar.name for bar in book.bars} | {one.serial: labels[one.serial] for one in alone}
+    outlets = {bar_serial(bar.name): bar.name for bar in book.bars.records} | {
+        one.serial: labels[one.serial] for one in alone
+    }
     for serial, label in outlets.items():
         for period, holder in book.periods(serial, drafts.ALL_NIGHTS):
             bars[holder].append(label if period == drafts.ALL_NIGHTS else f"{label} ({text.nights_text(period)})")

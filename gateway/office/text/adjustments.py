@@ -139,7 +139,7 @@ def plan_document(plan: AdjustmentPlan) -> dict[str, Json]:
             "reason": one.reason.name.lower(),
             "wristband": wristband_number(one.card) if one.card else None,
             "device": plan.labels.get(one.serial or 0),
-            "trader": one.trader or None,
+            "trader": None if one.bar else one.trader or None,
             "night": one.night,
             "wristband_minor": one.wristband_minor,
             "sales_minor": one.sales_minor,

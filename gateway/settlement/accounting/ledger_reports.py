@@ -38,7 +38,7 @@ from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.monitoring.open_bars import OpenBar
 from mesh.payments.views.night.missing_money import sum_missing_sales, sum_unposted_changes, unposted_changes
 from mesh.payments.views.night.provisional import Finality, find_finality
-from mesh.payments.views.night.scope import WHOLE_EVENT, Scope, with_nights
+from mesh.payments.views.night.scope import WHOLE_EVENT, Scope
 from mesh.payments.views.night.shifts import RegisterShift
 from mesh.payments.views.register.sales import product_names
 from mesh.payments.views.tickets.view import TicketsView
@@ -217,10 +217,6 @@ class LedgerReports:
     def takings(self, hour_of: Callable[[int], int] = lambda time_ms: 0, scope: Scope = WHOLE_EVENT) -> TakingsReport:
         """Read every sale, and group the postings. `hour_of` rounds Unix milliseconds down to the hour."""
         name_of, bars = product_names(self._logs.catalogue.known()), self._logs.document.bars()
-        if any(bars.has_moved(register) for register, _ in bars.placements):  # A move may wait for a night.
-            holdings = self.holdings()
-            holdings.fold_closes()
-            scope = with_nights(scope, holdings.views)
         report = compute_takings(self.shifts(scope), hour_of, name_of, bars)
         if adjustments := self._accounts.takings_adjustments():
             holdings = self.holdings()

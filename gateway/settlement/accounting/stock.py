@@ -23,7 +23,6 @@ from gateway.settlement.accounting.rows import LedgerRows, OrderRow
 from mesh.core.device_name import folded_name
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane
-from mesh.core.log_flags import stated_night
 from mesh.errors import PeerError
 from mesh.limits import SHOP_ORDERS_MAX
 from mesh.payments.entries.sale import decode_sale
@@ -231,7 +230,7 @@ class LedgerStock:
         sold, bars_of_sales = defaultdict[StockKey, list[_Receipt]](list), cache(self._bars_of_sales)
         for register, product in sources:
             by_bar, now = defaultdict[str, list[StockMovement]](list), places.bars.group_of(register)
-            earlier = bars_of_sales(register) if places.bars.has_moved(register) else {}
+            earlier = bars_of_sales(register) if places.bars.history(register) else {}
             for movement in taken(register, product):
                 by_bar[earlier.get(movement.about or movement.nonce, now)].append(movement)
             for bar, movements in by_bar.items():
@@ -239,14 +238,15 @@ class LedgerStock:
         return sold
 
     def _bars_of_sales(self, register: str) -> dict[bytes, str]:
-        """Read the bar of each sale of a register, by nonce. Stored movements have no time."""
+        """Read the bar of each sale that a register made elsewhere, by nonce. Stored movements name no log."""
         bars, found = self._logs.document.bars(), dict[bytes, str]()
         for log in self._logs.by_id.values():
             if log.lane is Lane.MONEY and folded_name(log.certificate.name) == register:
-                night, entries = stated_night(log.genesis) or 1, self._rows.entries(log.number)
+                bar = bars.stated(log.genesis)
+                entries = () if bar == bars.group_of(register) else self._rows.entries(log.number)
                 for entry in (one for _, data in entries if (one := decode_entry(data)).kind == Kind.SALE):
                     with suppress(PeerError):
-                        found[decode_sale(entry.body).nonce] = bars.group_of(register, night, entry.time_ms)
+                        found[decode_sale(entry.body).nonce] = bar
         return found
 
     def _withdrawals(self, key: StockKey, sold: Iterable[_Receipt]) -> list[tuple[int | str, int]]:

@@ -24,6 +24,7 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.shifts import RegisterShift
 from mesh.payments.views.register.day import AdjustmentGroup, BusinessDay, CashierTotal, sum_receipts
 from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
+from mesh.payments.views.register.workplaces import adjusted_bar
 from mesh.payments.views.reports.labels import CREDITS_LABEL, UNPOSTED_LABEL, register_labels
 from mesh.payments.views.sales.journal import JournalRecord
 from mesh.payments.views.sales.postings import LINE_KINDS, Posting, Postings, SalesAccount
@@ -66,14 +67,18 @@ class PlacedAdjustment(NamedTuple):
     body: ManagerAdjustment
     device: DeviceCertificate | None
     night: int
+    bar: str
 
 
 def place_adjustments(adjustments: Iterable[ManagerAdjustment], views: DeviceViews) -> list[PlacedAdjustment]:
     """Look up the device and night of those with sales or top-ups. A night that has not begun means the latest."""
     devices: dict[int | None, DeviceCertificate] = {device.serial: device for device in views.devices.all()}
     latest = find_nights(views)[-1].number
-    relevant = (one for one in adjustments if one.sales_minor or one.top_ups_minor)
-    return [PlacedAdjustment(one, devices.get(one.serial), min(one.night, latest)) for one in relevant]
+    relevant = ((one, devices.get(one.serial)) for one in adjustments if one.sales_minor or one.top_ups_minor)
+    return [
+        PlacedAdjustment(one, device, min(one.night, latest), adjusted_bar(views, device, one) if device else "")
+        for one, device in relevant
+    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +133,7 @@ class TakingsReport:
     def add_adjustments(self, adjustments: Iterable[PlacedAdjustment], night: int | None) -> None:
         """Add the sales and top-ups of a night's adjustments, or of all. They have no products and no VAT rate."""
         self.placed.extend(selected := [placed for placed in adjustments if night in {None, placed.night}])
-        for one, device, its_night in selected:
+        for one, device, _, bar in selected:
             if device is not None:
                 self.devices[device.serial] = device
             serial, takings = None if device is None else device.serial, Takings()
@@ -139,7 +144,7 @@ class TakingsReport:
                 takings.ticket_top_ups_minor += one.top_ups_minor if one.reason is Reason.DUPLICATE_CREDIT else 0
             else:
                 takings.paid_out_minor -= one.top_ups_minor
-            key = serial, None, "" if device is None else self.bars.group_of(device.name, its_night)
+            key = serial, None, bar
             self.adjusted[serial] = sum_takings([self.adjusted[serial], takings])
             self.bar_hours[key] = sum_takings([self.bar_hours[key], takings])
             if one.sales_minor:
@@ -225,8 +230,8 @@ def compute_takings(
     for register, day, signed, records in shifts:
         report.devices[register.serial] = register
         report.shifts.append(ShiftTotals(register, day, signed))
-        for bar, of_bar in group_by_bar(filter(attrgetter("postings"), records), bars, register.name).items():
-            part = sum_receipts(of_bar) if bars.has_moved(register.name) else day
+        for bar, of_bar in (groups := group_by_bar(filter(attrgetter("postings"), records))).items():
+            part = sum_receipts(of_bar) if len(groups) > 1 else day
             report.bar_receipts[register.serial, bar] += sum(part.cashiers.values(), CashierTotal())
             for start_ms, of_hour in group_by_hour(of_bar, hour_of).items():
                 add_records(takings := Takings(), of_hour)
@@ -237,13 +242,10 @@ def compute_takings(
     return report
 
 
-def group_by_bar(records: Iterable[JournalRecord], bars: Bars, register: str) -> dict[str, list[JournalRecord]]:
-    """Divide a register's records by :meth:`Bars.group_of`. If it has moved, they must have their nights."""
-    if not bars.has_moved(register):
-        return {bars.group_of(register): list(records)}
+def group_by_bar(records: Iterable[JournalRecord]) -> dict[str, list[JournalRecord]]:
     groups = defaultdict[str, list[JournalRecord]](list)
     for record in records:
-        groups[bars.group_of(register, record.night, record.time_ms)].append(record)
+        groups[record.bar].append(record)
     return groups
 
 

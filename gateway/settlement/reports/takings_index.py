@@ -33,7 +33,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.stock import StockKey
 from mesh.payments.entries.supplement import SUPPLEMENT_KINDS
 from mesh.payments.entries.tap_body import peek_tap
-from mesh.payments.views.config.bars import NO_BARS, Bars
+from mesh.payments.views.config.bars import NO_BARS
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.shifts import journal_entries
@@ -102,14 +102,14 @@ class _Totals:
     signed_in: int | None = None
     days: Mapping[SalesDay, Postings] = field(default_factory=dict)
 
-    def plus(self, records: Iterable[JournalRecord], bars: Bars, register: str) -> _Totals:
+    def plus(self, records: Iterable[JournalRecord]) -> _Totals:
         hours, lines, nights = dict(self.hours), dict(self.lines), defaultdict[int, list[JournalRecord]](list)
         cashiers, days = dict(self.cashiers), dict(self.days)
         for record in records:
             if record.postings:
                 nights[record.night].append(record)
         for night, of_night in nights.items():
-            for bar, of_bar in group_by_bar(of_night, bars, register).items():
+            for bar, of_bar in group_by_bar(of_night).items():
                 for start_ms, of_hour in group_by_hour(of_bar, start_of_hour).items():
                     hours[night, start_ms, bar] = sum_takings([hours.get((night, start_ms, bar), Takings())])
                     add_records(hours[night, start_ms, bar], of_hour)
@@ -196,14 +196,7 @@ class _Reader:
 
     def basis(self, logs: Sequence[bytes], last_seq: int) -> bytes:
         """Return a digest of everything that decides how the entries up to `last_seq` of the newest log count."""
-        name = self._name(logs)
-        facts: list[object] = [
-            _FORMAT,
-            time.tzname,
-            time.timezone,
-            self._bars.history(name),
-            self._bars.group_of(name, 0, 0),
-        ]
+        facts: list[object] = [_FORMAT, time.tzname, time.timezone, self._stated_bars(logs)]
         for log_id in logs:
             end = last_seq if log_id == logs[-1] else self._holdings.held_seq(log_id)
             irregular = self._irregular_ids(log_id)
@@ -214,8 +207,8 @@ class _Reader:
             facts.append((log_id, end, irregular, nights, unposted, self._trusted_to(log_id)))
         return hashlib.sha256(cbor2.dumps(facts)).digest()
 
-    def _name(self, logs: Sequence[bytes]) -> str:
-        return self._holdings.geneses[logs[0]].certificate.name
+    def _stated_bars(self, logs: Sequence[bytes]) -> dict[bytes, str]:
+        return {log_id: self._bars.stated(self._holdings.geneses[log_id]) for log_id in logs}
 
     def _trusted_to(self, log_id: bytes) -> int:
         trust = self._holdings.views.trust
@@ -229,7 +222,8 @@ class _Reader:
         return [one for batch in self._holdings.batches(log_id, first_seq, ENTRY_SEQ_MAX) for one in batch.ids]
 
     def _add(self, logs: Sequence[bytes], known: _Totals, entries: Sequence[Fields]) -> _Totals:
-        journal = Journal(deduplicate=True, night_of=self._nights.night_of, signed_in=known.signed_in)
+        bars = self._stated_bars(logs)
+        journal = Journal(deduplicate=True, night_of=self._nights.night_of, signed_in=known.signed_in, bars=bars)
         continued, *later = post_shifts(entries, journal)
         records = chain(continued, *later, journal.unposted())
         trusted_to = {log_id: self._trusted_to(log_id) for log_id in logs}
@@ -239,7 +233,7 @@ class _Reader:
         last_seq = self._holdings.held_seq(logs[-1])
         is_interrupted = bool(entries) and entries[-1][KIND] in _DESCRIBES_NEXT_ENTRY
         return replace(
-            known.plus(records, self._bars, self._name(logs)),
+            known.plus(records),
             basis=self.basis(logs, last_seq),
             last_seq=last_seq,
             is_extensible=not (is_interrupted or self._irregular_ids(logs[-1])),

@@ -7,6 +7,8 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.device_name import same_device_name
 from mesh.core.kinds import SELLING
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, make_plan
 from mesh.office.payouts.planning import entry_reader, event_config
@@ -20,12 +22,14 @@ from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.night.stale_adjustments import is_stale_correction, repeats_recovered_tap
 from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
+from mesh.payments.views.register.workplaces import adjusted_bar, bars_in_night, bars_with_sales, with_bar
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.remedies import Caution, SettleMissingTaps, ShowCase, option
 
 _REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
+_NO_BAR: Final = "no bar"
 _CONFIRMED: Final = "This confirms that the correction was not for the recovered tap. It moves no further money."
 
 
@@ -83,7 +87,8 @@ def plan_correction(
     empty = ManagerAdjustment(reason=Reason.CORRECTION, subject=b"", note=note)
     debit = _credit(holdings, empty, source, -amount_minor)
     if types != {PartyType.WRISTBAND}:
-        return _plan(holdings, [_credit(holdings, debit, target, amount_minor)], night)
+        register = next((one.name for one in (source, target) if one.type in {PartyType.BAR, PartyType.TILL}), "")
+        return _plan(holdings, [_credit(holdings, debit, target, amount_minor)], night, register)
     if (credit := _credit(holdings, empty, target, amount_minor)).card == debit.card:
         raise CannotAdjust("choose two different wristbands")
     return _plan(holdings, [debit, credit], night)
@@ -101,16 +106,38 @@ def _credit(holdings: Holdings, draft: ManagerAdjustment, party: Party, amount_m
         case PartyType.TRADER:
             return replace(draft, trader=TraderBook.read(holdings).find(party.name).name, trader_minor=amount_minor)
         case PartyType.BAR:
-            return replace(draft, serial=_find_serial(holdings, party.name), sales_minor=amount_minor)
+            return replace(draft, serial=_find_register(holdings, party.name)[0].serial, sales_minor=amount_minor)
         case PartyType.TILL:
-            return replace(draft, serial=_find_serial(holdings, party.name), top_ups_minor=-amount_minor)
+            return replace(draft, serial=_find_register(holdings, party.name)[0].serial, top_ups_minor=-amount_minor)
 
 
-def _find_serial(holdings: Holdings, name: str) -> int:
-    found = find_registers([one for one in holdings.views.devices.all() if one.roles & SELLING], [name])
+def _find_register(holdings: Holdings, text: str) -> tuple[DeviceCertificate, str | None]:
+    """Parse `REGISTER` or `REGISTER (BAR)`."""
+    known = [one for one in holdings.views.devices.all() if one.roles & SELLING]
+    name, bar = text, None
+    for one in (_NO_BAR, *(record.name for record in holdings.views.venue.bars().records)):
+        if text.endswith(f" ({one})") and not any(same_device_name(device.name, text) for device in known):
+            name, bar = text.removesuffix(f" ({one})"), "" if one == _NO_BAR else one
+    found = find_registers(known, [name])
     if len(fingerprints := sorted({one.fingerprint for one in found})) > 1:
         raise CannotAdjust(f"several devices were named {name!r}. Give one's fingerprint: {', '.join(fingerprints)}")
-    return found[-1].serial
+    return found[-1], bar
+
+
+def _at_bar(holdings: Holdings, draft: ManagerAdjustment, text: str) -> ManagerAdjustment:
+    """Name the bar of a correction. The manager has to choose if the register sold at several."""
+    views, (register, bar) = holdings.views, _find_register(holdings, text)
+    if bar is None:
+        worked = bars_in_night(views, register, draft.night)
+        bar, *others = sorted(bars_with_sales(views, register).intersection(worked) | {worked[-1]})
+        if others:
+            choices = " or ".join(f"'{text} ({one or _NO_BAR})'" for one in (bar, *others))
+            raise CannotAdjust(f"{register.name} moved in night {draft.night}, so name it as {choices}")
+    elif bar and not views.venue.bars().has_served(register.name, bar):
+        raise CannotAdjust(f"{register.name} was never a register of {bar}")
+    if adjusted_bar(views, register, draft := with_bar(views, register, draft, bar)) != bar:
+        raise CannotAdjust(f"{register.name} has moved, so make two corrections through the venue")
+    return draft
 
 
 def _parse_amount(holdings: Holdings, amount: str) -> int:
@@ -119,14 +146,15 @@ def _parse_amount(holdings: Holdings, amount: str) -> int:
     return amount_minor
 
 
-def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None) -> AdjustmentPlan:
+def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None, register: str = "") -> AdjustmentPlan:
     """The subject derives from the request, so that it counts once if two offices, or a restored one, repeat it."""
     check_reason(drafts[0].note)
     nights = find_nights(holdings.views)
     request = b"".join(replace(draft, night=night or 0).encode() for draft in drafts)
     subject = hashlib.sha256(request).digest()[:HASH_PREFIX_BYTES]
     number = (current_night(nights) if night is None else select_night(nights, night)).number
-    plan = make_plan(holdings.views, [replace(draft, subject=subject, night=number) for draft in drafts])
+    drafts = [replace(draft, subject=subject, night=number) for draft in drafts]
+    plan = make_plan(holdings.views, [_at_bar(holdings, draft, register) if register else draft for draft in drafts])
     cards = holdings.views.cards
     known = [
         one.body for draft in drafts for one in cards.account(draft.card).adjustments if one.body.subject == subject

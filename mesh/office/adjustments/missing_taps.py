@@ -21,6 +21,7 @@ from mesh.payments.views.adjusting import Doubt, TapSearch, Verdict
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.scope import select_night
+from mesh.payments.views.register.workplaces import bars_in_night
 from mesh.payments.views.unfinished_top_ups import listed_top_ups
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
@@ -91,6 +92,10 @@ def plan_missing_taps(
         _REPLACES: is_revision and any(one.number > 1 for one in drafts),
     }
     notes = [text for text, is_true in applies.items() if is_true]
+    for device in (one for one in views.devices.all() if any(draft.serial == one.serial for draft in drafts)):
+        if bars_in_night(views, device)[-1] != views.venue.bars().group_of(device.name):
+            text = f"{device.name} never confirmed its last move, so its taps count where it was. If it did move, "
+            notes.append(advise(text, CorrectAmount(), "."))
     if cards and not drafts and (previous := previous_wristbands(views.cards, cards[0])):
         notes.append(
             f"For the taps of a previous wristband, give its number: {', '.join(map(wristband_number, previous))}."

@@ -55,7 +55,10 @@ def make_plan(
     for draft in drafts:
         account = views.cards.account(draft.card)
         bodies = (replace(one.body, number=draft.number) for one in account.adjustments)
-        if all(draft != (one if one.posts_taps else replace(one, night=draft.night)) for one in bodies):
+        # The night or the register's bar may have changed since. The subject covers a trader that is paid.
+        if draft not in (
+            one if one.posts_taps else replace(one, night=draft.night, trader=draft.trader) for one in bodies
+        ):
             adjustments.append(superseding(account, draft))
     labels = register_labels(views.devices.all())
     return AdjustmentPlan(event_config(views).currency, labels, adjustments, undecided, notes)

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import product
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -46,11 +47,15 @@ class Accounts:
         self.namesakes: list[UnassignedNamesake] = []
         bars = defaultdict[str, list[BarNight]](list)
         for register in reader.registers:
-            if names is None or any(self._likely_holder(register, one.number) in names for one in reader.nights):
-                for bar in reader.read(register, partial(self._holder, register)):
-                    holder = self._holder(register, bar.night)
+            places = product((one.number for one in reader.nights), ("", *book.bars.history(register.name)))
+            if names is None or any(self._likely_holder(register, *place) in names for place in places):
+                for name, bar in reader.read(register, partial(self._holder, register)):
+                    holder, likely = (
+                        self._holder(register, bar.night, name),
+                        self._likely_holder(register, bar.night, name),
+                    )
                     (bars[holder] if holder else self.own_bars).append(bar)
-                    if holder is None and bar.figures.lines and (likely := self._likely_holder(register, bar.night)):
+                    if holder is None and bar.figures.lines and likely:
                         self.namesakes.append(UnassignedNamesake(register, min(bar.night, self._last_night), likely))
         self.traders = [
             TraderAccount(
@@ -88,15 +93,15 @@ class Accounts:
         corrections = (one for one in self._reader.adjustments if one.body.trader_minor)
         return [AppliedAdjustment.of(one) for one in corrections if self._book.get(one.body.trader) == trader]
 
-    def _holder(self, register: DeviceCertificate, night: int) -> str | None:
+    def _holder(self, register: DeviceCertificate, night: int, bar: str) -> str | None:
         """Corrections after the event belong to the trader of the last night."""
-        return self._book.holder(register.serial, night, self._last_night)
+        return self._book.holder(register.serial, night, self._last_night, bar)
 
-    def _likely_holder(self, register: DeviceCertificate, night: int) -> str | None:
-        if (holder := self._holder(register, night)) is not None:
+    def _likely_holder(self, register: DeviceCertificate, night: int, bar: str) -> str | None:
+        if (holder := self._holder(register, night, bar)) is not None:
             return holder
         namesakes = (one for one in self._reader.registers if same_device_name(one.name, register.name))
-        return next(filter(None, (self._holder(one, night) for one in namesakes)), None)
+        return next(filter(None, (self._holder(one, night, bar) for one in namesakes)), None)
 
 
 def _payments_for(account: TraderAccount, night: int) -> tuple[AppliedPayment, ...]:

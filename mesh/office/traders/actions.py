@@ -14,9 +14,9 @@ from mesh.office.traders import drafts, text
 from mesh.office.traders.book import Trader, payment_id
 from mesh.office.traders.office import Issue, Presentation, TraderOffice, today
 from mesh.payments.entries.trader import Assignment
-from mesh.payments.views.config.bars import Bars
+from mesh.payments.views.config.bars import bar_serial
 from mesh.payments.views.night.scope import NightChoice
-from mesh.remedies import AssignBars, Caution, advise, option
+from mesh.remedies import AssignBars, advise, option
 
 _PAYMENT_MINOR_MAX: Final = 10**12
 
@@ -41,7 +41,7 @@ async def assign(
             f"{text.commission_text(trader.commission)}; nothing was changed. To change it for the whole event, leave "
             "out the night. For other terms from this night on, assign the bars to a new trader name"
         )
-    registers = drafts.find_outlets(office.book.bars, office.registers, bars, nights)
+    registers = drafts.find_outlets(office.sales.views, office.book.bars, office.registers, bars)
     assignment = drafts.draft_assignment(office.book, replace(trader, commission=commission), registers, nights)
     await office.sign(filter(None, [assignment]))
     lines = [f"Added the trader {trader.name}."] if office.book.get(name) is None else []
@@ -53,21 +53,22 @@ async def assign(
             "Note: Z reports and the evidence file show a register's grand total, which includes its earlier nights. "
             "To keep that private, give this trader a device that is enrolled under a new name."
         )
-    lines += _describe_moves(office.book.bars, registers)
+    lines += _describe_own_sales(office, registers)
     if assignment is None:
         lines.append("This was already recorded. Nothing was changed.")
     return lines
 
 
-def _describe_moves(bars: Bars, outlets: Sequence[drafts.Outlet]) -> Iterator[str]:
-    """A night has one seller, so a register that moved during a night stays with its earlier bar for all of it."""
-    for register, moves in bars.placements:
-        for move in (one for one in moves if one.since_ms and one.first_night > 1):
-            earlier = bars.paying_bar(register, night := move.first_night - 1)
-            if earlier != move.bar and any(one.name in {earlier, move.bar} for one in outlets):
-                yield Caution(
-                    f"Warning: all takings of {register} in night {night} count for {earlier}, not for {move.bar}."
-                )
+def _describe_own_sales(office: TraderOffice, outlets: Sequence[drafts.Outlet]) -> Iterator[str]:
+    serials, bars = {one.serial for one in outlets}, office.book.bars
+    for one in office.registers:
+        bar = bars.group_of(one.name)
+        if (
+            bar
+            and len(serials & {one.serial, bar_serial(bar)}) == 1
+            and drafts.is_outlet(office.sales.views, bars, one)
+        ):
+            yield f"Note: what {one.name} sold before it joined {bar} is assigned separately, under its own name."
 
 
 def _has_predecessor(office: TraderOffice, trader: Trader, assignment: Assignment) -> bool:
@@ -79,7 +80,7 @@ def _has_predecessor(office: TraderOffice, trader: Trader, assignment: Assignmen
 
 async def unassign(office: TraderOffice, bars: Sequence[str], nights: range | None) -> list[str]:
     """Make bars the organiser's own, and describe the result."""
-    registers = drafts.find_outlets(office.book.bars, office.registers, bars, nights)
+    registers = drafts.find_outlets(office.sales.views, office.book.bars, office.registers, bars)
     await office.sign(filter(None, [drafts.draft_assignment(office.book, None, registers, nights)]))
     labels = ", ".join(one.name for one in registers)
     return [f"The organiser's own, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}."]

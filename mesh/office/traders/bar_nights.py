@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import hashlib
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import SELLING, Kind
-from mesh.core.log_flags import stated_night
+from mesh.core.log_flags import stated_bar_tag, stated_night
 from mesh.office.traders.cutoff import unfounded_entries
 from mesh.office.traders.figures import AppliedAdjustment, Figures, amount_due, compute_figures, night_amounts
 from mesh.office.traders.statement import BarNight, CloseReference, LogRange
@@ -22,7 +23,7 @@ from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.entries.sale import LineKind, decode_sale
 from mesh.payments.entries.trader import Commission
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
-from mesh.payments.views.night.adjustments import night_adjustments
+from mesh.payments.views.night.adjustments import NightAdjustment, night_adjustments
 from mesh.payments.views.night.completeness import measure_nights
 from mesh.payments.views.night.division import DeviceNight, DeviceProgress
 from mesh.payments.views.night.holdings import Holdings
@@ -38,6 +39,7 @@ from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.shifts import journal_entries
 from mesh.payments.views.night.stale_adjustments import is_stale_correction
 from mesh.payments.views.night.wristbands import TapReader, WristbandFindings, examine_wristbands
+from mesh.payments.views.register.workplaces import adjusted_bar, bars_in_night
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.sales.log_order import money_logs_by_id
 from mesh.payments.views.sales.sale_reader import read_sale
@@ -77,24 +79,35 @@ class Excerpt:
         )
 
 
+class _Part(NamedTuple):
+    """What a register has at one bar in one night."""
+
+    excerpts: list[Excerpt]
+    adjustments: list[AppliedAdjustment]
+
+
 def count_missing(close: CloseBody, night: int, geneses: Mapping[bytes, Genesis], excerpts: Sequence[Excerpt]) -> int:
-    """Count the entries that a close names for this night, and that the excerpts lack. An unknown log counts too."""
-    missing = 0
+    """Count the entries that a close names for this night and the excerpts' bar, and that the excerpts lack.
+
+    An unknown log counts too.
+    """
+    missing, tags = 0, {stated_bar_tag(excerpt.genesis) for excerpt in excerpts}
     for head in close.money:
-        if head.log_id not in geneses or stated_night(geneses[head.log_id]) == night:
+        genesis = geneses.get(head.log_id)
+        if genesis is None or (stated_night(genesis) == night and (not tags or stated_bar_tag(genesis) in tags)):
             rows = (row for excerpt in excerpts if excerpt.log_id == head.log_id for row in excerpt.rows())
             missing += head.seq - len({fields[SEQ] for _, fields in rows if fields[SEQ] <= head.seq})
     return missing
 
 
-def _refunds_by_night(entries: Iterable[Fields], nonces: Mapping[bytes, int]) -> Counter[int]:
-    """Sum the goods and tips that were refunded from the sales in `nonces`, by the night of the sale."""
-    refunded = Counter[int]()
-    for fields in entries:
+def _inherited_refunds(entries: Iterable[Fields], sellers: Mapping[bytes, str], seller: str) -> int:
+    """Sum the goods and tips that were refunded from other sellers' sales. `sellers` is by nonce."""
+    refunded = 0
+    for fields in entries if set(sellers.values()) - {seller} else ():
         is_refund = fields[KIND] == Kind.SALE and read_sale(fields[BODY])[3]
-        if is_refund and (refund := decode_sale(fields[BODY])).about in nonces:
+        if is_refund and sellers.get((refund := decode_sale(fields[BODY])).about, seller) != seller:
             lines = (line for line in refund.order.lines if line.kind in {LineKind.GOODS, LineKind.TIP})
-            refunded[nonces[refund.about]] -= sum(line.gross_minor for line in lines)
+            refunded -= sum(line.gross_minor for line in lines)
     return refunded
 
 
@@ -122,35 +135,56 @@ class BarNightReader:
         self._doubted = doubted_devices(missing, index)
         self.adjustments = night_adjustments(holdings.views, self.nights)
         self._obsolete = [one for one in self.adjustments if is_stale_correction(holdings.views, one.body)]
-        self._adjusted = defaultdict[tuple[int | None, int], list[AppliedAdjustment]](list)
+        self._adjusted = defaultdict[tuple[int | None, int], list[NightAdjustment]](list)
         bodies = (one.body for one in self.adjustments)
         self._accepted = {one.subject for one in bodies if one.reason is Reason.UNTRUSTED_TAP and one.wristband_minor}
         for one in (*self.adjustments, *credit_adjustments(holdings.views, index.newest)):
             if one.body.sales_minor or one.body.top_ups_minor:
-                self._adjusted[one.body.serial, one.night].append(AppliedAdjustment.of(one))
+                self._adjusted[one.body.serial, one.night].append(one)
         self._progress = {
             (one.part.device.serial, night.night.number): one
             for night in measure_nights(holdings, self.nights, (), self._doubted)
             for one in night.devices
         }
 
-    def read(self, register: DeviceCertificate, holder: Callable[[int], str | None]) -> Iterator[BarNight]:
-        """Yield a register's part of each night that concerns it, oldest first. `holder` names a night's trader."""
+    def label(self, register: DeviceCertificate, bar: str) -> str:
+        return self.labels[register.serial] + ("" if bar in {"", register.name} else f" ({bar})")
+
+    def read(
+        self, register: DeviceCertificate, holder: Callable[[int, str], str | None]
+    ) -> Iterator[tuple[str, BarNight]]:
+        """Yield a register's part of each night and bar after that bar, oldest first. `holder` names their trader."""
         if self._on_progress is not None:
             self._on_progress(self.registers.index(register), len(self.registers))
-        nonces: dict[bytes, int] = {}
+        sellers: dict[bytes, str] = {}
         serial, with_gaps = register.serial, self._nights_with_gaps(register.serial)
         unlisted = DeviceProgress(DeviceNight(register, {}, {}), DeviceState.CLOSED, 0, 0)
         for night in (night.number for night in self.nights):
             if (serial, night) in self._progress or self._adjusted[serial, night] or night in with_gaps:
-                bar = self._read_night(self._progress.get((serial, night), unlisted), night, nonces, holder)
-                yield replace(bar, unposted_minor=self._gaps_minor[serial] if night in with_gaps else 0)
+                progress = self._progress.get((serial, night), unlisted)
+                parts = [
+                    (bar, *self._read_part(progress, night, bar, part, sellers, holder(night, bar) or ""))
+                    for bar, part in self._divide(progress, night).items()
+                ]
+                unposted = self._gaps_minor[serial] if night in with_gaps else 0
+                for bar, one, entries in parts:
+                    inherited = _inherited_refunds(entries, sellers, holder(night, bar) or "")
+                    close = one.close if one.logs or len(parts) == 1 else None  # Its logs would all seem missing.
+                    yield bar, replace(one, close=close, unposted_minor=unposted, inherited_refunds_minor=inherited)
 
-    def entries(self, register: DeviceCertificate, night: int) -> Iterator[Fields]:
-        """Yield a register's posted entries of a night."""
-        if progress := self._progress.get((register.serial, night)):
-            for excerpt in self._excerpts(progress.part.spans):
-                yield from excerpt.posted(self.holdings.views.root)
+    def _divide(self, progress: DeviceProgress, night: int) -> dict[str, _Part]:
+        """Group a register's night by bar. Its last bar has a part while further entries may arrive."""
+        register, views = progress.part.device, self.holdings.views
+        parts = defaultdict[str, _Part](lambda: _Part([], []))
+        for excerpt in self._excerpts(progress.part.spans):
+            parts[views.venue.bars().stated(excerpt.genesis)].excerpts.append(excerpt)
+        for one in self._adjusted[register.serial, night]:
+            parts[adjusted_bar(views, register, one.body)].adjustments.append(AppliedAdjustment.of(one))
+        if not parts or not progress.is_complete or self._gaps_minor[register.serial]:
+            parts.setdefault(bars_in_night(views, register, night)[-1], _Part([], []))
+        if not progress.is_complete:  # It may have moved since it was last heard from.
+            parts.setdefault(views.venue.bars().group_of(register.name), _Part([], []))
+        return parts
 
     def _nights_with_gaps(self, serial: int) -> list[int]:
         """Records state no night, so select those that the register's own close does not account for."""
@@ -162,15 +196,15 @@ class BarNightReader:
             night for night, one in parts if one.missing_entries or one.part.close is None or one.part.close.by_manager
         ] or [seen]
 
-    def _read_night(
-        self, progress: DeviceProgress, night: int, nonces: dict[bytes, int], holder: Callable[[int], str | None]
-    ) -> BarNight:
-        """`nonces` has the night of each earlier sale, which a restored register may sign again. It is updated."""
+    def _read_part(
+        self, progress: DeviceProgress, night: int, bar: str, part: _Part, sellers: dict[bytes, str], seller: str
+    ) -> tuple[BarNight, list[Fields]]:
+        """Also return the entries, and add their sales to `sellers`, because a restored register may sign one again."""
         register, root = progress.part.device, self.holdings.views.root
         excerpts, entries, cut_off, excluded_owed = list[Excerpt](), list[Fields](), 0, 0
-        for excerpt in self._excerpts(progress.part.spans):
+        for excerpt in part.excerpts:
             posted = list(excerpt.posted(root))
-            repeated = [one for one in posted if one[KIND] == Kind.SALE and read_sale(one[BODY])[1] in nonces]
+            repeated = [one for one in posted if one[KIND] == Kind.SALE and read_sale(one[BODY])[1] in sellers]
             unfounded = list(unfounded_entries(self._after_cutoff(excerpt, posted), self._accepted))
             excerpts.append(excerpt.without([*repeated, *unfounded]))
             entries += excerpts[-1].posted(root) if repeated or unfounded else posted
@@ -178,11 +212,10 @@ class BarNightReader:
             if unfounded:
                 excluded_owed += self._figures([excerpt.without(repeated)]).owed_minor
                 excluded_owed -= self._figures(excerpts[-1:]).owed_minor
-        refunded = _refunds_by_night(entries, nonces) if nonces else Counter[int]()
-        nonces.update((read_sale(fields[BODY])[1], night) for fields in entries if fields[KIND] == Kind.SALE)
-        adjustments = tuple(self._adjusted[register.serial, night])
+        sellers.update((read_sale(fields[BODY])[1], seller) for fields in entries if fields[KIND] == Kind.SALE)
+        adjustments = tuple(part.adjustments)
         return BarNight(
-            bar=self.labels[register.serial],
+            bar=self.label(register, bar),
             serial=str(register.serial),
             night=night,
             day=self._day_of(entries[0][TIME_MS]) if entries else "",
@@ -200,10 +233,8 @@ class BarNightReader:
             cut_off_entries=cut_off,
             excluded_owed_minor=excluded_owed,
             is_given_up=progress.state in {DeviceState.WRITTEN_OFF, DeviceState.REVOKED},
-            inherited_refunds_minor=sum(
-                amount for sold_in, amount in refunded.items() if (holder(sold_in) or "") != (holder(night) or "")
-            ),
-        )
+            inherited_refunds_minor=0,
+        ), entries
 
     def _after_cutoff(self, excerpt: Excerpt, posted: Sequence[Fields]) -> list[Fields]:
         """Return the posted entries that follow a revocation's cutoff."""

@@ -59,7 +59,7 @@ class TraderBook:
         bars: Bars = NO_BARS,
         devices: Iterable[DeviceCertificate] = (),
     ) -> None:
-        self.bars, self._bar_names = bars, {bar_serial(bar.name): bar.name for bar in bars}
+        self.bars, self._bar_names = bars, {bar_serial(bar.name): bar.name for bar in bars.records}
         self._names = {device.serial: device.name for device in devices if device.roles & SELLING}
         self._namesakes = defaultdict[str, list[int]](list)
         for serial, name in self._names.items():
@@ -85,10 +85,6 @@ class TraderBook:
         devices = (device for source in sources for device in source.views.devices.all())
         return cls(records, ignored.values(), sources[0].views.venue.bars(), devices)
 
-    def without_bars(self) -> TraderBook:
-        """Return a book in which only a register's own assignments count."""
-        return TraderBook(self._records, self.ignored)
-
     def traders(self) -> list[Trader]:
         """Return all traders by name."""
         return [trader for key, trader in sorted(self._traders.items()) if key != ORGANISER]
@@ -104,23 +100,16 @@ class TraderBook:
             raise UnknownTrader(advise(f"no trader is named {name!r} (known traders: {known}). ", add))
         return trader
 
-    def holder(self, serial: int, night: int, last_night: int = NIGHTS_MAX) -> str | None:
+    def holder(self, serial: int, night: int, last_night: int = NIGHTS_MAX, bar: str = "") -> str | None:
         """Return the name of a register's trader in a night; `ORGANISER` if it was taken back, None if unassigned.
 
-        While a register is in a bar, only the bar's assignments count. `serial` may also be a :func:`bar_serial`.
-        After `last_night`, a bar keeps its trader, but a register still makes its move, as its menu does.
+        At a `bar` (:meth:`Bars.stated`), only that bar's assignments count. `serial` may also be a :func:`bar_serial`.
+        After `last_night`, the trader stays the same.
         """
-        placed, night = night, min(night, last_night)
-        if serial in self._bar_names:
-            return self.bar_holder(self._bar_names[serial], night)
-        if (name := self._names.get(serial)) is None:
-            return self._holder({serial}, night)
-        bar = self.bars.paying_bar(name, placed)
-        return (
-            self._holder({serial, bar_serial(bar)}, night)
-            if same_device_name(bar, name)
-            else self.bar_holder(bar, night)
-        )
+        night, name, bar = min(night, last_night), self._names.get(serial, ""), self._bar_names.get(serial, bar)
+        if bar and not same_device_name(bar, name):
+            return self.bar_holder(bar, night)
+        return self._holder({serial, bar_serial(name)}, night)
 
     def bar_holder(self, bar: str, night: int) -> str | None:
         """Like :meth:`holder`. A bar also has the assignments of a register with its name."""
@@ -132,13 +121,12 @@ class TraderBook:
                 return self._traders[folded_name(assignment.trader)].name
         return None
 
-    def periods(self, serial: int, nights: range) -> list[tuple[range, str | None]]:
+    def periods(self, serial: int, nights: range, bar: str = "") -> list[tuple[range, str | None]]:
         """Divide consecutive nights by the :meth:`holder` of a register or bar."""
         limits = {end for one in self._assignments for end in (one.nights.start, one.nights.stop)}
-        limits.update(move.first_night for move in self.bars.history(self._names.get(serial, "")))
         periods: list[tuple[range, str | None]] = []
         for start in sorted({nights.start, *(limit for limit in limits if limit in nights)}):
-            holder = self.holder(serial, start)
+            holder = self.holder(serial, start, bar=bar)
             if not periods:
                 periods.append((nights, holder))
             elif holder != periods[-1][1]:

@@ -15,6 +15,8 @@ from mesh.office.traders.book import Trader, TraderBook, payment_id
 from mesh.payments.entries.sale import RATE_MAX
 from mesh.payments.entries.trader import ORGANISER, Assignment, Commission, Payment
 from mesh.payments.views.config.bars import Bars, bar_serial
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.register.workplaces import bars_with_sales
 from mesh.payments.views.reports.labels import register_labels
 from mesh.remedies import Refusal, ShowDevices, option
 
@@ -45,18 +47,22 @@ class Outlet(NamedTuple):
     serial: int
 
 
+def is_outlet(views: DeviceViews, bars: Bars, register: DeviceCertificate) -> bool:
+    """Return True if a register can have a trader of its own, because it is in no bar or has sold in none."""
+    return not bars.group_of(register.name) or "" in bars_with_sales(views, register)
+
+
 def find_outlets(
-    bars: Bars, known: Sequence[DeviceCertificate], queries: Sequence[str], nights: range | None
+    views: DeviceViews, bars: Bars, known: Sequence[DeviceCertificate], queries: Sequence[str]
 ) -> list[Outlet]:
-    """Select bars by name, and registers as :func:`find_registers` does. A register in a bar follows that bar."""
-    named = {query: bar for query in queries if (bar := bars.get(plain_name(query)))}
+    """Select bars by name, also removed ones, and registers as :func:`find_registers` does."""
+    named = {query: bar for query in queries for bar in bars.records if same_device_name(bar.name, plain_name(query))}
     registers = find_registers(known, [query for query in queries if query not in named])
-    nights = nights or ALL_NIGHTS
-    for one in registers:
-        starts = (nights.start, *(move.first_night for move in bars.history(one.name) if move.first_night in nights))
-        for name in (bars.paying_bar(one.name, night) for night in starts):
-            if not same_device_name(name, one.name):
-                raise Refused(f"{one.name} is a register of {name}: assign that bar, or move it. Nothing was changed")
+    for name in sorted(
+        {one.name for one in registers} - {one.name for one in registers if is_outlet(views, bars, one)}
+    ):
+        if not same_device_name(bar := bars.group_of(name), name):
+            raise Refused(f"{name} is a register of {bar}: assign that bar, or move it. Nothing was changed")
     outlets = [Outlet(bar.name, bar_serial(bar.name)) for bar in dict.fromkeys(named.values())]
     return outlets + [Outlet(label, serial) for serial, label in register_labels(registers).items()]
 

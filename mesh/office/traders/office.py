@@ -24,7 +24,6 @@ from mesh.office.traders.book import Record, Trader, TraderBook
 from mesh.office.traders.documents import render_html
 from mesh.office.traders.drafts import Refused
 from mesh.office.traders.evidence import Documents, write_evidence
-from mesh.office.traders.moved_sales import moved_sales_warnings
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatement, Statement
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
@@ -55,7 +54,6 @@ class Presentation:
 class Issue:
     statement: Statement
     is_new: bool
-    warnings: tuple[str, ...] = ()
 
     @property
     def stem(self) -> str:
@@ -103,7 +101,6 @@ class TraderOffice:
         number = WHOLE_EVENT if night is None else select_night(reader.nights, night).number
         accounts = Accounts(reader, self.book, {trader.name for trader in traders or self.book.traders()})
         _require_assigned(accounts)
-        warnings = tuple(moved_sales_warnings(reader, self.book, self.config.currency))
         day, numbers, issues, records = today(), self.book.unused_numbers(), [], []
         for account in accounts.traders:
             contents = accounts.contents(account, self.config, number)
@@ -112,7 +109,7 @@ class TraderOffice:
                 if is_new := not issued or issued[-1].digest != contents.digest:
                     records.append(self._record(contents, next(numbers), day, issued[-1] if issued else None))
                     issued.append(records[-1])
-                issues.append(Issue(self._statement(issued, contents), is_new, warnings))
+                issues.append(Issue(self._statement(issued, contents), is_new))
         await self.sign(records)
         return issues
 

@@ -53,7 +53,7 @@ class CloseReference:
 
 @dataclass(frozen=True, slots=True)
 class BarNight:
-    """One register in one night: the unit that belongs to a trader."""
+    """One register at one bar in one night: the unit that belongs to a trader."""
 
     bar: str
     serial: str

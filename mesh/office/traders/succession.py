@@ -20,7 +20,7 @@ async def inherit_traders(manager: Device, register: DeviceCertificate, issued: 
     if (predecessor := find_predecessor(register, issued)) is None:
         return
     with open_stored_state(manager.identity.directory) as stored:
-        book = TraderBook.read(stored).without_bars()
+        book = TraderBook.read(stored)
     for revision, (nights, name) in enumerate(book.periods(predecessor.serial, ALL_NIGHTS), book.next_revision()):
         if name is not None and book.holder(register.serial, nights.start) is None:
             commission = trader.commission if (trader := book.get(name)) else Commission()

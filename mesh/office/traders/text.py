@@ -23,7 +23,6 @@ from mesh.office.traders.documents import (
 from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.office.traders.evidence import VerifiedStatement
 from mesh.office.traders.figures import amount_due, settlement, sum_amounts
-from mesh.office.traders.moved_sales import moved_sales_warnings
 from mesh.office.traders.office import Issue, local_day
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, Statement
 from mesh.payments.entries.trader import Amounts, Assignment, Commission, Payment
@@ -31,6 +30,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.register.workplaces import bars_with_sales
 from mesh.remedies import Caution, SettleMissingTaps, advise
 from mesh.shell.system.output import Json
 
@@ -96,11 +96,13 @@ class Overview:
         self._excluded_minor = sum(bar.excluded_owed_minor for bar in bars)
         self._total = sum_amounts(contents.amounts for _, contents in self._rows)
 
-    def _bars(self, trader: Trader) -> list[tuple[int, range]]:
+    def _bars(self, trader: Trader) -> list[tuple[str, int, range]]:
+        views, bars = self._reader.holdings.views, self._book.bars
         return [
-            (register.serial, nights)
+            (self._reader.label(register, bar), register.serial, nights)
             for register in self._reader.registers
-            for nights, holder in self._book.periods(register.serial, ALL_NIGHTS)
+            for bar in sorted({bars.group_of(register.name), *bars_with_sales(views, register)})
+            for nights, holder in self._book.periods(register.serial, ALL_NIGHTS, bar)
             if holder == trader.name
         ]
 
@@ -117,14 +119,14 @@ class Overview:
         }
 
     def _trader_fields(self, account: TraderAccount, contents: Contents) -> Json:
-        trader, labels = account.trader, self._reader.labels
+        trader = account.trader
         return {
             "name": trader.name,
             **amount_fields(contents.amounts),
             "provisional": contents.is_provisional,
             "bars": [
-                {"device": labels[serial], "serial": str(serial), "first_night": nights[0], "last_night": nights[-1]}
-                for serial, nights in self._bars(trader)
+                {"device": label, "serial": str(serial), "first_night": nights[0], "last_night": nights[-1]}
+                for label, serial, nights in self._bars(trader)
             ],
             "payments": [
                 {"id": payment_id(one), "day": one.day.isoformat(), "amount_minor": one.amount_minor}
@@ -175,9 +177,7 @@ class Overview:
     def _trader_lines(self, account: TraderAccount) -> list[str]:
         trader, money = account.trader, self._config.currency.format
         rows = [("Commission", commission_text(trader.commission))]
-        rows += [
-            ("Bar", f"{self._reader.labels[serial]}, {nights_text(nights)}") for serial, nights in self._bars(trader)
-        ]
+        rows += [("Bar", f"{label}, {nights_text(nights)}") for label, _, nights in self._bars(trader)]
         for payment in self._book.payments(trader, with_cancelled=True):
             note = ", cancelled" if payment.is_cancelled else ""
             rows.append((f"Payment {payment_id(payment)}", f"{payment.day}, {money(payment.amount_minor)}{note}"))
@@ -198,7 +198,6 @@ class Overview:
             )
         for _, contents in self._rows:
             yield from (f"Warning: {note}" for note in (*unposted_notes(contents), *bar_notes(contents)))
-        yield from moved_sales_warnings(self._reader, self._book, self._config.currency)
         numbers = Counter(one.number for account, _ in self._rows for one in self._book.statements(account.trader))
         for number in sorted(number for number, uses in numbers.items() if uses > 1):
             yield f"Warning: statement number {number} was used twice, by offices that had not synced. Use one office."
@@ -248,7 +247,6 @@ def issue_warnings(issues: Sequence[Issue]) -> list[str]:
     warnings: list[str] = [
         Caution(f"Warning: {note}") for issue in issues for note in bar_notes(issue.statement.contents)
     ]
-    warnings += map(Caution, dict.fromkeys(warning for issue in issues for warning in issue.warnings))
     if any(bar.is_given_up and bar.unposted_minor for issue in issues for bar in issue.statement.contents.bars):
         warnings.append(
             advise(Caution("Warning: wristbands show taps of a lost device. To include them, "), SettleMissingTaps())

@@ -11,6 +11,7 @@ from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import NightAdjustment
 from mesh.payments.views.night.record import DeviceRecord
+from mesh.payments.views.register.workplaces import bars_in_night, with_bar
 from mesh.payments.views.wristbands.losses import suspense_transactions
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 
@@ -23,8 +24,10 @@ def credit_adjustments(views: DeviceViews, last_night: int) -> Iterator[NightAdj
     for (credit, entry_id, log, seq), granted_minor in views.cards.top_up_credits():
         amount_minor = max(0, granted_minor - _forked_minor(views, credit))
         if amount_minor and (tills := views.devices.sealing(credit.till)):
-            night, serial = max((min(_open_night(views, till), last_night), till.serial) for till in tills)
-            yield NightAdjustment(night, log_ids[log], seq, entry_id, as_adjustment(credit, serial, amount_minor))
+            night, _, till = max((min(_open_night(views, till), last_night), till.serial, till) for till in tills)
+            body = as_adjustment(credit, till.serial, amount_minor)
+            body = with_bar(views, till, body, bars_in_night(views, till, night)[-1])
+            yield NightAdjustment(night, log_ids[log], seq, entry_id, body)
 
 
 def as_adjustment(credit: TopUpCredit, serial: int, amount_minor: int) -> ManagerAdjustment:

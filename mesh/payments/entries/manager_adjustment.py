@@ -78,6 +78,7 @@ class ManagerAdjustment:
     top_ups_minor: int = 0
     """Added to the money that it took for top-ups; negative for a cash payout."""
     trader: str = ""
+    """Without `trader_minor`, this holds :attr:`bar` instead."""
     trader_minor: int = 0
     """Added to what the trader is due, free of commission."""
     night: int = 1
@@ -87,6 +88,11 @@ class ManagerAdjustment:
     @property
     def amounts(self) -> tuple[int, int, int, int]:
         return self.wristband_minor, self.sales_minor, self.top_ups_minor, self.trader_minor
+
+    @property
+    def bar(self) -> str:
+        """The bar that the device worked for, or its own name for none. Empty if that is not stated."""
+        return self.trader if (self.sales_minor or self.top_ups_minor) and not self.trader_minor else ""
 
     @property
     def venue_cost_minor(self) -> int:

@@ -89,6 +89,8 @@ class Device(Host):
 
     night: ReaderNight | None = None
     """The night that the device's register is in, for its status. None if no register is running."""
+    bar: str | None = None
+    """Likewise the bar that it works for; empty if it is on its own."""
 
     def __init__(
         self,

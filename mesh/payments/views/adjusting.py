@@ -24,6 +24,7 @@ from mesh.payments.views.missing_taps import ReadEntry, wristband_source
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.sign_off import lost_serials
+from mesh.payments.views.register.workplaces import with_bar
 from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, listed_top_ups, unfinished_top_ups
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import superseding
@@ -366,6 +367,8 @@ class TapSearch:
             night=self._index.night_of(money.log_id, money.seq) if money and money.seq else self._index.newest,
             gap=UNFINISHED_TOP_UP,
         )
+        if draft.serial and money and (genesis := self._views.closes.geneses.get(money.log_id)):
+            draft = with_bar(self._views, till, draft, self._views.venue.bars().stated(genesis))
         draft = superseding(self._views.cards.account(tap.card), draft)
         return UnpostedTaps(draft, till, Doubt.UNFINISHED, tap.amount_minor if tap.operation is Operation.VOID else 0)
 

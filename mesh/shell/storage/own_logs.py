@@ -123,6 +123,10 @@ class LogWriter:
         """Record further money in this night."""
         self._logs.open.enter_night(night)
 
+    def enter_bar(self, tag: bytes) -> None:
+        """Record further money for the bar with this tag."""
+        self._logs.open.enter_bar(tag)
+
     def head(self, lane: Lane) -> KnownHead | None:
         """Return the head of this process's log in `lane`, or None if it has no such log yet."""
         return self._logs.open.heads.get(lane)

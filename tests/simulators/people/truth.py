@@ -107,12 +107,10 @@ class Deal:
     night: int = 0
     bar: str = ""
     """Where its register stood, or the register's name if that was in no bar."""
-    paying_bar: str = ""
-    """The same, unless the register moved in a night that the office did not know of. A night has one seller."""
 
     @property
     def trader(self) -> str:
-        return SELLERS.get(self.paying_bar, self.paying_bar)
+        return SELLERS.get(self.bar, self.bar)
 
     @property
     def risk(self) -> int:
@@ -242,7 +240,9 @@ class Truth:
         """Has the payments in cash and by voucher, which concern only the traders."""
         self.promised_to_traders, self.paid_to_traders = Counter[str](), Counter[str]()
         self.moves = defaultdict[str, list[tuple[int, str]]](list)
-        """By register name, the night from which staff were told to use it at each bar, or 0 for at once."""
+        """By register name, the moment at which the manager sent it to each bar."""
+        self.stands_at: dict[str, str] = {}
+        """The bar of each device, or its register's name if it is in none."""
         self.cutoffs: dict[str, int] = {}
         """The last moment of each revoked device that the manager trusts."""
         self.last_readings: dict[str, int] = {}
@@ -264,8 +264,10 @@ class Truth:
     def deals_at(self, place: str) -> list[Deal]:
         return [deal for deal in self.deals() if deal.place == place]
 
-    def bar_of(self, register: str, night: int) -> str:
-        return next((bar for first, bar in reversed(self.moves[register]) if first <= night), register)
+    def carry(self, device: str, register: str) -> None:
+        """Staff carry a register to its new bar when the news reaches them."""
+        heard = (bar for moment, bar in reversed(self.moves[register]) if self.knowledge.knows(device, moment))
+        self.stands_at[device] = next(heard, register)
 
     def is_trusted(self, deal: Deal, office: str) -> bool:
         """Return True if the office has the deal's entry, from before any cutoff."""

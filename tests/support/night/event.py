@@ -102,8 +102,8 @@ class Bar:
     def night(self):
         return reader_night(self.views(), self.device.certificate)
 
-    def open_log(self, lane):
-        self.logs.append(self.event.open(self.device, lane, self.logs, night=self.night.number))
+    def open_log(self, lane, **options):
+        self.logs.append(self.event.open(self.device, lane, self.logs, night=self.night.number, **options))
         return self.logs[-1]
 
     def sell(self, kind=Kind.SALE):

@@ -34,8 +34,8 @@ class Register:
         self.logs = [LogWriter(self.device)]
         self.sales: list[SaleBody] = []
 
-    def restart(self) -> None:
-        self.logs.append(LogWriter(self.device, number=len(self.logs), known=self.logs))
+    def restart(self, **options) -> None:
+        self.logs.append(LogWriter(self.device, number=len(self.logs), known=self.logs, **options))
 
     def sell(self, goods: Mapping[int, int], about: bytes = b"") -> SaleBody:
         """As :func:`cash_sale`, with the next number."""

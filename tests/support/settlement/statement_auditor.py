@@ -59,19 +59,26 @@ def audit_traders(root_pem, entries, withheld=(), rules=5):
         cbor2.loads(one.body) for one, _ in AUDITOR.select_entries(logs, CONTROL, NIGHT_MARK) if one.id in trusted
     ]
     begun = [last_night] if ends else [night for event, night in every_mark if event in BEGINNINGS]
-    newest = min(max([1, *begun, *(night for _, night, sums in parts if sums)]), last_night + 1)
+    newest = min(max([1, *begun, *(night for _, night, _, sums in parts if sums)]), last_night + 1)
     credits_left = ledger.credited_top_ups - _top_ups(logs, ledger.posted_taps - trusted - cut_off, accepted)
     for (_, till, _), amount in credits_left.items() if rules >= 5 else ():
         nights = _open_nights(till, logs, trusted, root_key)
         night, serial = max((min(night, newest, last_night), serial) for night, serial in nights)
-        parts.append((serial, night, {"held": amount}))
+        parts.append((serial, night, b"", {"held": amount}))
     for one in adjustments:
-        parts.append((one.serial, min(one.night, newest), {"sales": one.sales, "held": one.top_ups}))
+        parts.append(
+            (
+                one.serial,
+                min(one.night, newest),
+                _bar_serial(one.trader.casefold())[:3],
+                {"sales": one.sales, "held": one.top_ups},
+            )
+        )
         if one.due and one.trader.casefold() in names:
             takings[names[one.trader.casefold()], min(one.night, newest)]["corrections"] += one.due
     registers, placements = _register_names(logs, root_key), _placements(logs, trusted)
-    for serial, night, sums in parts:
-        outlets = _outlets(serial, min(night, last_night + 1), registers, placements)
+    for serial, night, tag, sums in parts:
+        outlets = _outlets(serial, tag, registers, placements)
         holders = [
             name
             for _, name, _, _, _, first, last, serials in assignments
@@ -101,21 +108,27 @@ def _register_names(logs, root_key):
 
 
 def _placements(logs, trusted):
-    """Return each register's placements in the venue configuration, by its folded name."""
+    """Return the folded names of the register and bar of each placement in the venue configuration."""
     found = AUDITOR.select_entries(logs, CONTROL, VENUE_CHANGE)
     changes = [one.body for one, log in found if "manager" in log.device.roles and one.id in trusted]
     document = Document.load(b"".join(changes))
     fields = (document.get(ROOT, key) for key in document.keys(ROOT) if key.startswith("device_bar:"))
-    return {name.casefold(): moves for name, moves in (cbor2.loads(bytes(value)) for (_, value), _ in fields)}
+    return {
+        (name.casefold(), bar.casefold()) for _, name, bar in (cbor2.loads(bytes(value)) for (_, value), _ in fields)
+    }
 
 
-def _outlets(serial, night, registers, placements):
-    """Return the serials whose assignments decide who gets a register's takings of a night."""
+def _bar_serial(bar):
+    return sha256(b"tapmesh/bar/1" + bar.encode()).digest()[:16]
+
+
+def _outlets(serial, tag, registers, placements):
+    """Return the serials whose assignments decide who gets a register's takings at a bar."""
     if (name := registers.get(serial)) is None:
         return {serial}
-    *_, bar = name, *(bar.casefold() for _, first, bar in placements.get(name, ()) if first <= night)
+    *_, bar = name, *(bar for register, bar in placements if register == name and _bar_serial(bar)[:3] == tag)
     devices = {serial} if bar == name else {one for one in registers if registers[one] == bar}
-    return devices | {int.from_bytes(sha256(b"tapmesh/bar/1" + bar.encode()).digest()[:16])}
+    return devices | {int.from_bytes(_bar_serial(bar))}
 
 
 def _top_ups(logs, entry_ids, accepted):
@@ -144,7 +157,7 @@ def _open_nights(till, logs, trusted, root_key):
 
 
 def _read_money_logs(logs, posted, cut_off, accepted):
-    """Yield each money log's serial, night and sums. `held` is the cash and card money that the bar has taken."""
+    """Yield each money log's serial, night, bar tag and sums. `held` is the cash and card money that it took."""
     nonces = set()
     for log in AUDITOR.oldest_first(logs):
         if log.lane != MONEY:
@@ -171,7 +184,8 @@ def _read_money_logs(logs, posted, cut_off, accepted):
                         continue
                     since_cutoff[VOUCHER] += by_voucher
                 _add_receipt(sums, sale[3][4], sale[4])
-        yield log.device.serial, int.from_bytes(cbor2.loads(entries[0].body)[1][6:8]), sums
+        nonce = cbor2.loads(entries[0].body)[1]
+        yield log.device.serial, int.from_bytes(nonce[6:8]), nonce[8:11] if nonce[5] & 128 else b"", sums
 
 
 def _add_receipt(sums, lines, tenders):

@@ -16,6 +16,7 @@ from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.sale import LineKind, Order, SaleBody, Tender
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.bars import bar_tag
 from reader.orders.operations import signed_operation
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import store_logs
@@ -36,12 +37,12 @@ class Stall(Bar):
     def __init__(self, event, name, device=None):
         self.event, self.device = event, device or event.venue.device(name, Role.READER, Role.TILL)
         self.serial, self.logs, self.money, self.is_offline = self.device.certificate.serial, [], None, True
-        self.receipts = 0
+        self.receipts, self.bar = 0, ""
         event.office.append(Kind.DEVICE, self.device.certificate.der)
 
     @property
     def log(self):
-        self.money = self.money or self.open_log(Lane.MONEY)
+        self.money = self.money or self.open_log(Lane.MONEY, bar=bar_tag(self.bar))
         return self.money
 
     def order(self, payer, *lines, refunds=None):
@@ -58,6 +59,9 @@ class Stall(Bar):
         sale = SaleBody(self.receipts, self.receipts.to_bytes(16), order, (tender,), about)
         self.log.append(Kind.SALE, sale.encode())
         return sale
+
+    def work_for(self, bar):
+        self.bar, self.money = bar, None
 
     def next_night(self):
         self.close()

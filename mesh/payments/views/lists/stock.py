@@ -62,12 +62,11 @@ class StockPlaces:
                 if (first := numbers.setdefault(one.name.casefold(), one.number)) != one.number:
                     self.first_rows.setdefault(one.number, first)
         self._registers = defaultdict[str, set[str]](set)
-        for register, moves in bars.placements:
-            for move in moves:
-                self._registers[folded_name(move.bar)].add(folded_name(register))
+        for _, register, bar in bars.placements:
+            self._registers[folded_name(bar)].add(folded_name(register))
 
     def key(self, register: str, bar: str, product: int) -> StockKey:
-        """`bar` is the result of :meth:`Bars.group_of` for the sale."""
+        """`bar` is the result of :meth:`Bars.stated` for the sale."""
         own = folded_name(register), self.first_rows.get(product, product)
         return (
             own if not bar or (self.delivered.get(own) and not self.bars.get(register)) else (folded_name(bar), own[1])
@@ -82,10 +81,10 @@ class StockPlaces:
             (name, number) for name in sorted({key[0], *self._registers[key[0]]}) for number in self.rows_of(key[1])
         ]
 
-    def delivered_only_to(self, register: str) -> dict[StockKey, int]:
+    def delivered_only_to(self, register: str, sold_at: Iterable[str] = ()) -> dict[StockKey, int]:
         """Return, under a register's name, the stock that only its sales reduce. It cannot count any other."""
         name, bar = folded_name(register), self.bars.group_of(register)
-        is_sole = self._registers[folded_name(bar)] <= {name} and not self.bars.has_moved(register)
+        is_sole = self._registers[folded_name(bar)] <= {name} and set(sold_at) <= {bar}
         return {
             (name, product): quantity
             for (place, product), quantity in self.delivered.items()

@@ -15,6 +15,7 @@ from mesh.payments.entries.fields import BODY, KIND
 from mesh.payments.entries.supplement import SUPPLEMENT_KINDS
 from mesh.payments.entries.table import DEFINITIONS
 from mesh.payments.entries.till import ClosingTotals
+from mesh.payments.views.config.bars import Bars
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.registers import posted_entries
 from mesh.payments.views.night.scope import Scope
@@ -38,10 +39,11 @@ class RegisterShift(NamedTuple):
 
 
 def register_shifts(
-    register: DeviceCertificate, logs: Sequence[RegisterLog], entries: Iterable[Fields], scope: Scope
+    register: DeviceCertificate, logs: Sequence[RegisterLog], entries: Iterable[Fields], scope: Scope, bars: Bars
 ) -> Iterator[RegisterShift]:
     """Post a register's entries, and yield the shifts that have records within `scope`."""
-    journal = Journal(register.name, register.serial, deduplicate=True, night_of=scope.night_of)
+    stated = {log.log_id: bars.stated(log.genesis) for log in logs}
+    journal = Journal(register.name, register.serial, deduplicate=True, night_of=scope.night_of, bars=stated)
     for day, signed, all_records in replay_days(logs, entries, journal):
         part, records = part_in_night(day, all_records, scope.night)
         unposted = (
@@ -62,7 +64,8 @@ def stored_shifts(holdings: Holdings, scope: Scope) -> Iterator[RegisterShift]:
     for device in holdings.views.devices.all():
         if device.roles & SELLING:
             logs = money_logs_by_id(holdings.views.closes.money_logs(device.serial), holdings.geneses)
-            yield from register_shifts(device, logs, chain.from_iterable(entries(log.log_id) for log in logs), scope)
+            posted = chain.from_iterable(entries(log.log_id) for log in logs)
+            yield from register_shifts(device, logs, posted, scope, holdings.views.venue.bars())
 
 
 def journal_entries(

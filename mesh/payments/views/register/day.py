@@ -301,7 +301,7 @@ def sum_receipts(records: Iterable[JournalRecord]) -> BusinessDay:
 
 
 def _add_receipts_and_cashiers(day: BusinessDay, records: Iterable[JournalRecord]) -> None:
-    for _, cashier, _, postings, receipt, total_minor, is_refund, _, _, _ in records:
+    for _, cashier, _, postings, receipt, total_minor, is_refund, _, _, _, _ in records:
         if receipt:
             day.receipts += 1
             day.first_receipt = day.first_receipt or receipt

@@ -6,7 +6,7 @@ when its shift ends is posted then, and reversed if a later shift has the receip
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -60,12 +60,16 @@ class JournalRecord(NamedTuple):
     """The float, cash movement or count. Its amount includes the supplement's excess."""
     night: int = 0
     """The number of the entry's night, if the journal can look it up. A receipt has the night of its first tap."""
+    bar: str = ""
+    """Likewise the bar that the entry's log states; empty for a register on its own."""
     is_detached: bool = False
-    """True for a receipt whose tap is missing, or in an earlier shift or night."""
+    """True for a receipt whose tap is missing, or in an earlier shift, night or bar."""
 
 
-_Unmatched = tuple[SalesAccount, int, int, int, int, int, int]
-"""A tap without a receipt: (account, amount, quantity, reason, cashier, time, night)."""
+_Place = tuple[int, str]
+"""A night and a bar."""
+_Unmatched = tuple[SalesAccount, int, int, int, int, int, _Place]
+"""A tap without a receipt: (account, amount, quantity, reason, cashier, time, place)."""
 
 
 class Journal:
@@ -73,6 +77,7 @@ class Journal:
 
     With `deduplicate`, a sale or tap that the register signed again, as it may after a restore, is posted once.
     `night_of` takes a log id and a seq. `signed_in` continues that attribute of the journal of the earlier entries.
+    `bars` has the bar of each log, by id.
     """
 
     def __init__(
@@ -83,9 +88,11 @@ class Journal:
         deduplicate: bool = False,
         night_of: Callable[[bytes, int], int] | None = None,
         signed_in: int | None = None,
+        bars: Mapping[bytes, str] | None = None,
     ) -> None:
         self._shift = Shift(bar, register, 1)
-        self._night_of, self._night = night_of, 0
+        self._night_of, self._bars = night_of, bars or {}
+        self._place: _Place = 0, ""
         self.signed_in = signed_in
         self._supplement: tuple[bytes, int, Supplement] | None = None
         """The latest supplement, after the log id and seq of the entry that it describes."""
@@ -99,14 +106,13 @@ class Journal:
         """By tap id, until :meth:`flush` posts them."""
         self._flushed: dict[bytes, _Unmatched] = {}
         self._reversals: list[_Unmatched] = []
-        self._unposted: dict[bytes, tuple[int, Shift, int, int, int]] = {}
-        """By tap id: the amount by which tenders exceed the tap, and the last one's shift, cashier, time and night."""
+        self._unposted: dict[bytes, tuple[int, Shift, int, int, _Place]] = {}
+        """By tap id: the amount by which tenders exceed the tap, and the last one's shift, cashier, time and place."""
 
     def post(self, entry: Fields) -> tuple[JournalRecord, ...]:
         """Return the records that the next entry adds. A count also flushes the journal, and is the last record."""
         _, log_id, seq, _, time_ms, kind, body = entry
-        if self._night_of is not None:
-            self._night = self._night_of(log_id, seq)
+        self._place = 0 if self._night_of is None else self._night_of(log_id, seq), self._bars.get(log_id, "")
         supplement = None
         if self._supplement is not None:
             supplement = self._supplement[2] if self._supplement[:2] == (log_id, seq) else None
@@ -134,8 +140,8 @@ class Journal:
         """Return the records of the taps that have no receipt so far."""
         method, taps = PaymentMethod.WRISTBAND, (*self._reversals, *self._unmatched.values())
         records = tuple(
-            JournalRecord(self._shift, cashier, time_ms, transfer(method, amount, account, count, reason), night=night)
-            for account, amount, count, reason, cashier, time_ms, night in taps
+            _record(self._shift, cashier, time_ms, transfer(method, amount, account, count, reason), place)
+            for account, amount, count, reason, cashier, time_ms, place in taps
         )
         self._flushed |= self._unmatched
         self._unmatched.clear()
@@ -146,8 +152,8 @@ class Journal:
         """Return the records that cancel tenders without a tap. Call this last: a later refund may cancel them too."""
         method = PaymentMethod.WRISTBAND
         return [
-            JournalRecord(shift, cashier, time_ms, transfer(method, -excess, SalesAccount.UNPOSTED), night=night)
-            for tap_id, (excess, shift, cashier, time_ms, night) in self._unposted.items()
+            _record(shift, cashier, time_ms, transfer(method, -excess, SalesAccount.UNPOSTED), place)
+            for tap_id, (excess, shift, cashier, time_ms, place) in self._unposted.items()
             if excess and tap_id not in self._aborted
         ]
 
@@ -164,10 +170,10 @@ class Journal:
             earlier_minor = self._unmatched[tap_id][1] if tap_id in self._unmatched else 0  # The id was used twice.
             total_minor = earlier_minor + sign * amount_minor
             reason = 0 if adjustment is None else adjustment.credit_reason
-            self._unmatched[tap_id] = account, total_minor, quantity, reason, cashier, time_ms, self._night
+            self._unmatched[tap_id] = account, total_minor, quantity, reason, cashier, time_ms, self._place
             return ()
         postings = tap_postings(operation, amount_minor, supplement, bool(adjustment and adjustment.top_up))
-        return (JournalRecord(self._shift, cashier, time_ms, postings, night=self._night),) if postings else ()
+        return (_record(self._shift, cashier, time_ms, postings, self._place),) if postings else ()
 
     def _post_sale(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
         number, nonce, cashier, is_refund, taps, postings, total_minor = read_sale(body)
@@ -179,17 +185,17 @@ class Journal:
             postings += rounding_postings(supplement.rounding_minor)
         elif is_refund and self.signed_in is not None:
             cashier = self.signed_in  # Earlier releases copied the original sale's cashier.
-        night = self._night
-        if night and taps and (first_tap := self._unmatched.get(taps[0][0])) is not None:
-            night = first_tap[-1]  # A restart may have come between the tap and its receipt.
-        is_detached = night != self._night
+        place = self._place
+        if taps and (first_tap := self._unmatched.get(taps[0][0])) is not None:
+            place = first_tap[-1]  # A restart may have come between the tap and its receipt.
+        is_detached = place != self._place
         for tap_id, amount_minor in taps:
             is_detached |= tap_id not in self._unmatched
             if excess_minor := amount_minor - self._withdraw_tap(tap_id, time_ms):
                 earlier_minor = self._unposted.get(tap_id, (0,))[0]
-                self._unposted[tap_id] = earlier_minor + excess_minor, self._shift, cashier, time_ms, night
+                self._unposted[tap_id] = earlier_minor + excess_minor, self._shift, cashier, time_ms, place
         receipt = postings, number, total_minor, is_refund
-        return (JournalRecord(self._shift, cashier, time_ms, *receipt, None, night, is_detached),)
+        return (JournalRecord(self._shift, cashier, time_ms, *receipt, None, *place, is_detached),)
 
     def _post_card_refund(self, refund: CardRefund, time_ms: int) -> tuple[JournalRecord, ...]:
         if (key := refund.void + bytes([refund.is_due])) in self._seen:
@@ -197,7 +203,7 @@ class Journal:
         self._remember(key)
         sign = 1 if refund.is_due else -1
         postings = transfer(PaymentMethod.CARD, sign * refund.amount_minor, SalesAccount.CARD_REFUNDS_DUE, sign)
-        return (JournalRecord(self._shift, refund.cashier, time_ms, postings, night=self._night),)
+        return (_record(self._shift, refund.cashier, time_ms, postings, self._place),)
 
     def _post_till(self, till: TillBody, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
         self.signed_in = till.cashier
@@ -206,7 +212,7 @@ class Journal:
         if supplement is not None:
             till = replace(till, amount_minor=till.amount_minor + supplement.excess_minor)
         postings = till_postings(till.what, till.amount_minor)
-        record = JournalRecord(self._shift, till.cashier, time_ms, postings, till=till, night=self._night)
+        record = _record(self._shift, till.cashier, time_ms, postings, self._place)._replace(till=till)
         if till.closing is None:
             return (record,)
         records = (*self.flush(), record)
@@ -220,8 +226,12 @@ class Journal:
         if (tap := self._flushed.pop(tap_id, None)) is None:
             return 0
         account, amount_minor, quantity, reason, cashier, _, _ = tap
-        self._reversals.append((account, -amount_minor, -quantity, reason, cashier, time_ms, self._night))
+        self._reversals.append((account, -amount_minor, -quantity, reason, cashier, time_ms, self._place))
         return amount_minor
+
+
+def _record(shift: Shift, cashier: int, time_ms: int, postings: Postings, place: _Place) -> JournalRecord:
+    return JournalRecord(shift, cashier, time_ms, postings, night=place[0], bar=place[1])
 
 
 @lru_cache(maxsize=1024)

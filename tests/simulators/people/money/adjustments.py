@@ -23,7 +23,7 @@ from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
 from tests.simulators.people.money.cases import Case
 from tests.simulators.people.money.festival import TODAY, Festival, action
 from tests.simulators.people.money.steps import Step
-from tests.simulators.people.truth import Deal, Flow, Guest, Wristband
+from tests.simulators.people.truth import SELLERS, Deal, Flow, Guest, Wristband
 
 _VENUE = Party(PartyType.VENUE)
 
@@ -68,9 +68,9 @@ def _newest(festival: Festival, step: Step) -> Wristband | None:
 
 
 def assign_traders(festival: Festival) -> None:
-    """Give each reader to a trader of the same name, for the nights in which it is in no bar."""
+    """Give each reader to a trader of the same name, for what it sells in no bar."""
     for device in festival.devices:
-        book = TraderBook.read(festival.office).without_bars()
+        book = TraderBook.read(festival.office)
         if assignment := draft_assignment(book, name_trader(book, device.certificate.name), [device.certificate], None):
             festival.venue.publish(Kind.TRADER, assignment.encode())
 
@@ -120,14 +120,13 @@ def notice_mistakes(festival: Festival, step: Step) -> None:
 def correct_top_up(festival: Festival, deal: Deal) -> None:
     guest, excess = festival.counters.people[deal].guest, deal.amount - deal.cents
     festival.truth.retract(guest, festival.venue.office.name, excess, festival.mistyped.pop(deal))
-    repay_till(festival, guest, deal.place, excess, guest.wristbands, deal.night)
+    repay_till(festival, guest, deal, excess, guest.wristbands)
 
 
-def repay_till(
-    festival: Festival, guest: Guest, place: str, cents: int, wristbands: list[Wristband], night: int | None = None
-) -> None:
+def repay_till(festival: Festival, guest: Guest, deal: Deal, cents: int, wristbands: list[Wristband]) -> None:
     """Relieve a till of money that it never took. The venue bears what these wristbands no longer have."""
-    till = Party(PartyType.TILL, festival.venue.enrolled[place].certificate.fingerprint)
+    bar, night = deal.bar if deal.bar in SELLERS else "no bar", deal.night
+    till = Party(PartyType.TILL, f"{festival.venue.enrolled[deal.place].certificate.fingerprint} ({bar})")
     for band in wristbands:
         if festival.counters.cards[band] in festival.office.views.cards.known_cards():
             festival.adjust("adjust restore", partial(plan_restoration, wristband=festival.number(band)))

@@ -1,8 +1,6 @@
-"""Bars of several registers. Staff carry a register to its new bar when the office's response says so."""
+"""Bars of several registers."""
 
 from __future__ import annotations
-
-import re
 
 from mesh.core.kinds import Kind, Lane
 from mesh.office.bars import BarEdit
@@ -27,42 +25,31 @@ def _define_bars(festival: Festival) -> None:
     _publish(festival, Bars(tuple(map(Bar, SELLERS))))
     for bar, seller in SELLERS.items():
         book = TraderBook.read(festival.office)
-        outlets = find_outlets(book.bars, (), [bar], None)
+        outlets = find_outlets(festival.office.views, book.bars, (), [bar])
         if seller and (assignment := draft_assignment(book, name_trader(book, seller), outlets, None)):
             festival.venue.publish(Kind.TRADER, assignment.encode())
 
 
-def _move(festival: Festival, step: Step, from_night: int | None) -> None:
+@action
+def move_register(festival: Festival, step: Step) -> None:
     """Run `venue bars set`, or `venue bars remove` for the last choice."""
     office, register = festival.venue.office, festival.reader(step).certificate.name
     if not office.venue.bars():
         _define_bars(festival)
     adjustments.assign_traders(festival)
-    edit = BarEdit(festival.office, BarNames([register]), office.process.wall_ms())
-    edit.move(register, bar := pick([*SELLERS, register], step.choice), from_night)
-    if not (changes := edit.changes()):
-        return
-    _publish(festival, changes)
-    festival.story.append(f"Office: {edit.lines[0]}")
-    stated = re.search(r"from night (\d+)", edit.lines[0])
-    festival.truth.moves[register].append((first_night := int(stated[1]) if stated else 0, bar))
-    first_night = first_night or edit.night + 1  # A move from now on also replaces one that was waiting.
-    for station in (one for one in festival.devices if one.certificate.name == register):
-        for deal in festival.truth.deals_at(station.name):
-            # An office that is not told to move earlier sales may move only those that it could not know of.
-            if deal.night >= first_night and (from_night or not festival.truth.is_trusted(deal, office.name)):
-                deal.bar, deal.paying_bar = bar if stated else deal.bar, bar
+    edit = BarEdit(festival.office, BarNames([register]))
+    edit.move(register, bar := pick([*SELLERS, register], step.choice))
+    if changes := edit.changes():
+        _publish(festival, changes)
+    festival.story.append(f"Office moves {register} to {bar}")
+    festival.truth.moves[register].append((festival.venue.knowledge.add(office.name), bar))
 
 
 @action
 def place_register(festival: Festival, step: Step) -> None:
-    """Record where a register has been since the first night."""
-    _move(festival, step, 1)
-
-
-@action
-def move_register(festival: Festival, step: Step) -> None:
-    _move(festival, step, None)
+    """Give a register its first bar."""
+    if not festival.truth.moves[festival.reader(step).certificate.name]:
+        move_register(festival, step)
 
 
 @action

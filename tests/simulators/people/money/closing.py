@@ -86,7 +86,7 @@ def _correct_drawers(festival: Festival) -> None:
             is_lost = not festival.venue.knowledge.knows(festival.venue.office.name, deal.moment)
             if is_lost and deal.states and not deal.states[0].writes and not festival.unprovable([deal]):
                 replaced = [band for band in guest.wristbands if band is not deal.wristband]
-                adjustments.repay_till(festival, guest, deal.place, deal.amount, replaced, deal.night)
+                adjustments.repay_till(festival, guest, deal, deal.amount, replaced)
                 adjustments.move_remainder(festival, guest, deal)
 
 

@@ -115,6 +115,11 @@ class Festival:
         self.venue.wait(STEP_S)
         self._note_positions()
         self.locate_deals()
+        if self.truth.moves:
+            for reader in self.venue.readers:
+                self.truth.carry(reader.name, reader.certificate.name)
+                reader.follow_bar()
+            self.venue.sync()
 
     def locate_deals(self) -> None:
         """Note the night and the bar of the deals that have begun or ended since the last call."""
@@ -122,7 +127,7 @@ class Festival:
             for deal in self.truth.deals_at(device.name):
                 if (deal.moment or deal.begun) > self._located_until:
                     deal.night = device.shown_night() or 1
-                    deal.bar = deal.paying_bar = self.truth.bar_of(device.certificate.name, deal.night)
+                    deal.bar = self.truth.stands_at.get(device.name, device.certificate.name)
         self._located_until = self.venue.knowledge.now
 
     def _note_positions(self) -> None:

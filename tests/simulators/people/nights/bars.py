@@ -14,7 +14,7 @@ from mesh.payments.entries.end import end_bodies
 from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
 from mesh.payments.views.night.division import DeviceNight
 from mesh.payments.views.night.inferred import inferred_nights
-from reader.program.closing import announce_closing, announce_opening, unfinished_taps
+from reader.program.closing import announce_closing, announce_opening, enter_bar, unfinished_taps
 from tests.simulators.people.station import Station, complete
 
 
@@ -68,6 +68,10 @@ class Bar(Station):
 
     def _announce_start(self) -> None:
         complete(announce_opening(self.as_device()))
+        complete(enter_bar(self.as_device()))
+
+    def follow_bar(self) -> None:
+        complete(enter_bar(self.as_device(), self.checkout.machine.open_intents))
 
     # -- The rest of `Device` and `LogWriter` ----------------------------------------------------------------------
 
@@ -80,6 +84,9 @@ class Bar(Station):
 
     def head(self, lane: Lane) -> KnownHead | None:
         return self.process.logs.heads.get(lane)
+
+    def enter_bar(self, tag: bytes) -> None:
+        self.process.logs.enter_bar(tag)
 
     def finish(self, lane: Lane) -> None:
         self.process.logs.finish(lane)

@@ -72,11 +72,7 @@ def test_a_replacement_keeps_the_bar_and_follows_it_to_another_trader(venue):
     with running_office(venue) as browser:
         page = browser.get("/devices/show?device=One")
         assert "Bar Truck Trader Marie" in page.text
-        # It may have sales that are not synced.
-        assert "Bar Truck · From night 2: no bar Trader Marie" in browser.submit(page, "/devices/move", bar="").text
-        assert "Registers: One (through night 1)." in browser.get(BARS).text
-        assert "until the next night: One" in browser.submit(browser.get(BARS), BARS, name="Truck", remove="on").text
-        assert "Bar No bar Trader The organiser" in browser.submit(page, "/devices/move", bar="", night="1").text
+        assert "Bar No bar Trader The organiser" in browser.submit(page, "/devices/move", bar="").text
     assert "Truck is removed" in tapmesh("venue", "bars", "remove", "Truck", *offline)
     assert [bar.name for bar in read_config(venue).bars] == ["Main"]
 

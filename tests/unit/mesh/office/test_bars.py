@@ -16,12 +16,12 @@ from mesh.errors import LocalError
 from mesh.office.lists import build_catalogue
 from mesh.office.spreadsheets.prices import read_prices
 from mesh.office.traders.book import TraderBook
-from mesh.office.traders.drafts import ALL_NIGHTS, find_outlets
+from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.trader import Assignment, Commission
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
-from mesh.payments.views.config.bars import ALL_METHODS, NO_BARS, Bar, Bars, Placement, bar_serial, decode_bars
+from mesh.payments.views.config.bars import ALL_METHODS, NO_BARS, Bar, Bars, Placement, bar_serial, bar_tag, decode_bars
 from mesh.payments.views.lists.stock import StockPlaces
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.scope import NightIndex
@@ -31,7 +31,7 @@ from tests.support.register.stock import Office, Register, offered
 
 EUR = Currency("EUR", 2)
 MAIN, BEACH = Bar("Main", frozenset()), Bar("Beach")
-IN_MAIN = (Placement(0, 1, "Main"),)
+IN_MAIN = Placement(1, "one", "Main"), Placement(1, "Two", "Main"), Placement(1, "Desk", "Main")
 COLA = "product;price;bars\nCola;3;\nCola;3,50;Beach\nCola;4;Two\nTaco;7;Beach\n"
 
 
@@ -40,15 +40,15 @@ def prices(text, *known):
 
 
 def test_a_till_takes_cash_even_at_a_bar_without_it():
-    venue, bars = Venue(), Bars((MAIN,), (("one", IN_MAIN), ("Desk", IN_MAIN)))
+    venue, bars = Venue(), Bars((MAIN,), IN_MAIN)
     reader, till = venue.device("One", Role.READER).certificate, venue.device("Desk", Role.TILL).certificate
     assert bars.methods(till) - bars.methods(reader) == {PaymentMethod.CASH}
     assert PaymentMethod.WRISTBAND in bars.methods(reader) and NO_BARS.methods(reader) == ALL_METHODS
 
 
 def test_invalid_fields_are_ignored():
-    bars = Bars((MAIN, replace(BEACH, is_removed=True)), (("One", IN_MAIN),))
-    invalid = [None, "text", b"\xff", encode(["", [], False]), encode(["Two", [[0, 0, "Main"]]])]
+    bars = Bars((MAIN, replace(BEACH, is_removed=True)), IN_MAIN)
+    invalid = [None, "text", b"\xff", encode(["", [], False]), encode([0, "Two", "Main"])]
     assert decode_bars([*invalid, *(value for _, value in bars.encode())]) == bars
 
 
@@ -87,9 +87,12 @@ def evening(tmp_path):
     catalogue = build_catalogue(read_prices(COLA.encode(), EUR), (), ())
     office.log.append(Kind.CATALOGUE, replace(catalogue, replaces=(office.prices.digest,)).encode())
     office.deliver({("Main", 1): 4, ("beach", 1): 10})
+    for register in (one, two):
+        register.restart(night=1, bar=bar_tag("Main"))
     one.sell({1: 2})
     two.sell({1: 3})
-    moves = (("One", (*IN_MAIN, Placement(one.logs[0].time_ms, 2, "Beach"))), ("Two", IN_MAIN))
+    moves = (*IN_MAIN, Placement(2, "One", "Beach"))
+    one.restart(night=1, bar=bar_tag("Beach"))
     one.sell({2: 4})
     fields = ConfigFields("Field", "EUR", 2, ("main",), 5000, venue.root.venue_id[:4], bytes(16))
     office.log.append(Kind.VENUE_CHANGE, first := make_initial_change(office.log.log_id, fields))
@@ -137,13 +140,5 @@ def test_only_the_bars_trader_counts_while_a_register_is_in_it():
         Assignment(1, "Marie", Commission(), ALL_NIGHTS, frozenset({bar_serial("beach")})),
         Assignment(2, "Ben", Commission(), ALL_NIGHTS, frozenset({register.serial})),
     ]
-    bars = Bars((MAIN, BEACH), (("One", (Placement(0, 2, "Beach"), Placement(5, 4, "Main"))),))
-    book = TraderBook(records, (), bars, [register])
-    assert book.periods(register.serial, range(1, 6)) == [
-        (range(1, 2), "Ben"),
-        (range(2, 4), "Marie"),
-        (range(4, 6), None),
-    ]
-    assert find_outlets(bars, [register], ["One"], range(1, 2))
-    with pytest.raises(LocalError, match="One is a register of Beach"):
-        find_outlets(bars, [register], ["One"], None)
+    book = TraderBook(records, (), Bars((MAIN, BEACH)), [register])
+    assert [book.holder(register.serial, 1, bar=bar) for bar in ("", "Beach", "Main")] == ["Ben", "Marie", None]

@@ -1,0 +1,41 @@
+"""The bars that a register has worked for, by its own logs (docs/spec/bars.md). An empty name means no bar."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.log_flags import stated_night
+from mesh.limits import NIGHTS_MAX
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.sales.log_order import money_logs_by_id
+
+
+def bars_with_sales(views: DeviceViews, register: DeviceCertificate) -> set[str]:
+    logs = filter(views.closes.has_sales, views.closes.logs(register.serial))
+    return {views.venue.bars().stated(views.closes.geneses[log_id]) for log_id in logs}
+
+
+def bars_in_night(views: DeviceViews, register: DeviceCertificate, night: int = NIGHTS_MAX) -> list[str]:
+    """Return the bar of each money log of a night, oldest first. Without any, return the last bar before it."""
+    bars, log_ids = views.venue.bars(), views.closes.logs(register.serial)
+    if not (bars.history(register.name) and log_ids):
+        return [bars.group_of(register.name)]
+    geneses = (log.genesis for log in money_logs_by_id(log_ids, views.closes.geneses))
+    stated = [(0, bars.group(register.name, register.name))]
+    stated += ((stated_night(genesis) or 1, bars.stated(genesis)) for genesis in geneses)
+    return [bar for number, bar in stated if number == night] or [bar for number, bar in stated if number < night][-1:]
+
+
+def adjusted_bar(views: DeviceViews, register: DeviceCertificate, adjustment: ManagerAdjustment) -> str:
+    """Return the bar at which an adjustment counts: the one that it names, or else the first of its night."""
+    if adjustment.bar:
+        return views.venue.bars().group(register.name, adjustment.bar)
+    return bars_in_night(views, register, adjustment.night)[0]
+
+
+def with_bar(views: DeviceViews, register: DeviceCertificate, draft: ManagerAdjustment, bar: str) -> ManagerAdjustment:
+    """Name the bar in an adjustment, so that no later move affects it. One that pays a trader has no room for that."""
+    is_named = views.venue.bars().history(register.name) and not draft.trader_minor
+    return replace(draft, trader=bar or register.name) if is_named else draft
