@@ -217,7 +217,7 @@ class PageServer:
             return error_response(
                 HTTPStatus.FORBIDDEN, "tablets can only be paired on the bar's own screen, with --tablets"
             )
-        qr, manager = "", "" if self._info is None else self._info.tablet_manager(screen)
+        qr, manager = "", None if self._info is None else self._info.tablet_manager(screen)
         if command and manager is None:
             return error_response(HTTPStatus.FORBIDDEN, "a supervisor must sign in, or a cashier if there is none")
         match command.split():

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import stat
+from functools import partial
 
+import httpx2
 import pytest
 import trio
 
@@ -13,11 +15,13 @@ from mesh.shell.net.network import Endpoint
 from reader.payments.abilities import Abilities
 from reader.screen import tablets
 from reader.screen.live import LiveScreen
+from reader.screen.page_protocol import RegisterInfo
 from reader.screen.page_server import PageServer, open_loopback_endpoint
 from reader.screen.tablets import CERTIFICATE_FILE, TabletEndpoint, open_tablets
 from reader.screen.touch_queue import TouchQueue
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
+from tests.support.deadline import DEADLINE_S
 from tests.support.register.checkout import EUR, World
 
 HERE = Endpoint("127.0.0.1", 0)
@@ -37,6 +41,29 @@ def invited(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return urls
 
 
+class SupervisedBar:
+    """The `PageInfo` of a bar without prices, where a supervisor is signed in."""
+
+    def prices(self):
+        return (None,)
+
+    def about(self, screen):
+        return RegisterInfo("Bar A", 0, True, 0, "Anna", needs_sign_in=False, may=("sale",), takes=())
+
+    def tablet_manager(self, screen):
+        return "Anna"
+
+
+async def test_reader_that_cannot_tell_who_is_signed_in_pairs_nothing(tmp_path, invited, nursery):
+    live = LiveScreen(lambda: World().counter("Bar A").machine, lambda: EUR, Abilities, lambda: 0)
+    remote, local = TabletEndpoint(tmp_path, [], "192.0.2.7:7481", print), await open_loopback_endpoint(tmp_path, 0)
+    nursery.start_soon(PageServer(live, TouchQueue(live), local, None, remote).run)
+    origin = f"http://127.0.0.1:{local.port}"
+    headers = {"origin": origin, "x-tapmesh-key": local.key}
+    post = partial(httpx2.post, f"{origin}/tablets", content="in", headers=headers, trust_env=False, timeout=DEADLINE_S)
+    assert "a supervisor must sign in" in (await trio.to_thread.run_sync(post)).text and invited == []
+
+
 @pytest.mark.full
 async def test_tablet_pairs_once_sells_and_is_unpaired(tmp_path, invited, require_program, nursery):
     counter, ordered = World().counter("Bar A"), list[str]()
@@ -51,7 +78,7 @@ async def test_tablet_pairs_once_sells_and_is_unpaired(tmp_path, invited, requir
     tablet_server = PageServer(live, touches, remote)
     remote.on_unpaired = tablet_server.disconnect_tablet
     nursery.start_soon(tablet_server.run)
-    nursery.start_soon(PageServer(live, touches, local, None, remote).run)
+    nursery.start_soon(PageServer(live, touches, local, SupervisedBar(), remote).run)
 
     def work() -> None:
         with Chromium(require_program("chromium"), tmp_path / "profile", "--ignore-certificate-errors") as browser:
