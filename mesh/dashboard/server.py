@@ -7,26 +7,18 @@ does through an SSH tunnel.
 
 from __future__ import annotations
 
-import errno
 import json
-import socket
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
-from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final
-from urllib.parse import urlsplit
 
 import trio
 
 from mesh.dashboard.feed import ReportFeed
-from mesh.errors import LocalError
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX
-from mesh.shell.net.interfaces import own_addresses
-from mesh.shell.net.listeners import open_listeners
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.output import Json
 from mesh.web.access import is_same_token, load_or_create_token
@@ -34,6 +26,7 @@ from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
 from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_files
 from mesh.web.server import serve_client
+from mesh.web.site import Site, open_site, parse_ip
 from mesh.web.tls import self_signed_context
 
 TOKEN_FILE: Final = "dashboard.token"
@@ -44,50 +37,21 @@ FILES: Final = {"/": "dashboard.html", "/dashboard.css": "dashboard.css", "/dash
 
 
 @dataclass(frozen=True, slots=True)
-class DashboardEndpoint:
-    listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]
-    url: str
-    """The page's address, without the token."""
-    host_names: frozenset[str]
+class DashboardEndpoint(Site):
     token: str
 
     @property
     def is_loopback(self) -> bool:
         return self.url.startswith("http:")
 
-    def accepts_host(self, header: str) -> bool:
-        try:
-            host = urlsplit(f"//{header}").hostname or ""
-        except ValueError:
-            return False
-        return host in self.host_names or _parse_ip(host) is not None
-
 
 async def open_endpoint(directory: Path, listen: Endpoint, report: Callable[[str], None]) -> DashboardEndpoint:
     """Listen, with TLS unless on loopback. `report` is told if the address does not exist yet."""
     token = load_or_create_token(directory / TOKEN_FILE, TOKEN_MEANING)
-    try:
-        listeners, port = await open_listeners(listen.host, listen.port, report)
-    except OSError as error:
-        problem = "is in use by another program" if error.errno == errno.EADDRINUSE else f"cannot be opened ({error})"
-        raise LocalError(f"{listen} {problem}; nothing was started. Choose another with --listen HOST:PORT") from error
-    host, ip = listen.host.lower(), _parse_ip(listen.host)
-    names = {host, "localhost"}
-    if host == "localhost" or (ip is not None and ip.is_loopback):
-        return DashboardEndpoint(listeners, f"http://{Endpoint(host, port)}/", frozenset(names), token)
-    if ip is not None and ip.is_unspecified:
-        machine = socket.gethostname().lower()
-        names |= {machine, f"{machine}.local"}
-        host = next((str(own.ip) for own in own_addresses() if own.ip.version == ip.version == 4), machine)
-    context = self_signed_context(directory / CERTIFICATE_FILE, host, "tapmesh dashboard")
-    secured = [trio.SSLListener(listener, context, https_compatible=True) for listener in listeners]
-    return DashboardEndpoint(secured, f"https://{Endpoint(host, port)}/", frozenset(names), token)
-
-
-def _parse_ip(host: str) -> IPv4Address | IPv6Address | None:
-    with suppress(ValueError):
-        return ip_address(host)
-    return None
+    is_loopback = listen.host.lower() == "localhost" or ((ip := parse_ip(listen.host)) is not None and ip.is_loopback)
+    tls = partial(self_signed_context, directory / CERTIFICATE_FILE, name="tapmesh dashboard")
+    site = await open_site(listen, "--listen", report, None if is_loopback else tls)
+    return DashboardEndpoint(site.listeners, site.url, site.host_names, token)
 
 
 class DashboardServer:

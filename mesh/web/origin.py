@@ -1,4 +1,4 @@
-"""Checks that keep other sites away from a page on loopback."""
+"""Checks that keep other sites away from a page."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ def is_own_host(request: Request) -> bool:
     return name.lower() in LOOPBACK_NAMES and (not port or port.isdecimal())
 
 
-def is_same_origin(request: Request) -> bool:
-    """Browsers send `Origin` with every POST, and `Sec-Fetch-Site` with every request to loopback."""
-    own = f"http://{request.headers.get('host', '')}"
+def is_same_origin(request: Request, scheme: str = "http") -> bool:
+    """Browsers send `Origin` with every POST, and `Sec-Fetch-Site` with every request to loopback or over TLS."""
+    own = f"{scheme}://{request.headers.get('host', '')}"
     if request.method != "GET":
         return request.headers.get("origin") == own
     is_foreign = request.headers.get("sec-fetch-site", "none") not in {"none", "same-origin"}

@@ -1,4 +1,4 @@
-"""Self-signed certificates for pages on the venue's network, whose machines have no public name."""
+"""Certificates for pages on the venue's network. They are usually self-signed, as its machines have no public name."""
 
 from __future__ import annotations
 
@@ -24,8 +24,16 @@ CERTIFICATE_DAYS: Final = 397
 
 def self_signed_context(path: Path, host: str, name: str) -> ssl.SSLContext:
     """Return a server context for `host`, whose certificate and key are kept in `path`. `name` is the common name."""
+    return server_context(_ensure_certificate(path, host, name), path)
+
+
+def server_context(certificate: Path, key: Path) -> ssl.SSLContext:
+    """Return a server context for a certificate chain and its key, or raise `LocalError`."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    load_cert_chain(context, _ensure_certificate(path, host, name), path)
+    try:
+        load_cert_chain(context, certificate, key)
+    except OSError as error:
+        raise LocalError(f"{certificate} is not a PEM certificate, or {key} lacks its unencrypted key") from error
     return context
 
 

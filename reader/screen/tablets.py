@@ -15,8 +15,7 @@ stores only a digest of each tablet's key.
 
 from __future__ import annotations
 
-import hashlib
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -24,17 +23,19 @@ from functools import partial
 from hmac import compare_digest
 from pathlib import Path
 from typing import Final
+from urllib.parse import urlsplit
 
 import trio
 
 from mesh.errors import LocalError
-from mesh.limits import SCREEN_INVITED_S_MAX, SCREEN_TABLETS_MAX
-from mesh.shell.net.listeners import open_listeners
+from mesh.limits import SCREEN_TABLETS_MAX
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import read_private_file, write_new_file
 from mesh.shell.system.output import log_to_stderr
-from mesh.web.access import is_same_token, new_token
+from mesh.web.access import new_token
+from mesh.web.pairing import Invitation, key_digest
 from mesh.web.qr import qr_svg
+from mesh.web.site import open_site
 from mesh.web.tls import check_certificate, self_signed_context
 
 CERTIFICATE_FILE: Final = "tablets.pem"
@@ -67,15 +68,15 @@ class TabletEndpoint:
     def __init__(
         self,
         directory: Path,
-        listeners: list[trio.SSLListener[trio.SocketStream]],
+        listeners: Sequence[trio.abc.Listener[trio.abc.Stream]],
         host: str,
         report: Callable[[str], None],
     ) -> None:
         self._directory, self._listeners, self._report = directory, listeners, report
         self.hosts = frozenset({host})
         self._address = f"https://{host}/"
-        self._invitation: tuple[str, float, str | None] | None = None
-        """The secret, its deadline, and the cashier who asked for it."""
+        self._invitation: Invitation[str | None] | None = None
+        """Its subject is the cashier who asked for it."""
         self._tablets = {tablet.number: tablet for tablet in _load_tablets(directory)}
         self.on_unpaired: Callable[[int], None] = lambda number: None
         """Callback with which the page server closes an unpaired tablet's connections."""
@@ -89,9 +90,8 @@ class TabletEndpoint:
         """Return an SVG QR code that pairs one tablet, invalidating the previous code."""
         if len(self._tablets) >= SCREEN_TABLETS_MAX:
             raise LocalError(f"{SCREEN_TABLETS_MAX} tablets are already paired: unpair one first")
-        secret = new_token()
-        self._invitation = secret, trio.current_time() + SCREEN_INVITED_S_MAX, cashier
-        return qr_svg(f"{self._address}#{secret}")
+        self._invitation = Invitation(new_token(), cashier, trio.current_time)
+        return qr_svg(f"{self._address}#{self._invitation.secret}")
 
     def identify(self, key: str) -> int | None:
         tablet = self._tablet(key)
@@ -101,16 +101,12 @@ class TabletEndpoint:
         """Authenticate a paired tablet, or exchange the QR code's one-time secret for a new key."""
         if (known := self._tablet(key)) is not None:
             return AdmittedBrowser(known.number)
-        if (
-            self._invitation is None
-            or not is_same_token(key, self._invitation[0])
-            or trio.current_time() > self._invitation[1]
-        ):
+        if self._invitation is None or not self._invitation.redeem(key):
             return None
-        cashier, self._invitation = self._invitation[2], None
+        cashier = self._invitation.subject
         number, new_key = max(self._tablets, default=0) + 1, new_token()
         since = datetime.now(UTC).astimezone().strftime("%a %H:%M")
-        self._tablets[number] = tablet = Tablet(number, _digest(new_key), since)
+        self._tablets[number] = tablet = Tablet(number, key_digest(new_key), since)
         stored = f"{tablet.digest.hex()} {since}".encode("ascii", "replace")
         await self.forget(number)  # Numbers are reused, and the last holder's unpairing may have been interrupted.
         # Write in a thread, so that pairing does not delay a tap.
@@ -121,7 +117,7 @@ class TabletEndpoint:
         return AdmittedBrowser(number, new_key)
 
     async def serve(self, connection: Callable[[trio.abc.Stream], Awaitable[None]]) -> None:
-        await trio.serve_listeners(connection, self._listeners)
+        await trio.serve_listeners(connection, list(self._listeners))
 
     async def unpair(self, number: int, cashier: str | None = None) -> None:
         if self._tablets.pop(number, None) is not None:
@@ -134,7 +130,7 @@ class TabletEndpoint:
         self._report(f"{change} by {cashier}" if cashier else change)
 
     def _tablet(self, key: str) -> Tablet | None:
-        digest = _digest(key)
+        digest = key_digest(key)
         return next((tablet for tablet in self._tablets.values() if compare_digest(tablet.digest, digest)), None)
 
 
@@ -155,17 +151,9 @@ async def open_tablets(
     Raise `LocalError` if the port is taken.
     """
     check_tablets(directory, endpoint)
-    try:
-        listeners, port = await open_listeners(endpoint.host, endpoint.port, lambda text: report(f"tablets: {text}"))
-    except OSError as error:
-        raise LocalError(
-            f"tablets cannot be served at {endpoint.host}:{endpoint.port} ({error}); nothing was started. Choose an "
-            f"address of this machine and a free port with --tablets HOST:PORT"
-        ) from error
-    context = self_signed_context(directory / CERTIFICATE_FILE, endpoint.host, name)
-    host = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host
-    secured = [trio.SSLListener(listener, context, https_compatible=True) for listener in listeners]
-    return TabletEndpoint(directory, secured, f"{host}:{port}", report)
+    tls = partial(self_signed_context, directory / CERTIFICATE_FILE, name=name)
+    site = await open_site(endpoint, "--tablets", lambda text: report(f"tablets: {text}"), tls)
+    return TabletEndpoint(directory, site.listeners, urlsplit(site.url).netloc, report)
 
 
 async def _forget_nothing(number: int) -> None:
@@ -182,7 +170,3 @@ def _load_tablets(directory: Path) -> Iterator[Tablet]:
         digest, _, since = text.partition(" ")
         with suppress(ValueError):  # A corrupt file pairs nothing.
             yield Tablet(int(path.stem.removeprefix("tablet-")), bytes.fromhex(digest), since)
-
-
-def _digest(key: str) -> bytes:
-    return hashlib.sha256(key.encode("utf-8", "replace")).digest()
