@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment play demo test test-full test-wine coverage durations check check-js docs reference bench pictures soak mutants requirements package lock clean
+.PHONY: help environment play demo test test-full test-wine coverage durations check check-js javascript-tools docs reference bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -64,8 +64,10 @@ check: environment ## Lint, formatting, types for Linux, Windows and macOS, impo
 	$(BIN)/python -m pytest -q tests/unit/test_imports.py
 	$(BIN)/python -m tools.compatibility
 
-check-js: ## Lint and formatting of JavaScript; needs npm
+javascript-tools: ## Install the JavaScript linter and axe-core; needs npm
 	@npm ci --prefix tools/javascript --ignore-scripts --no-audit --no-fund --silent
+
+check-js: javascript-tools ## Lint and formatting of JavaScript
 	tools/javascript/node_modules/.bin/biome ci --error-on-warnings --no-errors-on-unmatched
 
 docs: environment ## Build the manual as a site with offline search, in build/manual; fails on a broken link

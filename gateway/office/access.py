@@ -1,36 +1,94 @@
-"""Who may use the office: a browser on this machine that has the token, on the office's own pages.
+"""Who sent a request: the organiser, who has the token, on loopback; or a paired browser, on the shared listener.
 
-The token is exchanged for a session cookie. All secrets are new at each start, and none is stored.
+Neither listener accepts the other's cookie. The organiser's secrets are new at each start, and none is stored.
 """
 
 from __future__ import annotations
 
 import hmac
+from typing import Final
 
+from gateway.office.handlers import Page
+from gateway.office.roles import ORGANISER, User
+from gateway.office.team import Team
 from mesh.web.access import is_same_token, new_token
 from mesh.web.http import Request
+from mesh.web.origin import is_own_host
+from mesh.web.pairing import key_digest
+from mesh.web.site import Site
+
+_PAIRING_COOKIE: Final = "__Host-tapmesh-office"
+_PAIRING_ATTRIBUTES: Final = f"Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={365 * 24 * 3600}"
+"""With SameSite=Strict, a link from another app would look unpaired."""
 
 
-class Access:
+class LocalAccess:
+    scheme, address = "http", "127.0.0.1"
+    signed_out = "The office was restarted, or you are not signed in. Nothing was changed."
+    wrong_token = "This access token is wrong. It changes each time the office starts."
+
     def __init__(self, port: int) -> None:
-        self.token = new_token()
-        self._cookie = f"tapmesh-office-{port}={new_token()}"  # Browsers share cookies between ports.
-        self._form_key = new_token().encode()
+        self.token, self._session = new_token(), new_token()
+        self._cookie = f"tapmesh-office-{port}"  # Browsers share cookies between ports.
 
-    def sign_in(self, typed: str) -> str | None:
-        """Return the `Set-Cookie` header if `typed` is the token, or the address that ends with it."""
-        is_valid = is_same_token(typed.rpartition("#")[2], self.token)
-        return f"{self._cookie}; Path=/; HttpOnly; SameSite=Strict" if is_valid else None
+    def accepts_host(self, request: Request) -> bool:
+        return is_own_host(request)
 
-    def is_signed_in(self, request: Request) -> bool:
-        return any(is_same_token(one.strip(), self._cookie) for one in request.headers.get("cookie", "").split(";"))
+    def sign_in(self, token: str) -> str | None:
+        """Return the `Set-Cookie` header if the token is right."""
+        is_valid = is_same_token(token, self.token)
+        return f"{self._cookie}={self._session}; Path=/; HttpOnly; SameSite=Strict" if is_valid else None
 
-    def new_form_token(self) -> str:
-        """Return a CSRF token. Each is unique, so it also identifies a form that is submitted twice."""
-        return self._sign(new_token())
+    def identify(self, request: Request) -> User | None:
+        return ORGANISER if is_same_token(_read_cookie(request, self._cookie), self._session) else None
 
-    def is_form_token(self, candidate: str) -> bool:
-        return is_same_token(candidate, self._sign(candidate.partition(".")[0]))
+    def sign_in_page(self, request: Request) -> Page:
+        return Page("sign_in.html")
 
-    def _sign(self, nonce: str) -> str:
-        return f"{nonce}.{hmac.digest(self._form_key, nonce.encode('utf-8', 'replace'), 'sha256').hex()}"
+
+class SharedAccess:
+    scheme = "https"
+    signed_out = "This browser is not paired. Nothing was changed."
+    wrong_token = "This QR code has expired, or was already used. Tell the organiser."
+
+    def __init__(self, site: Site, team: Team) -> None:
+        self._site, self._team, self.address = site, team, site.url
+
+    def accepts_host(self, request: Request) -> bool:
+        return self._site.accepts_host(request.headers.get("host", ""))
+
+    def sign_in(self, token: str) -> str | None:
+        key = self._team.redeem(token)
+        return key and f"{_PAIRING_COOKIE}={key}; {_PAIRING_ATTRIBUTES}"
+
+    def identify(self, request: Request) -> User | None:
+        return self._team.members.get(_pairing_id(request))
+
+    def sign_in_page(self, request: Request) -> Page:
+        return Page("pair.html", code=self._team.confirmation_code(_pairing_id(request)))
+
+
+def _pairing_id(request: Request) -> str:
+    return key_digest(_read_cookie(request, _PAIRING_COOKIE)).hex()
+
+
+def _read_cookie(request: Request, name: str) -> str:
+    pairs = (one.strip().partition("=") for one in request.headers.get("cookie", "").split(";"))
+    return {key: value for key, _, value in pairs}.get(name, "")
+
+
+class FormTokens:
+    """CSRF tokens, valid for one user. Each is unique, so it also identifies a form that is submitted twice."""
+
+    def __init__(self) -> None:
+        self._key = new_token()
+
+    def issue(self, user: User) -> str:
+        return self._sign(user, new_token())
+
+    def is_valid(self, user: User, candidate: str) -> bool:
+        return is_same_token(candidate, self._sign(user, candidate.partition(".")[0]))
+
+    def _sign(self, user: User, nonce: str) -> str:
+        key = (self._key + user.id).encode()
+        return f"{nonce}.{hmac.digest(key, nonce.encode('utf-8', 'replace'), 'sha256').hex()}"

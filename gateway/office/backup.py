@@ -11,6 +11,7 @@ from typing import Final
 
 import apsw
 
+from gateway.office.change_log import CHANGES_FILE
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.database import BUSY_MS, DATABASE_FILE
 from mesh.core.kinds import Role
@@ -27,7 +28,7 @@ from mesh.shell.system.files import create_file, require_creatable
 EXPORTS_DIRECTORY: Final = "exports"
 BACKUP_PREFIX: Final = "full-backup"
 _SYSTEM_DEVICES: Final = Path("/var/lib/tapmesh")
-_OFFICE_FILES: Final = (CLAIMS_FILE, EXPORTS_DIRECTORY, VOUCHERS_DIRECTORY, TICKETS_DIRECTORY)
+_OFFICE_FILES: Final = (CHANGES_FILE, CLAIMS_FILE, EXPORTS_DIRECTORY, VOUCHERS_DIRECTORY, TICKETS_DIRECTORY)
 _CACHES: Final = ("checkpoint.db*", "settlement-views.db*", "backends*.db*")
 _OMITTED: Final = (*_CACHES, f"{DATABASE_FILE}*", "*.db-*", "lock", "lock.*", ".*", f"{BACKUP_PREFIX}*")
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 from urllib.parse import quote_plus
 
+from gateway.office.roles import ORGANISER, User
 from mesh import messages, remedies
 from mesh.web.markup import Markup, render, tag
 
@@ -17,19 +19,23 @@ class Button(NamedTuple):
     page: str
     subject_page: str = ""
     """The start of the address for a remedy with one subject."""
+    form: str = ""
+    """The form's route, if more roles may open the page than submit it."""
 
 
 BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
-    remedies.Publish: Button("Sync with all devices", "/lists#bars"),
+    remedies.Publish: Button("Sync with all devices", "/lists#bars", form="/publish"),
     remedies.ShowDevices: Button("Open the devices", "/devices"),
-    remedies.Enrol: Button("Add a device", "/devices#add"),
-    remedies.Revoke: Button("Revoke", "/devices#enrolled", "/devices/remove?device="),
-    remedies.Retire: Button("Retire", "/devices#enrolled", "/devices/show?action=retire&device="),
-    remedies.ConfirmMove: Button("Confirm the move", "/devices"),
+    remedies.Enrol: Button("Add a device", "/devices#add", form="/devices/add"),
+    remedies.Revoke: Button("Revoke", "/devices#enrolled", "/devices/remove?device=", form="/devices/revoke"),
+    remedies.Retire: Button(
+        "Retire", "/devices#enrolled", "/devices/show?action=retire&device=", form="/devices/retire"
+    ),
+    remedies.ConfirmMove: Button("Confirm the move", "/devices", form="/devices/moved"),
     remedies.BackUp: Button("Back up the event", "/backup#full"),
-    remedies.PublishPrices: Button("Upload a price list", "/lists#prices"),
-    remedies.PublishStaff: Button("Upload a staff list", "/lists#staff"),
-    remedies.DeliverStock: Button("Record a delivery", "/lists#delivery"),
+    remedies.PublishPrices: Button("Upload a price list", "/lists#prices", form="/lists/prices"),
+    remedies.PublishStaff: Button("Upload a staff list", "/lists#staff", form="/lists/staff"),
+    remedies.DeliverStock: Button("Record a delivery", "/lists#delivery", form="/lists/stock"),
     remedies.ChangeLimits: Button("Change the limits", "/settings#limits"),
     remedies.ChangePin: Button("Change the PIN", "/settings#reissue"),
     remedies.UseNewestRules: Button("Open the settings", "/settings#rules"),
@@ -56,15 +62,27 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.AssignBars: Button("Assign bars", "/traders#assign"),
     remedies.ChargeDuplicates: Button("Open the ticket credit", "/tickets#duplicates"),
 }
+_NAMES_COMMAND: Final = re.compile(r"('|: |sudo )tapmesh [a-z]")
 
 
-def with_buttons(message: str) -> Markup:
-    buttons = dict.fromkeys(map(_render_button, remedies.remedies_in(message)))
-    return Markup(render([messages.render(message, {}), *((" ", button) for button in buttons)]))
+def with_buttons(message: str, user: User = ORGANISER) -> Markup:
+    buttons = dict.fromkeys(_render_button(remedy, user) for remedy in remedies.remedies_in(message))
+    return Markup(render([page_text(message, user), *((" ", button) for button in buttons)]))
 
 
-def _render_button(remedy: remedies.Remedy) -> Markup:
-    label, address, subject_page = BUTTONS[type(remedy)]
+def page_text(message: str, user: User) -> str:
+    """Return a message's wording for pages. Only the organiser has a terminal, so others are told no command."""
+    text = messages.render(message, {})
+    if user.is_organiser or not _NAMES_COMMAND.search(text):
+        return text
+    kept = (sentence for sentence in re.split(r"(?<=\.) ", text) if not _NAMES_COMMAND.search(sentence))
+    return " ".join([*kept, "This needs the organiser."])
+
+
+def _render_button(remedy: remedies.Remedy, user: User) -> Markup:
+    label, address, subject_page, form = BUTTONS[type(remedy)]
+    if not (user.may("POST", form) if form else user.may("GET", address)):
+        return tag("small", "Ask the organiser.")
     if subject_page and len(remedy.subjects) == 1:
         address = subject_page + quote_plus(remedy.subjects[0])
     if remedy.night is not None:

@@ -1,17 +1,20 @@
-"""`tapmesh office`: serve the office's pages on this machine."""
+"""`tapmesh office`: serve the office's pages on this machine, and optionally to paired browsers."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import ssl
+from collections.abc import Awaitable, Callable
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import click
 import trio
 
-from gateway.office.access import Access
+from gateway.office.access import LocalAccess, SharedAccess
 from gateway.office.commands.publish import network_options
+from gateway.office.jobs import Jobs
 from gateway.office.office import Office
 from gateway.office.pages import ROUTES
 from gateway.office.server import OfficeServer
@@ -20,16 +23,20 @@ from mesh.commands.options import DIRECTORY
 from mesh.errors import LocalError
 from mesh.office.join_server import WELCOME_PORT, JoinServerOptions
 from mesh.office.location import is_venue, nearby_venues, remember_venue
-from mesh.payments.service.program import EVERY_INTERFACE
+from mesh.payments.service.program import EVERY_INTERFACE, EndpointType
 from mesh.shell.net.network import Endpoint, NetworkSettings
 from mesh.shell.system.garbage_collector import freeze_loaded_objects, share_heap_between_threads
 from mesh.shell.system.interrupts import receive_signals
-from mesh.shell.system.output import Output
+from mesh.shell.system.output import Output, log_to_stderr
+from mesh.web.site import open_site
+from mesh.web.tls import self_signed_context, server_context
 
 LOOPBACK: Final = "127.0.0.1"
 DEFAULT_PORT: Final = 7470
 """Differs from the port of a register's screen, which may start later on the same machine."""
 NEW_EVENT_DIRECTORY: Final = Path("event")
+CERTIFICATE_FILE: Final = "office.pem"
+_PEM: Final = click.Path(dir_okay=False, path_type=Path)
 _PORT: Final = click.IntRange(0, 65_535)
 
 
@@ -43,34 +50,46 @@ _PORT: Final = click.IntRange(0, 65_535)
 @click.option(
     "--join-port", type=_PORT, default=WELCOME_PORT, show_default=True, help="Port for joining devices; 0 for any."
 )
+@click.option("--share", type=EndpointType(), help="Also serve paired browsers here, over HTTPS [default: off].")
+@click.option("--tls-cert", type=_PEM, help="PEM certificate chain for --share [default: self-signed].")
+@click.option("--tls-key", type=_PEM, help="Its private key [default: in the certificate's file].")
 @network_options
 @click.option("--json", "as_json", is_flag=True, help="Print the address as a JSON line.")
-def office(
+def office(  # noqa: PLR0913 - one parameter per option
     venue: Path | None,
     port: int | None,
     join_port: int,
     peers: tuple[Endpoint, ...],
     interface: str | None,
     *,
+    share: Endpoint | None,
+    tls_cert: Path | None,
+    tls_key: Path | None,
     mdns: bool,
     ledger: str | None,
     as_json: bool,
 ) -> None:
     """Run the office in a browser: sales, wristbands, cases, lists, devices, settings and closing.
 
-    The pages need no internet, and are served only to this machine. The office syncs with the devices by itself, and
-    lets them join while a join code is unused. Other office commands keep working. If there is no event yet, the first
-    page creates one.
+    The pages need no internet. Without --share, they are served only to this machine. The office syncs with the devices
+    by itself, and lets them join while a join code is unused. Other office commands keep working. If there is no event
+    yet, the first page creates one.
 
     \b
     Examples:
       tapmesh office
       tapmesh office --venue ./event --peer 192.0.2.31:7400
+      tapmesh office --share 192.0.2.10:7471
     """
 
     def announce(address: str) -> None:
         Output(as_json).emit("ready", f"OFFICE {address}", address=address)
+        if url := state.team.url:
+            Output(as_json).emit("shared", f"SHARED {url} (pair browsers on the Team page)", address=url)
 
+    if (tls_key and not tls_cert) or (tls_cert and not share):
+        raise click.UsageError("--tls-cert needs --share" if tls_cert else "--tls-key needs --tls-cert")
+    tls = server_context(tls_cert, tls_key or tls_cert) if tls_cert else None
     share_heap_between_threads()
     host = interface or EVERY_INTERFACE
     network = NetworkSettings(
@@ -79,7 +98,7 @@ def office(
     joining = JoinServerOptions(Endpoint(host, join_port), mdns, interface, until_all_joined=False)
     with closing(Office(_choose_directory(venue), network, joining, ledger)) as state:
         freeze_loaded_objects()
-        trio.run(_serve_until_signal, state, port, announce)
+        trio.run(_serve_until_signal, partial(serve_office, state, port, share, tls), announce)
 
 
 def _choose_directory(venue: Path | None) -> Path:
@@ -92,22 +111,37 @@ def _choose_directory(venue: Path | None) -> Path:
     return venue
 
 
-async def _serve_until_signal(state: Office, port: int | None, announce: Callable[[str], None]) -> None:
+async def _serve_until_signal(serve: Callable[..., Awaitable[None]], announce: Callable[[str], None]) -> None:
     with receive_signals() as signals:
         async with trio.open_nursery() as nursery:
-            announce(await nursery.start(serve_office, state, port))
+            announce(await nursery.start(serve))
             await anext(signals)
             nursery.cancel_scope.cancel()
 
 
-async def serve_office(state: Office, port: int | None, *, task_status: trio.TaskStatus[str]) -> None:
+async def serve_office(
+    state: Office,
+    port: int | None,
+    share: Endpoint | None,
+    tls: ssl.SSLContext | None,
+    *,
+    task_status: trio.TaskStatus[str],
+) -> None:
     """Serve until cancelled. `task_status` receives the address, with its token."""
     state.open_if_created()
+    if share and not state.is_open:
+        raise LocalError(f"there is no event to share in {state.venue} yet. Create it first, without --share")
     listeners = await _listen(port)
     port = listeners[0].socket.getsockname()[1]
-    access = Access(port)
+    access = LocalAccess(port)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(OfficeServer(state, ROUTES, access, nursery).serve, listeners)
+        jobs = Jobs(state, nursery)
+        nursery.start_soon(OfficeServer(state, ROUTES, access, jobs).serve, listeners)
+        if share:
+            self_signed = partial(self_signed_context, state.venue / CERTIFICATE_FILE, name="tapmesh office")
+            site = await open_site(share, "--share", log_to_stderr, lambda host: tls or self_signed(host))
+            state.team.url = site.url
+            nursery.start_soon(OfficeServer(state, ROUTES, SharedAccess(site, state.team), jobs).serve, site.listeners)
         task_status.started(f"http://{LOOPBACK}:{port}/#{access.token}")
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TypeAlias
 
@@ -13,6 +14,7 @@ from gateway.office.form_data import FormData
 from gateway.office.office import Office
 from gateway.office.progress import Progress
 from gateway.office.replica import Replica
+from gateway.office.roles import ORGANISER, User
 from mesh.errors import LocalError
 from mesh.limits import WORKBOOK_BYTES_MAX
 from mesh.messages import capitalise, with_full_stop
@@ -54,6 +56,7 @@ class Visit:
     """A request for a page."""
 
     office: Office
+    user: User
     query: Mapping[str, str]
     shown: Replica | None = None
     """The snapshot that the page is based on."""
@@ -65,7 +68,7 @@ class Visit:
     @contextmanager
     def replica(self) -> Iterator[Replica]:
         """Borrow the latest snapshot. If there is none yet, the visitor gets a progress page instead."""
-        with self.office.loader.read(self.office.changed_at) as replica:
+        with self.office.loader.read(self.office.changed_at.get(self.user, 0)) as replica:
             self.shown = replica
             yield replica
 
@@ -75,6 +78,7 @@ class Submission:
     """A submitted form."""
 
     office: Office
+    user: User
     data: FormData
     status: Progress
     confirmed: str | None = None
@@ -115,7 +119,7 @@ class Submission:
 
         On confirmation the action runs again from its start, so a preview is never applied to changed facts.
         """
-        html = render(self.office, template, context)
+        html = render(self.office, self.user, template, context)
         if html != self.confirmed:
             raise NeedsConfirmation(html, button)
 
@@ -149,14 +153,15 @@ class Routes:
         self.actions |= other.actions
 
 
-def render(office: Office, template: str, context: Mapping[str, object]) -> str:
+def render(office: Office, user: User | None, template: str, context: Mapping[str, object]) -> str:
     """Render a template with the names that all of them may use."""
     config = office.config
     shared = {
         "config": config,
         "money": None if config is None else config.currency.format,
         "clock": format_local_minute,
-        "with_buttons": with_buttons,
+        "user": user,
+        "with_buttons": partial(with_buttons, user=user or ORGANISER),
         "is_caution": is_caution,
         "sentence": lambda text: capitalise(text if text.endswith("?") else with_full_stop(text)),
     }

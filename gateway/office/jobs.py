@@ -1,23 +1,40 @@
-"""Submitted forms run as jobs: one at a time, once each, and whether or not the browser waits."""
+"""Submitted forms run as jobs: once each, and whether or not the browser waits.
+
+A job and its result belong to the user who submitted it. Each user's jobs run in order, and changes run one at a time.
+"""
 
 from __future__ import annotations
 
+import re
 import secrets
 import time
+from collections import defaultdict
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 
 import trio
+from jinja2.filters import do_striptags
 
+from gateway.office.change_log import Change, record_change
 from gateway.office.form_data import FormData
 from gateway.office.handlers import Action, Done, Download, NeedsConfirmation, Page, Submission
 from gateway.office.office import Office
 from gateway.office.progress import Progress, describe_failure
-from mesh.shell.system.runtime import first_error
+from gateway.office.roles import User
+from mesh.messages import render
+from mesh.remedies import Caution
+from mesh.shell.system.output import log_to_stderr
+from mesh.shell.system.runtime import first_error, unix_ms
 
 JOBS_KEPT_MAX: Final = 100
 UPLOAD_BYTES_KEPT_MAX: Final = 64 * 1024 * 1024
+UNCHANGING_ROUTES: Final = {
+    *("/backup/full", "/sales/balances", "/traders/due", "/tickets/books", "/tickets/upload", "/tickets/columns"),
+    *("/payouts/claims", "/payouts/contacts", "/payouts/codes/check", "/settings/guest-page"),
+    *("/team/invite", "/team/cancel"),
+}
+"""These forms do not change the event, so they hold up no other user, and are not in the list of changes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,11 +53,13 @@ Outcome: TypeAlias = Done | Page | Download | Failed | Preview
 
 @dataclass(slots=True)
 class Job:
+    owner: User
+    route: str
     action: Action
     data: FormData
     back: str
     """The address of the page with the form."""
-    confirmed: str | None = None
+    confirmed: Preview | None = None
     id: str = field(default_factory=lambda: secrets.token_hex(8))
     progress: Progress = field(default_factory=lambda: Progress("Waiting for the previous change"))
     finished: trio.Event = field(default_factory=trio.Event)
@@ -50,13 +69,15 @@ class Job:
 class Jobs:
     def __init__(self, office: Office, nursery: trio.Nursery) -> None:
         self._office, self._nursery = office, nursery
-        self._turn = trio.CapacityLimiter(1)
+        self._turn = trio.Lock()
+        self._queues = defaultdict[User, trio.Lock](trio.Lock)
         self._jobs: dict[str, Job] = {}
         self._ids: dict[object, str] = {}
         """Outlives the jobs, so that a form stays used after its result is forgotten."""
 
-    def get(self, job_id: str) -> Job | None:
-        return self._jobs.get(job_id)
+    def get(self, job_id: str, user: User) -> Job | None:
+        job = self._jobs.get(job_id)
+        return job if job and job.owner == user else None
 
     def submit(self, key: object, job: Job) -> str:
         """Start a job unless one with this key was ever started. Return the id of whichever has the key."""
@@ -66,12 +87,12 @@ class Jobs:
             self._nursery.start_soon(self._run, job)
         return self._ids[key]
 
-    def confirm(self, job_id: str) -> str:
+    def confirm(self, job_id: str, user: User) -> str:
         """Run the action of a preview again, to apply it. Return the id of that job."""
-        job = self.get(job_id)
+        job = self.get(job_id, user)
         if job is None or not isinstance(job.outcome, Preview):
             return self._ids.get(job_id, job_id)
-        return self.submit(job_id, Job(job.action, job.data, job.back, job.outcome.html))
+        return self.submit(job_id, Job(user, job.route, job.action, job.data, job.back, job.outcome))
 
     def _forget_old_jobs(self) -> None:
         upload_bytes = 0
@@ -81,18 +102,54 @@ class Jobs:
                 del self._jobs[job.id]
 
     async def _run(self, job: Job) -> None:
-        job.outcome = await trio.to_thread.run_sync(self._execute, job, limiter=self._turn)
-        if not isinstance(job.outcome, Preview):
+        is_change = job.route not in UNCHANGING_ROUTES
+        if job.route.startswith("/team/"):  # A removal must not wait for anything.
+            outcome = await trio.to_thread.run_sync(self._execute_and_record, job)
+        else:
+            async with self._queues[job.owner], self._turn if is_change else nullcontext():
+                outcome = await trio.to_thread.run_sync(self._execute_and_record, job)
+            if is_change and not isinstance(outcome, Preview):  # Even a failed action may have changed something.
+                self._office.changed_at[job.owner] = time.monotonic()
+        if not isinstance(outcome, Preview):
             job.data = replace(job.data, files={})
-            self._office.changed_at = time.monotonic()  # Even a failed action may have changed something.
+        job.outcome = outcome
         job.finished.set()
+
+    def _execute_and_record(self, job: Job) -> Outcome:
+        outcome = self._execute(job)
+        is_rejected = isinstance(outcome, Failed) and job.confirmed is None
+        if not (is_rejected or isinstance(outcome, Preview) or job.route in UNCHANGING_ROUTES):
+            try:
+                record_change(self._office.venue, _describe_change(job, outcome))
+            except OSError as error:
+                log_to_stderr(warning := f"{job.owner.name}'s change is missing from the list of changes: {error}.")
+                if isinstance(outcome, Done):
+                    outcome.lines += (Caution(warning),)
+        return outcome
 
     def _execute(self, job: Job) -> Outcome:
         job.progress.label = job.action.label
+        confirmed = None if job.confirmed is None else job.confirmed.html
         try:
-            with nullcontext() if job.confirmed is None else self._office.sync.paused():
-                return job.action.run(Submission(self._office, job.data, job.progress, job.confirmed))
+            with nullcontext() if confirmed is None else self._office.sync.paused():
+                if not self._office.team.includes(job.owner):
+                    return Failed("The pairing was removed before this could run.")
+                return job.action.run(Submission(self._office, job.owner, job.data, job.progress, confirmed))
         except Exception as failure:  # noqa: BLE001  # The user must learn of every failure, including a bug.
             if isinstance(stop := first_error(failure), NeedsConfirmation):
                 return Preview(stop.html, stop.button)
             return Failed(describe_failure(failure))
+
+
+def _describe_change(job: Job, outcome: Outcome) -> Change:
+    """Describe a job by the preview that its owner confirmed, or else by its result. Its fields may hold secrets."""
+    title, details = job.action.label, list(outcome.lines) if isinstance(outcome, Done) else []
+    if job.confirmed is not None:
+        blocks = re.split(r"</(?:h\d|p|li|tr|dd)>", re.sub(r"</(?:td|th|dt)>", " ", job.confirmed.html))
+        title, *details = [text for block in blocks if (text := do_striptags(block))] or [title]
+    if isinstance(outcome, Failed):
+        title, details = f"Failed: {title}", [outcome.message]
+    if job.route.startswith("/payouts/"):
+        details = []  # Guests' names and accounts must remain erasable.
+    lines = [render(line, {}) for line in details]
+    return Change(unix_ms(), job.owner.name, job.owner.role.label, job.route, title.removesuffix("?"), lines)

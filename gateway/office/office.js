@@ -3,6 +3,9 @@
 const REFRESH_MS = 3000;
 const TIMEOUT_MS = 8000;
 const OLD_S = 60;
+const CONFIRMATION_POLL_MS = 1000;
+const PHONE_COLUMNS_MAX = 5;
+const IS_PAIRED = location.protocol === "https:";
 
 const element = (id) => document.getElementById(id);
 
@@ -41,6 +44,23 @@ function showAge() {
   sync.classList.toggle("old", ageS > OLD_S);
 }
 
+/** A phone shows each row of a wide table as a block, in which the cells need their columns' names. */
+function labelWideTables(page) {
+  for (const table of page.querySelectorAll(".page table:not(.stacked)")) {
+    const headings = table.tHead?.rows[0].cells ?? [];
+    if (headings.length <= PHONE_COLUMNS_MAX) continue;
+    table.classList.add("stacked", "labelled");
+    for (const row of table.querySelectorAll("tbody tr")) {
+      let column = 0;
+      for (const cell of row.cells) {
+        const label = headings[column]?.textContent;
+        if (column && label && cell.textContent.trim()) cell.dataset.label = label;
+        column += cell.colSpan;
+      }
+    }
+  }
+}
+
 function withoutTokens(part) {
   return part.outerHTML.replace(/name="_token" value="[^"]*"/g, "");
 }
@@ -64,11 +84,15 @@ async function refresh() {
   setTimeout(() => request.abort(), TIMEOUT_MS);
   const response = await fetch(parts.length ? location.href : "/sync", { signal: request.signal });
   const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
+  labelWideTables(fresh);
   const sync = fresh.getElementById("sync");
+  if (fresh.getElementById("unpaired")) return location.replace("/");
   if (fresh.getElementById("working")) return;
   if (sync && parts.length && !fresh.getElementById("restored")) element("restored")?.remove();
   if (!sync) {
-    element("sync-state").textContent = "The office was restarted: open its new address";
+    element("sync-state").textContent = IS_PAIRED
+      ? "The office is busy"
+      : "The office was restarted: open its new address";
   } else if (!parts.length) {
     element("sync-state").textContent =
       `${fresh.getElementById("sync-state").textContent} · Reload to update this page`;
@@ -85,13 +109,25 @@ async function refreshForever() {
     try {
       await refresh();
     } catch {
-      element("sync-state").textContent = "No connection: is 'tapmesh office' running?";
+      element("sync-state").textContent = IS_PAIRED
+        ? "No connection to the office"
+        : "No connection: is 'tapmesh office' running?";
     }
     showAge();
   }
 }
 
+async function awaitConfirmation() {
+  const page = await fetch("/sync")
+    .then((response) => response.text())
+    .catch(() => null);
+  if (page === null || page.includes('id="confirmation"')) setTimeout(awaitConfirmation, CONFIRMATION_POLL_MS);
+  else location.replace("/");
+}
+
 signIn();
+labelWideTables(document);
+if (element("confirmation")) awaitConfirmation();
 addEventListener("hashchange", signIn);
 if (!element("form-error")) addEventListener("load", () => openLinkedAction(location.hash));
 addEventListener("hashchange", () => openLinkedAction(location.hash));

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from pathlib import Path
@@ -14,7 +13,9 @@ import trio
 from gateway.office.acknowledged import AcknowledgedWarnings
 from gateway.office.joining import JoinListener
 from gateway.office.replica import Loader
+from gateway.office.roles import User
 from gateway.office.sync import POLL_S, BackgroundSync
+from gateway.office.team import Team
 from mesh.office.join_server import JoinServerOptions
 from mesh.office.location import is_venue
 from mesh.office.tickets.shop_list import ShopList
@@ -38,8 +39,10 @@ class Office:
         self.joining = JoinListener(venue, joining)
         self.acknowledged = AcknowledgedWarnings(venue)
         self.loader = Loader(venue, self.sync, self.acknowledged.forget_cleared)
-        self.changed_at = time.monotonic()
-        """When a form last changed something. Pages never show an older snapshot."""
+        self.team = Team(venue)
+        self.changed_at: dict[User, float] = {}
+        """When each user last changed something. Their pages never show an older snapshot, but others do not wait."""
+        self.claim_index: dict[bytes, bytes] = {}
         self.shop_lists: dict[str, tuple[ShopList | None, bytes]] = {}
         """The ticket shop's list that was last uploaded, by a random token, and its file if columns can be chosen."""
         self.is_open = False

@@ -28,4 +28,4 @@ def describe_failure(failure: BaseException) -> str:
     if isinstance(error, TapmeshError | OSError):
         return message_of(error)
     log_to_stderr("".join(traceback.format_exception(failure)))
-    return f"internal error ({type(error).__name__}); see the output of 'tapmesh office'"
+    return f"internal error ({type(error).__name__}). See the output of 'tapmesh office'"

@@ -18,18 +18,19 @@ from urllib.parse import quote, urlencode
 import trio
 
 from gateway.office import manual
-from gateway.office.access import Access
+from gateway.office.access import FormTokens, LocalAccess, SharedAccess
 from gateway.office.form_data import TEXT_BYTES_MAX, BadForm, FormData, parse_form
 from gateway.office.handlers import Done, Download, Page, Routes, Visit, render
 from gateway.office.jobs import Failed, Job, Jobs, Preview
 from gateway.office.office import Office
 from gateway.office.progress import describe_failure
 from gateway.office.replica import StillLoading
+from gateway.office.roles import User
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX, TICKET_FILE_BYTES_MAX, WORKBOOK_BYTES_MAX
 from mesh.payments.service.status_text import format_duration
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import BodyRefused, Request, Response
-from mesh.web.origin import is_own_host, is_same_origin
+from mesh.web.origin import is_same_origin
 from mesh.web.pages import PAGE_HEADERS, load_files
 from mesh.web.server import serve_client
 
@@ -53,16 +54,17 @@ _FILES: Final = {
 
 
 class OfficeServer:
-    def __init__(self, office: Office, routes: Routes, access: Access, nursery: trio.Nursery) -> None:
-        self._office, self._routes, self._access = office, routes, access
-        self._jobs = Jobs(office, nursery)
-        self._uploading = trio.Semaphore(2)
-        self._manual = manual.Manual(manual.DIRECTORIES)
+    """The server of one listener. Each has its own limits, so that the network cannot lock the organiser out."""
+
+    def __init__(self, office: Office, routes: Routes, access: LocalAccess | SharedAccess, jobs: Jobs) -> None:
+        self._office, self._routes, self._access, self._jobs = office, routes, access, jobs
+        self._form_tokens, self._uploading = FormTokens(), trio.Semaphore(2)
+        self._manual = manual.Manual(manual.DIRECTORIES if isinstance(access, LocalAccess) else ())
         self._files: dict[str, Response] = {}
         for package, names in _FILES.items():
             self._files |= load_files(package, {f"/{name}": name for name in names})
 
-    async def serve(self, listeners: Sequence[trio.SocketListener]) -> None:
+    async def serve(self, listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]) -> None:
         serve = partial(
             serve_client,
             handle=self._respond,
@@ -77,56 +79,73 @@ class OfficeServer:
         """Let no stranger use the memory or the turn of an upload."""
         if body_bytes <= TEXT_BYTES_MAX:
             return nullcontext()
-        if refusal := self._check_sender(request, needs_session=True):
+        if isinstance(refusal := self._check_sender(request) or self._authorise(request), Response):
             raise BodyRefused(refusal)
         return self._uploading
 
-    def _check_sender(self, request: Request, *, needs_session: bool) -> Response | None:
+    def _check_sender(self, request: Request) -> Response | None:
         """Return a refusal if the headers call for one."""
-        if not is_own_host(request):
-            return self._refuse(HTTPStatus.MISDIRECTED_REQUEST, "open the office at 127.0.0.1")
+        if not self._access.accepts_host(request):
+            return self._refuse(HTTPStatus.MISDIRECTED_REQUEST, f"open the office at {self._access.address}")
         if request.method not in {"GET", "POST"}:
             return replace(self._refuse(HTTPStatus.METHOD_NOT_ALLOWED, "unsupported method"), allow="GET, HEAD, POST")
-        if not is_same_origin(request):
+        if not is_same_origin(request, self._access.scheme):
             return self._refuse(HTTPStatus.FORBIDDEN, "this request came from another site. Nothing was changed")
-        if needs_session and not self._access.is_signed_in(request):
-            return self._sign_in_page("The office was restarted, or you are not signed in. Nothing was changed.")
         return None
 
+    def _authorise(self, request: Request) -> User | Response:
+        """Return the user if their role has the route, or else a refusal."""
+        user = self._access.identify(request)
+        if user is None or "pair" in request.query:  # A paired browser may scan a new QR code.
+            return self._sign_in_page(request, self._access.signed_out if request.method == "POST" else "")
+        if user.may(request.method, request.path):
+            return user
+        if request.path == "/":
+            return _redirect("/sales")
+        return self._refuse(HTTPStatus.FORBIDDEN, f"the role {user.role.label} does not allow this. Ask the organiser")
+
     async def _respond(self, request: Request) -> Response:
-        is_action = request.method == "POST" and request.path != "/sign-in"
-        if refusal := self._check_sender(request, needs_session=is_action):
-            return refusal
+        try:
+            return self._check_sender(request) or self._respond_to_anyone(request) or await self._route(request)
+        except BadForm as error:
+            return self._refuse(HTTPStatus.BAD_REQUEST, str(error))
+
+    def _respond_to_anyone(self, request: Request) -> Response | None:
         if request.method == "POST":
-            try:
-                return self._post(request)
-            except BadForm as error:
-                return self._refuse(HTTPStatus.BAD_REQUEST, str(error))
-        if request.path in self._files:
-            return self._files[request.path]
+            return self._sign_in(request) if request.path == "/sign-in" else None
         if request.path.startswith(manual.PREFIX):
             return self._manual.response(request.path) or self._refuse(HTTPStatus.NOT_FOUND, "there is no such page")
-        if not self._access.is_signed_in(request):
-            return self._sign_in_page()
-        if request.path == "/job":
-            return await self._job_page(request)
-        return await trio.to_thread.run_sync(self._page, request, abandon_on_cancel=True)
+        return _redirect("/") if request.path == "/sign-in" else self._files.get(request.path)
 
-    def _post(self, request: Request) -> Response:
-        data = parse_form(request.headers.get("content-type", ""), request.body)
-        if request.path == "/sign-in":
-            if (cookie := self._access.sign_in(data.text("token"))) is None:
-                return self._sign_in_page("This access token is wrong. It changes each time the office starts.")
+    def _sign_in(self, request: Request) -> Response:
+        """Accept a token, or the address that ends with it."""
+        typed = parse_form(request.headers.get("content-type", ""), request.body).text("token")
+        if cookie := self._access.sign_in(typed.rpartition("#")[2]):
             return replace(_redirect("/"), headers={**_redirect("/").headers, "set-cookie": cookie})
-        if not self._access.is_form_token(data.text("_token")):
+        if self._access.identify(request):
+            return _redirect("/")  # People keep the pairing address as their way in.
+        return self._sign_in_page(request, self._access.wrong_token)
+
+    async def _route(self, request: Request) -> Response:
+        if isinstance(user := self._authorise(request), Response):
+            return user
+        if request.method == "POST":
+            return self._post(request, user)
+        if request.path == "/job":
+            return await self._job_page(request, user)
+        return await trio.to_thread.run_sync(self._page, request, user, abandon_on_cancel=True)
+
+    def _post(self, request: Request, user: User) -> Response:
+        data = parse_form(request.headers.get("content-type", ""), request.body)
+        if not self._form_tokens.is_valid(user, data.text("_token")):
             return self._refuse(HTTPStatus.FORBIDDEN, "this form has expired. Nothing was changed: reload its page")
         if request.path == "/confirm":
-            return _redirect("/job", id=self._jobs.confirm(data.text("job")))
+            return _redirect("/job", id=self._jobs.confirm(data.text("job"), user))
         if request.path not in self._routes.actions:
             return self._refuse(HTTPStatus.NOT_FOUND, "there is no such form")
         if detour := self._detour(request.path):
             return _redirect(detour)
-        job = Job(self._routes.actions[request.path], data, self._form_page(data))
+        job = Job(user, request.path, self._routes.actions[request.path], data, self._form_page(data))
         return _redirect("/job", id=self._jobs.submit((request.path, data.digest()), job))
 
     def _form_page(self, data: FormData) -> str:
@@ -140,8 +159,8 @@ class OfficeServer:
             return "/" if path == "/create" else None
         return None if path.startswith(step) else step
 
-    async def _job_page(self, request: Request) -> Response:
-        job = self._jobs.get(request.query.get("id", ""))
+    async def _job_page(self, request: Request, user: User) -> Response:
+        job = self._jobs.get(request.query.get("id", ""), user)
         if job is None:
             return self._refuse(HTTPStatus.GONE, "this result is no longer available. Check the page before you retry")
         with trio.move_on_after(JOB_WAIT_S):
@@ -162,10 +181,10 @@ class OfficeServer:
                 page = Page("preview.html", preview=preview, job=job)
             case Page() as page:
                 pass
-        return self._render(page, request, Visit(self._office, {}), here=job.back)
+        return self._render(page, request, Visit(self._office, user, {}), here=job.back)
 
-    def _page(self, request: Request) -> Response:
-        visit = Visit(self._office, request.query)
+    def _page(self, request: Request, user: User) -> Response:
+        visit = Visit(self._office, user, request.query)
         try:
             self._office.open_if_created()
             if detour := self._detour(request.path):
@@ -184,14 +203,14 @@ class OfficeServer:
             return replace(self._render(page, request, visit), status=HTTPStatus.UNPROCESSABLE_ENTITY)
 
     def _render(self, page: Page, request: Request, visit: Visit, here: str | None = None) -> Response:
-        office, job = self._office, self._jobs.get(request.query.get("job", ""))
+        office, job = self._office, self._jobs.get(request.query.get("job", ""), visit.user)
         query = urlencode({name: value for name, value in request.query.items() if name != "job"})
         synced_at = office.sync.synced_at if visit.shown is None else visit.shown.synced_at
         here = here or request.path + (f"?{query}" if query else "")
         frame = {
             "here": here,
             "help": self._manual.link(here.partition("?")[0]),
-            "form_token": self._access.new_form_token,
+            "form_token": partial(self._form_tokens.issue, visit.user),
             "has_navigation": self._detour("/") is None,
             "duration": format_duration,
             "sync_state": office.sync.state,
@@ -201,19 +220,21 @@ class OfficeServer:
             "done": job.outcome if job and isinstance(job.outcome, Done) else None,
             "failed": job if job and isinstance(job.outcome, Failed) else None,
         }
-        html = render(office, page.template, frame | page.context)
+        html = render(office, visit.user, page.template, frame | page.context)
         return Response(HTTPStatus.OK, _HTML, html.encode("utf-8", "replace"), headers=HEADERS)
 
-    def _sign_in_page(self, error: str = "") -> Response:
-        return self._public_page(HTTPStatus.FORBIDDEN, "sign_in.html", error)
+    def _sign_in_page(self, request: Request, error: str) -> Response:
+        return self._public_page(HTTPStatus.FORBIDDEN, self._access.sign_in_page(request), error)
 
     def _refuse(self, status: int, reason: str) -> Response:
-        return self._public_page(status, "error.html", reason)
+        return self._public_page(status, Page("error.html"), reason)
 
-    def _public_page(self, status: int, template: str, message: str) -> Response:
+    def _public_page(self, status: int, page: Page, message: str) -> Response:
         """Render a page that says nothing about the event."""
         context = {"message": message, "config": None, "has_navigation": False, "done": None, "failed": None}
-        html = render(self._office, template, {**context, "help": self._manual.link("/sign-in")})
+        html = render(
+            self._office, None, page.template, {**context, **page.context, "help": self._manual.link("/sign-in")}
+        )
         return Response(status, _HTML, html.encode(), headers=HEADERS)
 
 

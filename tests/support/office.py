@@ -10,7 +10,7 @@ from html.parser import HTMLParser
 import httpx2
 import trio
 
-from gateway.office.cli import serve_office
+from gateway.office.cli import CERTIFICATE_FILE, serve_office
 from gateway.office.office import Office
 from mesh.office.join_server import JoinServerOptions
 from mesh.shell.net.network import Endpoint, NetworkSettings
@@ -59,14 +59,16 @@ class Document(HTMLParser):
 
 
 class OfficeBrowser:
-    def __init__(self, address, office=None):
-        self.origin, _, self.token = address.partition("/#")
+    def __init__(self, address, office=None, certificate=None):
+        self.origin, _, self.token = address.replace("?pair", "").partition("/#")
         self.office = office
-        no_roots = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # They are slow to load, and the office uses plain HTTP.
+        no_roots = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # They are slow to load.
+        if self.origin.startswith("https:"):
+            no_roots.load_verify_locations(certificate or office.venue / CERTIFICATE_FILE)
         self.http = httpx2.Client(
             base_url=self.origin, follow_redirects=True, timeout=DEADLINE_S, trust_env=False, verify=no_roots
         )
-        self.post("/sign-in", {"token": self.token})
+        self.first_page = self.post("/sign-in", {"token": self.token})
 
     def close(self):
         self.http.close()
@@ -86,6 +88,24 @@ class OfficeBrowser:
 
     def confirm(self, preview):
         return self.submit(preview, "/confirm")
+
+    def invite(self, name, role):
+        """Return the address in a new QR code."""
+        page = self.submit(self.get("/team"), "/team/invite", name=name, role=role)
+        return re.search(r"https://\S+#\S+", page.text)[0]
+
+    def confirm_pairing(self, their_screen):
+        return self.submit(self.get("/team"), "/team/confirm", code=re.search(r"\d{3} \d{3}", their_screen)[0])
+
+    @contextmanager
+    def paired(self, name, role, certificate=None):
+        with closing(OfficeBrowser(self.invite(name, role), self.office, certificate)) as browser:
+            assert f"{name} is paired" in self.confirm_pairing(browser.first_page.text).text
+            yield browser
+
+    def unpair(self, name):
+        member = next(one for one in self.office.team.members.values() if one.name == name)
+        assert "no longer has access" in self.submit(self.get("/team"), "/team/remove", id=member.id).text
 
     def wait_for(self, path, text):
         """Reload a page until it shows `text`."""
@@ -108,7 +128,7 @@ class OfficeBrowser:
 
 
 @contextmanager
-def running_office(venue, peers=()):
+def running_office(venue, peers=(), *, shared=False, tls=None):
     """Yield a signed-in browser. The office looks only for `peers`, and listens only on loopback."""
     anywhere = Endpoint("127.0.0.1", 0)
     network = NetworkSettings(anywhere, tuple(peers), mdns=False)
@@ -117,7 +137,7 @@ def running_office(venue, peers=()):
 
     async def serve(office):
         async with trio.open_nursery() as nursery:
-            address = await nursery.start(serve_office, office, 0)
+            address = await nursery.start(serve_office, office, 0, anywhere if shared else None, tls)
             handles.extend((address, trio.lowlevel.current_trio_token(), nursery.cancel_scope))
             started.set()
 

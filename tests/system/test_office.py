@@ -141,7 +141,7 @@ def resolve_clone(event):
 
 def revoke_and_close(event):
     user = event.user
-    user.go("Closing", "Traders")
+    user.go("Devices", "Traders")
     user.unfold("Assign bars")
     user.type("Trader", "Anna")
     for bar in ("Bar A", "Bar B"):
@@ -171,7 +171,7 @@ def revoke_and_close(event):
 
 def check_figures(event):
     user = event.user
-    user.go("Traders")
+    user.go("Devices", "Traders")
     user.unfold("Issue statements")
     user.go("Issue statements")
     due = "-12.10"  # Sales of 31.00, less the commission and the 40.00 in Bar A's drawer.

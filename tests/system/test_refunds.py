@@ -35,8 +35,8 @@ def end_event(festival):
 
 class Office(Visitor):
     def act(self, action, preview, result, **fields):
-        self.do("location.href = '/payouts'")
-        self.sees("Printed codes")
+        self.do(f"location.href = '{'/devices/codes' if action.startswith('codes') else '/payouts'}'")
+        self.sees("Imported codes" if action.startswith("codes") else "Collect claims")
         self.submit(f"/payouts/{action}", **fields)
         if preview:
             self.sees(preview)

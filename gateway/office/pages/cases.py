@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
@@ -12,12 +13,15 @@ from gateway.office.handlers import Done, Download, Page, Routes, Submission, Vi
 from gateway.office.replica import Replica
 from gateway.office.text.cases import balance_notes, decision_lines, describe_operation, top_up_note
 from gateway.office.text.cases_find import search_top_ups
-from gateway.office.text.cases_json import Fields, history_document, show_document, tap_fields
+from gateway.office.text.cases_json import Fields, show_document, tap_fields
 from gateway.office.text.charges import charge_lines, replacement_rows
+from gateway.office.text.claims import claim_documents
+from gateway.office.wristband_search import search_wristband
 from mesh.core.kinds import Role
-from mesh.errors import LocalError
+from mesh.errors import LocalError, TapmeshError
 from mesh.messages import message_of
 from mesh.office.cases import RecordedDecision, record_charge, record_decision
+from mesh.office.payouts.claims import open_claims
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.service.cases import stored_cases
 from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
@@ -31,7 +35,7 @@ from mesh.payments.views.wristbands.cases import (
     select_wristband,
 )
 from mesh.payments.views.wristbands.charges import ChargeDraft
-from mesh.payments.views.wristbands.number import DIGITS, wristband_number
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
@@ -43,23 +47,34 @@ routes = Routes()
 @routes.page("/wristbands")
 def wristbands(visit: Visit) -> Page:
     query = {name: visit.query.get(name, "").strip() for name in _SEARCH_FIELDS}
-    found, problem = {"history": None, "top_ups": None, "has_more": False}, ""
+    found: Fields = dict.fromkeys(("history", "ticket", "matches", "claims", "top_ups", "has_more", "problem"))
     with visit.replica() as replica:
         tills = sorted({device.name for device in replica.holdings.views.devices.all() if Role.TILL in device.roles})
         try:
             found |= _search(visit.venue, replica, **query)
         except LocalError as error:
-            problem = message_of(error)
-    context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES, "problem": problem}
+            found["problem"] = message_of(error)
+    if found["history"]:
+        with suppress(TapmeshError):  # The page then says that the claims are unreadable.
+            found["claims"] = _read_claims(visit, bytes.fromhex(found["history"]["card"]))
+    context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES}
     return Page("wristbands.html", **context, **found, **_WORDING)
+
+
+def _read_claims(visit: Visit, card: bytes) -> list[tuple[int, str]]:
+    """Return only the time and status of each claim: bank details stay with the organiser."""
+    with open_claims(visit.venue) as claims:
+        stored = claims.store.load_of(card, visit.office.claim_index)  # Slow at first, so the snapshot stays free.
+    if not stored:
+        return []
+    with visit.replica() as replica:
+        documents = claim_documents(replica.holdings.views, stored, show_accounts=False)
+        return [(one["time_ms"], one["status"]) for one in documents]
 
 
 def _search(venue: Path, replica: Replica, *, number: str, till: str, amount: str, at: str) -> Fields:
     if number:
-        if sum(map(str.isalnum, number)) < DIGITS:
-            raise LocalError(f"a wristband number has {DIGITS} characters, such as 3f9a-77c2. Or search by a top-up")
-        source = stored_cases(venue / MANAGER_DIRECTORY, replica.holdings)
-        return {"history": history_document(source, select_wristband(source, number))}
+        return search_wristband(venue, replica, number)
     if not (till or amount or at):
         return {}
     query = TopUpQuery(till or None, at=parse_moment(at, "the time") if at else None)

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from gateway.office.handlers import Done, Download, Page, Routes, Submission
+from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.text import claims as reports
 from mesh.limits import CLAIM_LIST_BYTES_MAX, CODE_LIST_BYTES_MAX
 from mesh.office.payouts.claim import Claim
-from mesh.office.payouts.claims import Imported, fetch_claims, list_contacts, open_with_views
+from mesh.office.payouts.claims import Imported, fetch_claims, list_contacts, open_claims, open_with_views
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.printed_codes import CodeImport, check_sample, import_codes, remove_codes
 from mesh.office.payouts.selection import ClaimStatus
@@ -75,6 +75,12 @@ def decide(form: Submission) -> Done:
 def contacts(form: Submission) -> Download:
     content = reports.contacts_csv(*list_contacts(form.venue), decimal_comma=form.flag("decimal_comma"))
     return Download("contacts.csv", "text/csv; charset=utf-8", content)
+
+
+@routes.page("/devices/codes")
+def printed_codes_page(visit: Visit) -> Page:
+    with open_claims(visit.venue) as claims:
+        return Page("printed_codes.html", code_count=claims.store.count_printed_codes())
 
 
 @routes.action("/payouts/codes", "Importing printed codes")

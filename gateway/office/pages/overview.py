@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 from gateway.office.acknowledged import warning_keys
-from gateway.office.buttons import with_buttons
+from gateway.office.buttons import page_text, with_buttons
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from mesh.dashboard.page import render_page
 from mesh.errors import LocalError
-from mesh.messages import render
 from mesh.web.markup import Markup
 
 routes = Routes()
@@ -20,14 +20,14 @@ routes = Routes()
 def overview(visit: Visit) -> Page:
     with visit.replica() as replica:
         report = replica.report
-    problems = tuple(replace(problem, text=render(problem.text, {})) for problem in report.problems)
+    problems = tuple(replace(problem, text=page_text(problem.text, visit.user)) for problem in report.problems)
     report = replace(report, problems=problems, observer=replace(report.observer, is_running=True))
     keys = warning_keys(report)
     acknowledged = {problem for problem, key in keys.items() if key in visit.office.acknowledged.keys}
 
     def dashboard(form: Callable[[str, bool], str]) -> str:
         controls = {problem: Markup(form(key, problem in acknowledged)) for problem, key in keys.items()}
-        return render_page(report, with_buttons, acknowledged, controls.get)
+        return render_page(report, partial(with_buttons, user=visit.user), acknowledged, controls.get)
 
     return Page("overview.html", dashboard=dashboard)
 

@@ -57,11 +57,10 @@ def payouts(visit: Visit) -> Page:
     names = {f"payouts-{run.name}.{suffix}": (run, suffix) for run in runs for suffix in FILE_METHODS}
     cancelled = {name for name, (run, suffix) in names.items() if run.is_file_cancelled(suffix)}
     files = {path: link for path, link in list_exports(visit.venue, _BANK_FILES).items() if path.name not in cancelled}
-    claims, payers, code_count = set[bytes](), list[Payer](), 0
+    claims, payers = set[bytes](), list[Payer]()
     try:
         with open_claims(visit.venue) as opened:
-            store = opened.store
-            claims, payers, code_count = store.unrejected_ids(), store.payers(), store.count_printed_codes()
+            claims, payers = opened.store.unrejected_ids(), opened.store.payers()
     except StorageError as error:  # Downloads and returned transfers need no claims.
         obstacles.append(message_of(error))
     return Page(
@@ -78,7 +77,6 @@ def payouts(visit: Visit) -> Page:
         has_returns=any(run.in_state(PayoutState.RETURNED) for run in runs),
         payer=asdict(payers[0]) if payers else {},
         payer_fields=PAYER_FIELDS,
-        code_count=code_count,
         state_labels=reports.STATE_LABELS,
     )
 

@@ -1,18 +1,23 @@
-"""Measures the pages of `tapmesh office` at rest, while sales arrive through a reader, and after a restart."""
+"""Measures the pages of `tapmesh office` at rest, while sales arrive through a reader, and after a restart.
+
+While sales arrive, ten paired browsers also keep a page open each.
+"""
 
 from __future__ import annotations
 
 import json
 import re
 import shutil
+import ssl
 import time
 from dataclasses import dataclass
+from http import HTTPStatus
 from http.cookiejar import CookieJar
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 from urllib.error import HTTPError
-from urllib.request import HTTPCookieProcessor, OpenerDirector, ProxyHandler, Request, build_opener
+from urllib.request import HTTPCookieProcessor, HTTPSHandler, OpenerDirector, ProxyHandler, Request, build_opener
 
 import trio
 
@@ -45,6 +50,9 @@ _PAGES: Final = (
     *("/closing", "/closing?night=1", "/payouts", "/traders"),
 )
 _TRAFFIC: Final = Phase(sales_per_s=10, seconds=30)
+_TEAM_PAGES: Final = (*("/", "/sales", "/wristbands?amount=70") * 2, "/sales/cashiers", "/lists", "/devices", "/cases")
+_REFRESH_S: Final = 3.0
+"""As in office.js."""
 _THINK_S: Final = 0.3
 _PROGRESS_PAGE: Final = 'id="working"'
 
@@ -70,10 +78,17 @@ async def _measure(directory: FestivalDirectory, size: FestivalSize, report: Rep
         report("first start")
         office = await _Office.start(programs, peer)
         phases = {"first start": await office.visit_pages(until_s=0)}
-        report("sales are arriving")
+        tls = ssl.create_default_context(cafile=directory.office / "office.pem")
+        team = [await office.pair(f"Phone{number}", tls) for number in range(len(_TEAM_PAGES))]
+        report(f"sales are arriving, and {len(team)} more browsers are open")
+        until_s, team_ms = trio.current_time() + _TRAFFIC.seconds, dict[str, int]()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(live.receive, live.traffic.phases[0])
-            phases["with sales arriving"] = await office.visit_pages(trio.current_time() + _TRAFFIC.seconds)
+            for browser, page in zip(team, _TEAM_PAGES, strict=True):
+                nursery.start_soon(browser.keep_open, page, until_s, team_ms)
+                await trio.sleep(_REFRESH_S / len(team))
+            phases["with sales arriving"] = await office.visit_pages(until_s)
+        phases["with sales arriving"]["slowest_ms"] |= {f"{page} (paired)": ms for page, ms in team_ms.items()}
         await office.require_total(directory.device(DeviceName.BAR))
         office.program.child.process.terminate()
         await office.program.child.process.wait()
@@ -93,7 +108,7 @@ class _Office:
 
     @classmethod
     async def start(cls, programs: Programs, peer: str) -> _Office:
-        network = ("--port=0", "--join-port=0", "--no-mdns", f"--interface={LOOPBACK}", peer)
+        network = ("--port=0", "--join-port=0", "--no-mdns", f"--interface={LOOPBACK}", f"--share={LOOPBACK}:0", peer)
         child = await programs.group.start(
             "office", "office", f"--venue={programs.directory.office}", *network, "--json"
         )
@@ -107,7 +122,29 @@ class _Office:
         office.ready_s = program.usage().wall_s
         return office
 
-    async def fetch(self, path: str, form: bytes | None = None) -> str:
+    async def pair(self, name: str, tls: ssl.SSLContext) -> _Office:
+        """Return the office as a help desk's browser sees it."""
+        form = "_token=" + re.findall(r'"_token" value="(.*?)"', await self.fetch("/team"))[0]
+        page = await self.fetch("/team/invite", f"{form}&name={name}&role=help_desk".encode())
+        origin, secret = re.findall(r"(https://\S+)/\?pair#([\w-]+)", page)[0]
+        browser = build_opener(ProxyHandler({}), HTTPSHandler(context=tls), HTTPCookieProcessor(CookieJar()))
+        paired = _Office(self.program, origin, browser)
+        page = await paired.fetch("/sign-in", f"token={secret}".encode(), expected=HTTPStatus.FORBIDDEN)
+        await self.fetch("/team/confirm", f"{form}&code={re.findall('[0-9]{3} [0-9]{3}', page)[0]}".encode())
+        return paired
+
+    async def keep_open(self, page: str, until_s: float, slowest_ms: dict[str, int]) -> None:
+        while trio.current_time() < until_s:
+            await self._time_page(page, slowest_ms)
+            await trio.sleep(_REFRESH_S)
+
+    async def _time_page(self, page: str, slowest_ms: dict[str, int], **fields: str) -> None:
+        began = time.perf_counter()
+        if _PROGRESS_PAGE in await self.fetch(page.format(**fields)):
+            raise InvalidMeasurement(f"{page} showed its progress instead of its figures")
+        slowest_ms[page] = max(slowest_ms.get(page, 0), round(1000 * (time.perf_counter() - began)))
+
+    async def fetch(self, path: str, form: bytes | None = None, expected: int = HTTPStatus.OK) -> str:
         def fetch() -> str:
             request = Request(self.origin + path, form, {"origin": self.origin})  # Always loopback.
             try:
@@ -115,6 +152,8 @@ class _Office:
                     return str(response.read().decode())
             except HTTPError as error:
                 message = re.sub(r"(?s).*<main[^>]*>|<[^>]*>", "", error.read().decode())
+                if error.code == expected:
+                    return message
                 raise InvalidMeasurement(f"the office failed to serve {path}: {message}") from error
             except OSError as error:
                 raise InvalidMeasurement(f"the office failed to serve {path}: {error}") from error
@@ -128,10 +167,7 @@ class _Office:
         register, z = re.findall(r"register=(\d+)&amp;z=(\d+)", await self.fetch("/sales/z-reports"))[0]
         while not slowest_ms or trio.current_time() < until_s:
             for page in _PAGES:
-                began = time.perf_counter()
-                if _PROGRESS_PAGE in await self.fetch(page.format(case=case, device=device, register=register, z=z)):
-                    raise InvalidMeasurement(f"{page} showed its progress instead of its figures")
-                slowest_ms[page] = max(slowest_ms.get(page, 0), round(1000 * (time.perf_counter() - began)))
+                await self._time_page(page, slowest_ms, case=case, device=device, register=register, z=z)
                 await trio.sleep(_THINK_S)
         usage = self.program.usage()
         return {"ready_s": self.ready_s, "cpu_s": usage.cpu_s, "peak_mb": usage.peak_mb, "slowest_ms": slowest_ms}

@@ -53,7 +53,17 @@ class ClaimStore:
 
     def load(self) -> list[StoredClaim]:
         """Decrypt all claims."""
-        rows = self._file.read("SELECT sealed, from_page, decision FROM claim ORDER BY rowid")
+        return self._decrypt(self._file.read("SELECT sealed, from_page, decision FROM claim ORDER BY rowid"))
+
+    def load_of(self, wristband: bytes, index: dict[bytes, bytes]) -> list[StoredClaim]:
+        """Decrypt one wristband's claims. The wristband is sealed too, so the caller keeps an `index` by claim id."""
+        query = "SELECT sealed, from_page, decision FROM claim WHERE id = ?"
+        ids = (one for one in self.ids() if index.get(one, wristband) == wristband)
+        claims = self._decrypt(row for one in ids for row in self._file.read(query, [one]))
+        index.update({one.claim.id: one.claim.wristband for one in claims})
+        return [one for one in claims if one.claim.wristband == wristband]
+
+    def _decrypt(self, rows: Iterable[tuple[object, ...]]) -> list[StoredClaim]:
         return [
             StoredClaim(self.key.open(cast("bytes", sealed)), bool(from_page), _DECISIONS.get(decision))
             for sealed, from_page, decision in rows
@@ -108,6 +118,10 @@ class ClaimStore:
         return dict(
             cast("Iterator[tuple[bytes, bytes]]", self._file.read("SELECT digest, wristbands FROM printed_code"))
         )
+
+    def find_printed_code(self, digest: bytes) -> list[bytes]:
+        rows = self._file.read("SELECT wristbands FROM printed_code WHERE digest = ?", [digest])
+        return [cast("bytes", wristbands) for (wristbands,) in rows]
 
     def count_printed_codes(self) -> int:
         ((count,),) = self._file.read("SELECT count(*) FROM printed_code")

@@ -62,17 +62,18 @@ class TicketScene:
         free = self.credit(ticket, without=[other for other in self.gates if other is not gate]).next_part()
         band, part = band or self.wristband(), CreditPart(ticket, free.start)
         load = Load(band, gate, part, band.propose(gate.device, Operation.TOP_UP, len(free)))
-        self._announce(load, len(free))
+        self.announce(load, len(free))
         if not is_torn:
             self.commit(load)
         return load
 
     def void(self, load):
         void = load._replace(tap=load.band.propose(load.gate.device, Operation.PAYOUT, load.tap.amount_minor))
-        self._announce(void, -load.tap.amount_minor)
+        self.announce(void, -load.tap.amount_minor)
         self.commit(void)
 
-    def commit(self, load):
+    @staticmethod
+    def commit(load):
         supplement = Supplement(0, PaymentMethod.TICKET, load.part.encode())
         load.gate.append(supplement.kind, supplement.encode())
         load.gate.append(Kind.TAP, load.tap.encode())
@@ -84,7 +85,7 @@ class TicketScene:
         log.append(Kind.TICKET_ACK, encode_ticket_ack(ack))
 
     @staticmethod
-    def _announce(load, amount_minor):
+    def announce(load, amount_minor):
         record = load.tap.written[:RECORD_BYTES]
         written = record_hash(record)[:16], decode_record(record).seq
         body = TicketLoad(*load.part, amount_minor, load.band.card, load.tap.tap_id, *written)

@@ -42,7 +42,8 @@ def test_every_remedy_has_a_command_and_a_page(remedy):
     words, *flags = re.split(r" (?=--)", remedy.words)
     usage = CliRunner().invoke(main, [*words.split(), "--help"])
     assert usage.exit_code == 0 and all(flag in usage.output for flag in flags)
-    for address in map(urlsplit, filter(None, BUTTONS[remedy][1:])):
+    assert BUTTONS[remedy].form in {"", *ROUTES.actions}
+    for address in map(urlsplit, filter(None, BUTTONS[remedy][1:3])):
         assert address.path in ROUTES.pages
         if address.fragment:
             assert re.search(rf'(id=|forms.action\()"{address.fragment}"', template_source(f"{address.path[1:]}.html"))

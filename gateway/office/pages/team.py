@@ -1,0 +1,48 @@
+"""Pairing and removing the team's browsers, and the list of changes."""
+
+from __future__ import annotations
+
+from gateway.office.change_log import read_changes
+from gateway.office.handlers import Done, Page, Routes, Submission, Visit
+from mesh.core.device_name import matches_search
+from mesh.shell.net.interfaces import own_addresses
+from mesh.web.qr import qr_svg
+
+routes = Routes()
+
+
+@routes.page("/team")
+def team_page(visit: Visit) -> Page:
+    addresses = [own.ip for own in own_addresses() if own.ip.version == 4]
+    return Page("team.html", team=visit.office.team, qr_svg=qr_svg, addresses=addresses)
+
+
+@routes.action("/team/invite", "Creating the QR code")
+def invite(form: Submission) -> Done:
+    form.office.team.invite(form.text("name"), form.text("role"))
+    return Done()
+
+
+@routes.action("/team/cancel", "Cancelling the pairing")
+def cancel(form: Submission) -> Done:
+    form.office.team.cancel()
+    return Done("The pairing was cancelled.")
+
+
+@routes.action("/team/confirm", "Pairing a browser")
+def confirm(form: Submission) -> Done:
+    user = form.office.team.confirm(form.text("code"))
+    return Done(f"{user.name} is paired, with the role {user.role.label}.")
+
+
+@routes.action("/team/remove", "Removing a pairing")
+def remove(form: Submission) -> Done:
+    return Done(f"{form.office.team.remove(form.text('id')).name} no longer has access.")
+
+
+@routes.page("/changes")
+def changes_page(visit: Visit) -> Page:
+    search = visit.query.get("search", "").strip()
+    visible = (one for one in read_changes(visit.venue) if visit.user.may("POST", one.route))
+    found = [one for one in visible if matches_search(search, one.name, one.role, one.title, *one.details)]
+    return Page("changes.html", changes=found, search=search)

@@ -1,0 +1,132 @@
+"""The shared office in Chromium: a team on another machine, and its pages and the guest's at the size of a phone."""
+
+import re
+from contextlib import ExitStack, closing
+
+import pytest
+
+from mesh.payments.formats.access_code import access_link
+from tests.support.browser.axe import serious_findings
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.forms import Visitor
+from tests.support.guest_page import IBAN, GuestEvent, create_office, serving
+from tests.support.network.lan import lan, unavailable_reason
+from tests.support.office import OfficeBrowser, running_office
+from tests.support.prerequisites import unless_system
+from tests.support.processes.commands import TAPMESH
+from tests.support.team_event import TICKET, TeamEvent
+
+pytestmark = pytest.mark.full
+OPTIONS = ("--ignore-certificate-errors", "--no-proxy-server", "--accept-lang=en")
+
+
+class Phone(Visitor):
+    def __init__(self, browser):
+        super().__init__(browser.open("about:blank", 390, 844))
+
+    def visit(self, address, text):
+        self.do(f"location.href = {address!r}")
+        self.sees(text)
+
+    def pair(self, laptop, name, role):
+        self.visit(laptop.invite(name, role), "Confirmation code")
+        laptop.confirm_pairing(self.page.run("document.body.innerText"))
+        self.sees("Sales less refunds" if role == "viewer" else "Double spends")
+
+    def inspect(self, picture):
+        """Return what is wrong with the page, and keep a screenshot. A phone zooms out of a page that is too wide."""
+        width = self.page.run("document.documentElement.scrollWidth")
+        findings = serious_findings(self.page) + ([f"{width} px wide"] if width > 390 else [])
+        self.page.picture(picture)
+        return [f"{picture.stem}: {finding}" for finding in findings]
+
+
+def test_help_desk_answers_while_a_manager_changes_a_price_and_the_laptop_backs_up(tmp_path, require_program):
+    unless_system(has=not unavailable_reason(), lacking=unavailable_reason())
+    with TeamEvent(tmp_path) as event, lan() as place, ExitStack() as stack:
+        office, phones = place.host("office", "hall"), place.host("phones", "hall")
+
+        def start():
+            options = ("--venue", event.office, f"--share={office.address}:7471", "--no-mdns", "--json")
+            program = stack.enter_context(office.program(TAPMESH, "office", *options))
+            stack.enter_context(office.namespace.entered())
+            return program, stack.enter_context(closing(OfficeBrowser(program.until("ready")["address"])))
+
+        def open_phone(name):
+            browser = Chromium(require_program("chromium"), tmp_path / name, *OPTIONS, inside=phones.namespace.inside)
+            return Phone(stack.enter_context(browser))
+
+        desk, manager = open_phone("desk"), open_phone("manager")
+        program, laptop = start()
+        desk.pair(laptop, "Hana", "help_desk")
+        manager.pair(laptop, "Mia", "manager")
+        desk.visit("/wristbands", "Find a wristband")
+        manager.visit("/lists/product?name=Beer 0.4", "Time-based prices")
+        manager.submit("/lists/product", price="4.80")
+        manager.sees("Publish the price list?")
+
+        form = laptop.get("/backup").fields("/backup/full") | {"no_ledger": "on"}
+        backup = laptop.http.post("/backup/full", data=form, headers={"origin": laptop.origin}, follow_redirects=False)
+        manager.submit("/confirm")
+        desk.submit("/wristbands", number=event.printed_code)
+        desk.sees("2 × Beer 0.4")
+        manager.sees("EUR 4.80")
+        assert "Backed up the office" in laptop.get(backup.headers["location"]).text
+
+        program.process.terminate()
+        assert program.wait() == 0
+        _, laptop = start()
+        desk.submit("/wristbands", number=TICKET)
+        desk.sees("EUR 21.00")
+        assert re.search(r"Mia Manager Publish the price list .*EUR 4\.80, was EUR 4\.50", laptop.get("/changes").text)
+        assert "Hana no longer has access" in laptop.submit(laptop.get("/team"), "/team/remove").text
+        desk.sees("Ask the organiser for a QR code")
+
+
+@pytest.mark.parametrize("role", ["viewer", "help_desk", "manager"])
+def test_pages_fit_a_phone_and_are_accessible(tmp_path, require_program, role):
+    with (
+        TeamEvent(tmp_path) as event,
+        running_office(event.office, shared=True) as laptop,
+        Chromium(require_program("chromium"), tmp_path / "profile", *OPTIONS) as browser,
+    ):
+        links = [link for path in ("/sales/z-reports", "/devices") for link in laptop.get(path).links]
+        details = [next(link for link in links if part in link) for part in ("z-report?", "show?")]
+        sales = ["/sales", "/sales/cashiers", "/sales/giveaways", "/sales/z-reports"]
+        searches = [f"/wristbands?{query}" for query in (f"number={TICKET}", "number=wrong", "till=Entrance")]
+        pages = {
+            "viewer": [*sales, "/lists", "/devices", "/devices/bars", *details],
+            "help_desk": ["/", *searches, "/cases", f"/cases/show?case={event.cloned_number}"],
+            "manager": ["/lists", "/lists/product", "/changes"],
+        }
+        phone = Phone(browser)
+        phone.visit(laptop.office.team.url, "Pair this browser")
+        findings = phone.inspect(tmp_path / "unpaired.png")
+        phone.pair(laptop, "Anna", role)
+        # A part that is refreshed during the check would be judged without its styles.
+        phone.page.call("Page.enable")
+        phone.page.call("Page.addScriptToEvaluateOnNewDocument", source="fetch = () => new Promise(() => {})")
+        for number, address in enumerate(pages[role]):
+            phone.visit(address, "Anna")
+            findings += phone.inspect(tmp_path / f"{role}-{number}.png")
+    assert findings == []
+
+
+def test_guest_page_fits_a_phone_and_is_accessible(tmp_path, require_program):
+    with (
+        GuestEvent(tmp_path, create_office(tmp_path / "event")).open_page() as event,
+        serving(event.server) as address,
+        Chromium(require_program("chromium"), tmp_path / "profile", *OPTIONS) as browser,
+    ):
+        phone = Phone(browser)
+        phone.visit(address, "Riverside")
+        findings = phone.inspect(tmp_path / "sign-in.png")
+        phone.visit(access_link(address, event.settings.access_key, event.band.card), "2 × Beer 0.4")
+        findings += phone.inspect(tmp_path / "balance.png")
+        phone.click("#claim button", name="Jörg Müßig", account=IBAN)
+        phone.sees("Check your details")
+        findings += phone.inspect(tmp_path / "check.png")
+        phone.click("[value=confirm]")
+        phone.sees("Claim received")
+        findings += phone.inspect(tmp_path / "claimed.png")
+    assert findings == []

@@ -1,0 +1,221 @@
+"""What each role can do on the shared listener, over TLS."""
+
+import io
+import re
+import tarfile
+import threading
+from contextlib import ExitStack, closing, contextmanager
+from urllib.parse import urlsplit
+
+import pytest
+
+from gateway.office.access import FormTokens
+from gateway.office.form_data import TEXT_BYTES_MAX
+from gateway.office.handlers import Action, Done
+from gateway.office.pages import ROUTES
+from gateway.office.roles import ORGANISER
+from mesh.errors import LocalError
+from mesh.web.tls import server_context
+from tests.support.backends.webhook import write_certificate
+from tests.support.deadline import DEADLINE_S
+from tests.support.guest_page import IBAN, create_office
+from tests.support.office import OfficeBrowser, running_office
+from tests.support.team_event import HOLDER, TICKET, UNUSED_TICKET, TeamEvent
+
+pytestmark = pytest.mark.full
+
+
+def routes(method, paths):
+    return {(method, path) for path in paths.split()}
+
+
+VIEWER = routes("GET", "/sales /sales/csv /sales/cashiers /sales/giveaways /sales/z-reports /sales/z-report /sync")
+VIEWER |= routes("GET", "/lists /lists/prices.csv /devices /devices/bars /devices/show")
+HELP_DESK = VIEWER | routes("GET", "/ /wristbands /cases /cases/show")
+MANAGER = HELP_DESK | routes("GET", "/lists/product /lists/person /lists/staff.csv /cases/proof /changes /job")
+MANAGER |= routes("POST", "/lists/product /lists/prices /lists/person /lists/staff /lists/stock")
+MANAGER |= routes("POST", "/cases/resolve /cases/charge /confirm")
+ALLOWED = {"viewer": VIEWER, "help_desk": HELP_DESK, "manager": MANAGER}
+
+
+@pytest.fixture(scope="module")
+def event(tmp_path_factory):
+    with TeamEvent(tmp_path_factory.mktemp("team")) as event:
+        yield event
+
+
+@pytest.fixture(scope="module")
+def laptop(event):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("gateway.office.access.FormTokens.__init__", lambda self: setattr(self, "_key", "known"))
+        with running_office(event.office, shared=True) as browser:
+            browser.submit(browser.get("/devices"), "/devices/add", name="New bar", role="reader")
+            yield browser
+
+
+@pytest.fixture(scope="module")
+def team(laptop):
+    with ExitStack() as stack:
+        yield {role: stack.enter_context(laptop.paired(role, role)) for role in ALLOWED}
+
+
+def form_of(laptop, name):
+    """Return a valid form token even for a role without forms, so that only the role can be the reason to refuse."""
+    user = next((one for one in laptop.office.team.members.values() if one.name == name), ORGANISER)
+    return {"_token": FormTokens().issue(user)}
+
+
+def send(browser, method, path, form=None, **headers):
+    headers["origin"] = browser.origin
+    return browser.http.request(method, path, data=form, headers=headers, follow_redirects=False)
+
+
+def admitted_routes(browser, form, **headers):
+    """Try every path with both methods, and return those that are not refused."""
+    paths = {*ROUTES.pages, *ROUTES.actions, "/job", "/confirm", "/added-later"}
+    return {
+        (method, path)
+        for method in ("GET", "POST")
+        for path in paths
+        for response in [send(browser, method, path, form, **headers)]
+        if response.status_code != 403 and response.headers.get("location") != "/sales"
+    }
+
+
+@pytest.mark.parametrize("role", ALLOWED)
+def test_role_has_exactly_its_routes(laptop, team, role):
+    assert admitted_routes(team[role], form_of(laptop, role)) == ALLOWED[role]
+
+
+def test_browser_without_a_confirmed_pairing_has_no_route(laptop):
+    with laptop.paired("Removed", "manager") as removed:
+        form = form_of(laptop, "Removed")
+        laptop.unpair("Removed")
+        assert admitted_routes(removed, form) == set()
+        assert "Riverside" not in removed.get("/").html
+    address = laptop.invite("Waiting", "manager")
+    with (
+        closing(OfficeBrowser(address, laptop.office)) as first,
+        closing(OfficeBrowser(address, laptop.office)) as late,
+    ):
+        assert "Confirmation code" in first.first_page.text and "already used" in late.first_page.text
+        assert admitted_routes(first, form) == admitted_routes(late, form) == set()
+        laptop.post("/team/cancel", form_of(laptop, ""))
+        assert "Ask the organiser for a QR code" in first.get("/").text
+
+
+def test_neither_listener_accepts_the_others_secrets(laptop, team):
+    for browser, other in ((laptop, team["manager"]), (team["manager"], laptop)):
+        cookie = "; ".join(map("=".join, other.http.cookies.items()))
+        assert send(browser, "GET", "/sales", cookie=cookie).status_code == 403
+    assert send(team["manager"], "POST", "/sign-in", {"token": laptop.token}, cookie="").status_code == 403
+    assert send(team["manager"], "POST", "/lists/stock", form_of(laptop, "")).status_code == 403
+    assert send(team["manager"], "GET", "/sales", host="office.example").status_code == 421
+
+
+def test_upload_without_the_role_is_refused_unread(team):
+    response = send(team["viewer"], "POST", "/lists/prices", {"list": "x" * TEXT_BYTES_MAX})
+    assert (response.status_code, response.headers["connection"]) == (403, "close")
+
+
+@pytest.mark.parametrize("role", ALLOWED)
+def test_pages_offer_only_the_roles_routes_and_show_no_command_or_secret(event, team, role):
+    addresses = ["/"] if role == "viewer" else ["/", f"/wristbands?number={event.number}"]
+    hidden = [HOLDER, IBAN, *([event.number, event.cloned_number] if role == "viewer" else [])]
+    for address in addresses:
+        page = team[role].get(address)
+        links = {link.partition("#")[0] for link in page.links} - {""}
+        offered = {("POST" if "_token" in fields else "GET", action) for action, fields in page.forms}
+        assert page.status == 200 and offered | {("GET", urlsplit(link).path) for link in links} <= ALLOWED[role], (
+            address
+        )
+        assert not re.search("tapmesh [a-z]", page.text) and not [one for one in hidden if one in page.text], address
+        addresses += sorted(links.difference(addresses))
+    assert {"/sales/z-report", "/devices/show", "/lists"} <= {urlsplit(address).path for address in addresses}
+
+
+def test_help_desk_finds_a_wristband_by_number_printed_code_or_ticket(event, team):
+    def find(text):
+        return team["help_desk"].get(f"/wristbands?number={text}").text
+
+    for text in map(find, (event.number.upper(), event.printed_code.lower(), TICKET)):
+        assert f"Wristband {event.number} Balance EUR 21.00" in text and "2 × Beer 0.4" in text
+        assert "received, and not paid yet" in text and "Reimburse" not in text
+    assert "Claim: none" in find(event.cloned_number)
+    assert "A till can load EUR 15.00" in find(UNUSED_TICKET)
+    assert "its wristband is unused" in find(event.unused_code)
+    assert "No printed code or ticket matches" in find(TICKET.upper())
+
+
+def test_only_its_owner_sees_or_confirms_a_job_and_the_change_names_them(laptop, team):
+    with laptop.paired("<b>Mia", "manager") as mia:
+        preview = mia.submit(mia.get("/lists/person"), "/lists/person", name="Zoe", pin="86420975")
+        for other, name in ((laptop, ""), (team["manager"], "manager")):
+            assert other.get(preview.url.raw_path.decode()).status == 410
+            assert other.post("/confirm", preview.fields("/confirm") | form_of(laptop, name)).status == 410
+        assert "Zoe" not in laptop.get("/changes").text
+        done = mia.confirm(preview)
+        assert "being published" in done.text and "being published" not in laptop.get(done.url.raw_path.decode()).text
+        changes = laptop.get("/changes?search=mia").text
+        assert re.search("<b>Mia Manager Publish the staff list .*Zoe.* <b>Mia is paired", changes)
+        assert "86420975" not in changes and "is paired" not in mia.get("/changes").text
+
+
+@contextmanager
+def long_job(laptop, monkeypatch, route):
+    started, release = threading.Event(), threading.Event()
+
+    def work(form):
+        started.set()
+        release.wait()
+        return Done()
+
+    monkeypatch.setitem(ROUTES.actions, route, Action("Working", work))
+    send(laptop, "POST", route, form_of(laptop, ""))
+    try:
+        assert started.wait(DEADLINE_S)
+        yield
+    finally:
+        release.set()
+
+
+def test_backup_does_not_hold_up_a_manager(laptop, team, monkeypatch):
+    manager = team["manager"]
+    with long_job(laptop, monkeypatch, "/backup/full"):
+        preview = manager.submit(manager.get("/lists/product"), "/lists/product", product="Tea", price="2.20")
+        assert "Tea EUR 2.20" in manager.confirm(preview).text
+
+
+def test_long_change_blocks_neither_the_help_desk_nor_a_removal_which_drops_waiting_jobs(
+    event, laptop, team, monkeypatch
+):
+    ran = []
+    monkeypatch.setitem(ROUTES.actions, "/lists/stock", Action("Testing", lambda form: ran.append(form.user) or Done()))
+    with laptop.paired("Leaver", "manager") as leaver, long_job(laptop, monkeypatch, "/closing/archive"):
+        assert send(leaver, "POST", "/lists/stock", form_of(laptop, "Leaver")).status_code == 303
+        assert "EUR 21.00" in team["help_desk"].get(f"/wristbands?number={event.number}").text
+        laptop.unpair("Leaver")
+    laptop.post("/lists/stock", form_of(laptop, ""))
+    assert ran == [ORGANISER]
+
+
+def test_backups_have_no_pairing_and_the_full_one_has_the_changes(laptop, team):
+    done = laptop.submit(laptop.get("/backup"), "/backup/full", no_ledger="on")
+    for address in ("/backup/download", next(link for link in done.links if link.startswith("/exports"))):
+        with tarfile.open(fileobj=io.BytesIO(laptop.get(address).body)) as archive:
+            names = archive.getnames()
+        assert not [name for name in names if "team" in name or "office.pem" in name]
+    assert "event/changes.jsonl" in names
+
+
+def test_sharing_is_off_by_default_and_can_use_an_own_certificate(tmp_path):
+    venue, certificate = create_office(tmp_path / "event")[0], tmp_path / "own.pem"
+    with running_office(venue) as laptop:
+        assert "The office is not shared" in laptop.get("/team").text
+    write_certificate(certificate)
+    tls = server_context(certificate, certificate)
+    with running_office(venue, shared=True, tls=tls) as laptop, laptop.paired("Anna", "viewer", certificate) as anna:
+        assert "Riverside · Anna (Viewer)" in anna.get("/").text
+    assert not (venue / "office.pem").exists()
+    with pytest.raises(LocalError, match="lacks its unencrypted key"):
+        server_context(certificate, venue / "authority/root.key")
