@@ -8,25 +8,29 @@ if one is lost, the logs are posted and delivered again.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Final
 
 from gateway.backends.cursors import Change
-from gateway.backends.device_names import DeviceNames
 from gateway.backends.event import build_event
 from gateway.backends.outbox import BackendOutbox, OutboxChange
 from gateway.backends.sale_event import AnyEvent
 from gateway.backends.sale_outbox import SaleChange, SaleOutbox
+from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.posted_amounts import WristbandHistory, wristband_revision
 from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION, TAP_RULES_VERSION
+from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import close, open_database, open_read_only, select, transaction
 from gateway.upstreams.addresses import is_sales_key
-from mesh.core.certificate import VenueRoot
-from mesh.errors import LocalError, StorageError
+from mesh.core.certificate import VenueRoot, parse_device_certificate
+from mesh.core.entry import decode_entry
+from mesh.core.kinds import Kind
+from mesh.core.log_flags import is_decision_log
+from mesh.errors import LocalError, PeerError, StorageError
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.claims import signed_adjustments
@@ -195,3 +199,25 @@ def _adopt_current_rules(path: Path, root: VenueRoot) -> None:
             db.execute("UPDATE rules SET number = ?", (POSTING_RULES_VERSION,))
     finally:
         close(db)
+
+
+class DeviceNames:
+    """The names of the devices that adjustments refer to. A device that died before its first sync has no log."""
+
+    def __init__(self, rows: LedgerRows, logs: LedgerLogs) -> None:
+        self._rows, self._logs = rows, logs
+        self._next_seq: dict[int, int] = {}
+        self.by_serial: dict[int, str] = {}
+
+    def update(self) -> None:
+        """Read the logs' own certificates, and those that managers have published since the last call."""
+        for log in self._logs.by_id.values():
+            self.by_serial[log.certificate.serial] = log.certificate.name
+            if is_decision_log(log.genesis):
+                for _, data in self._rows.entries(log.number, self._next_seq.get(log.number, 0)):
+                    entry = decode_entry(data)
+                    self._next_seq[log.number] = entry.seq + 1
+                    if entry.kind == Kind.DEVICE:
+                        with suppress(PeerError):
+                            device = parse_device_certificate(entry.body, self._logs.root)
+                            self.by_serial[device.serial] = device.name

@@ -14,10 +14,9 @@ from typing import Final
 from gateway.fiscal import phases
 from gateway.fiscal.chain import is_too_old, step
 from gateway.fiscal.client import Answer, FiscalClient, RequestFailure
-from gateway.fiscal.lookup import History, fetch_history, fetch_records
+from gateway.fiscal.lookup import History, await_outcome, fetch_history, fetch_records
 from gateway.fiscal.outbox import FiscalOutbox, FiscalSystem, ProcessedSale
 from gateway.fiscal.pending import SalesQueue, SalesSource, Worker
-from gateway.fiscal.polling import await_outcome
 from gateway.fiscal.protocol import RetryRequest
 from gateway.fiscal.records import Declared, NoPriceList
 from gateway.fiscal.resources import ApiError, ApiResource

@@ -21,7 +21,7 @@ from gateway.fiscal.setup import PREEXISTING_SYSTEMS
 from gateway.fiscal.state import Chain
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.fiscal_connection import FiscalConnection, FiscalLease
-from gateway.settlement.storage.waiting import wait_briefly
+from gateway.settlement.storage.store import wait_briefly
 from mesh.commands.running import run_interruptible
 from mesh.core.certificate import VenueRoot
 from mesh.shell.system.log_levels import Level

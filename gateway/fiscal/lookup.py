@@ -9,14 +9,21 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from gateway.fiscal.client import FiscalClient
-from gateway.fiscal.protocol import REJECTED_STATES
+import trio
+
+from gateway.fiscal.client import Answer, FiscalClient, RequestFailure
+from gateway.fiscal.phases import RecordAccepted, RecordRejected, ResponseLost
+from gateway.fiscal.protocol import REJECTED_STATES, RetryRequest, classify_response, is_processing
 from gateway.fiscal.records import RecordSource, RecordStep
 from gateway.fiscal.resources import ApiError, ApiResource, list_resources, parse_count, send
+from gateway.fiscal.settings import ResolvedId
 from mesh.payments.formats.fiscal_mark import FiscalMark
 
 _ENTRY: Final = re.compile(r"((?:[0-9a-f]{2})+)/([0-9]{1,19})/([0-3])")
 _NUMBER_PATHS: Final = (("document", "number"), ("data", "document", "number"), ("details", "properties", "receipt"))
+
+POLLS_MAX: Final = 30
+"""Polls, one per second. After that, a signed record counts as accepted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,3 +130,21 @@ async def _fetch_document_number(client: FiscalClient, transaction: ApiResource)
                 if number := operation.text(*path):
                     return number
     return ""
+
+
+async def await_outcome(
+    client: FiscalClient, response: Answer, resolved: ResolvedId = ResolvedId.ID
+) -> tuple[RecordAccepted | RecordRejected | ResponseLost | RetryRequest, Answer]:
+    """Return the outcome of `POST /records`, and the response that states it. Polls while it is being processed."""
+    event, latest = classify_response(response.status, response.body, resolved), response
+    for polls in range(POLLS_MAX):
+        if not is_processing(latest.content):
+            break
+        await trio.sleep(min(polls, 1))
+        polled = await client.get(f"/records/{latest.content.get('id')}")
+        if isinstance(polled, RequestFailure) or not polled.is_success:
+            return ResponseLost(), response
+        latest, outcome = polled, classify_response(polled.status, polled.body, resolved)
+        if isinstance(outcome, RecordRejected) or not isinstance(event, RecordAccepted):
+            event, response = outcome, polled
+    return event, response

@@ -11,9 +11,9 @@ from typing import Final
 
 from gateway.fiscal.client import Answer, FiscalClient
 from gateway.fiscal.formats import JsonObject, format_timestamp
+from gateway.fiscal.lookup import await_outcome
 from gateway.fiscal.payments import build_payments
 from gateway.fiscal.phases import RecordAccepted, RecordRejected
-from gateway.fiscal.polling import await_outcome
 from gateway.fiscal.receipt import NamedLine, build_receipt
 from gateway.fiscal.records import Declared
 from gateway.fiscal.replay_hash import replay_hash

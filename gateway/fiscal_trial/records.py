@@ -10,8 +10,7 @@ from functools import partial
 from typing import Any, Final
 
 from gateway.fiscal_trial import resources
-from gateway.fiscal_trial.pagination import list_page
-from gateway.fiscal_trial.rendering import render_record
+from gateway.fiscal_trial.rendering import list_page, render_record
 from gateway.fiscal_trial.settings import CompletionRule, RejectedRecords, SumsRule
 from gateway.fiscal_trial.state import RecordChain, TrialRecord, TrialState, ValidatedCall, new_id, sign
 from gateway.fiscal_trial.vat import check_rates, check_sums

@@ -1,15 +1,16 @@
-"""Response bodies of the mock fiscal API's resources and records."""
+"""Response bodies of the mock fiscal API's resources, records and paginated lists."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from base64 import b64encode
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
-from gateway.fiscal_trial.settings import TimeFormat, TrialSettings
+from gateway.fiscal_trial.settings import ListOrder, TimeFormat, TrialSettings
 from gateway.fiscal_trial.state import TrialRecord, TrialResource
 from gateway.fiscal_trial.vat import VAT_EXEMPTIONS, VAT_RATES
-from gateway.fiscal_trial.wire import canonical_json
+from gateway.fiscal_trial.wire import TrialApiError, TrialResponse, canonical_json
 
 _CERTIFICATE_LIFETIME: Final = timedelta(days=3 * 365)
 _RECORD_TYPES: Final = (
@@ -17,6 +18,13 @@ _RECORD_TYPES: Final = (
     *(f"TRANSACTION::{operation}" for operation in ("RECEIPT", "CORRECTION", "CANCELLATION")),
     "CLOSING::DAILY",
 )
+
+Listed = TypeVar("Listed", TrialRecord, TrialResource)
+
+_DEFAULT_LIMIT: Final = 10
+_TOKEN_PREFIX: Final = b"\xfb\xff\xbf\0"
+"""Puts `+`, `/` and `=` into every token, to expose clients that do not escape it."""
+_ESCAPES: Final = str.maketrans({"+": "%2B", "/": "%2F", "=": "%3D"})
 
 
 def render_time(settings: TrialSettings, moment: datetime) -> str:
@@ -101,3 +109,31 @@ def _with_defaults(operation: Mapping[str, Any]) -> Mapping[str, Any]:
 
 def _envelope(content: dict[str, Any], metadata: Mapping[str, str]) -> dict[str, Any]:
     return {"content": content, "metadata": metadata} if metadata else {"content": content}
+
+
+def list_page(
+    path: str,
+    query: Mapping[str, str],
+    oldest_first: Sequence[Listed],
+    order: ListOrder,
+    render: Callable[[Listed], Mapping[str, Any]],
+) -> TrialResponse:
+    """Return the page that `query` selects. A token names an item, so insertions do not shift later pages."""
+    items = oldest_first if order is ListOrder.OLDEST_FIRST else oldest_first[::-1]
+    start: int | None = 0
+    if "token" in query:
+        start = next((index for index, item in enumerate(items) if _token(item.id) == query["token"]), None)
+    if start is None:
+        raise TrialApiError(400, "query.token must come from the previous page of this list")
+    limit = int(query.get("limit", _DEFAULT_LIMIT))
+    body: dict[str, Any] = {"results": [render(item) for item in items[start : start + limit]]}
+    if start + limit < len(items):
+        token = _token(items[start + limit].id)
+        next_query = {**query, "limit": str(limit), "token": token.translate(_ESCAPES)}
+        next_uri = f"{path}?{'&'.join(map('='.join, next_query.items()))}"
+        body["pagination"] = {"next": next_uri, "token": token, "limit": limit}
+    return TrialResponse(200, body)
+
+
+def _token(id_: str) -> str:
+    return b64encode(_TOKEN_PREFIX + id_.encode()).decode("ascii")

@@ -8,8 +8,7 @@ from functools import partial
 from typing import Any, Final
 
 from gateway.fiscal_schema import first_violation
-from gateway.fiscal_trial.pagination import list_page
-from gateway.fiscal_trial.rendering import render_resource
+from gateway.fiscal_trial.rendering import list_page, render_resource
 from gateway.fiscal_trial.state import (
     RecordChain,
     TrialAccount,

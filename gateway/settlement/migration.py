@@ -23,7 +23,7 @@ from gateway.settlement.storage import database
 from gateway.settlement.storage.backups import LedgerFileState, inspect_ledger_file, missing_wal_warning
 from gateway.settlement.storage.fiscal_connection import FISCAL_ACKS_FILE, read_acks_file
 from gateway.settlement.storage.schema import create_missing_tables
-from gateway.settlement.storage.waiting import wait_briefly
+from gateway.settlement.storage.store import wait_briefly
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.files import require_absent, sync_directory
 from mesh.shell.system.lock import lock_directory

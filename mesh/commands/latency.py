@@ -18,7 +18,6 @@ from mesh.commands.inspection import (
     print_lines,
     resolve_device_directory,
 )
-from mesh.commands.latency_plot import latency_plot
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
 from mesh.errors import LocalError
@@ -28,6 +27,7 @@ from mesh.payments.storage.stored_state import StoredState
 from mesh.payments.storage.stores import open_stores, require_store
 from mesh.payments.views.monitoring.latency import LatencyView, ReaderLatency
 from mesh.shell.system.output import Json
+from mesh.shell.system.plot import Axis, Line, draw_plot
 
 FOLLOW_INTERVAL_S: Final = 2.0
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}
@@ -47,6 +47,10 @@ LABELS: Final = {
     Measure.LOOP: "other tasks",
     Measure.COLLECTOR: "garbage collection",
 }
+
+CURVES: Final = (("approved taps", "t", "cyan", Measure.TOTAL), ("software overhead", "o", "magenta", Measure.OWN))
+_PLOT_COLUMNS_MAX: Final = 90
+_PLOT_STEPS: Final = 120
 
 
 class ReaderLookupError(LocalError):
@@ -153,7 +157,7 @@ def _print_report(report: LatencyReport, query: str | None, *, as_json: bool, fo
     latency = report.venue if reader is None else reader.latency
     if latency.taps:
         columns = shutil.get_terminal_size().columns
-        lines += ["", latency_plot(latency, columns, colours=sys.stdout.isatty())]
+        lines += ["", _plot(latency, columns, colours=sys.stdout.isatty())]
     print_lines(lines, follow=follow)
 
 
@@ -243,3 +247,28 @@ def _quantile_fields(latency: LatencyStats) -> dict[str, Json]:
 
 def _json_key(measure: Measure) -> str:
     return measure.name.lower()
+
+
+def _plot(latency: LatencyStats, columns: int, *, colours: bool) -> str:
+    """Draw the curves in braille dots, at most `columns` wide. Letters identify the curves without colour.
+
+    The x axis is logarithmic (90 %, 99 %, 99.9 %) to give the tail most of the space. ADR 47 explains why plotille.
+    """
+    # Plot only the percentiles that the sample supports: 100 taps have no p99.9.
+    nines = min(3, max(1, len(str(latency.taps)) - 1))
+    highest_ms = latency.quantile_us(Measure.TOTAL, _quantile(nines)) / 1000
+    x = Axis("taps", 0, nines, lambda value: f"{100 * _quantile(value):.4g} %")
+    y = Axis("took", 0, max(1.0, 1.1 * highest_ms), "{:.0f} ms".format)
+    # Choose a width that puts 90, 99 and 99.9 % on ticks.
+    ticks = max(1, x.ticks_within(min(columns, _PLOT_COLUMNS_MAX)) // nines) * nines
+    steps = [nines * step / _PLOT_STEPS for step in range(_PLOT_STEPS + 1)]
+    lines = [
+        Line(name, letter, colour, [latency.quantile_us(measure, _quantile(step)) / 1000 for step in steps])
+        for name, letter, colour, measure in CURVES
+    ]
+    return draw_plot(x, y, steps, lines, ticks=ticks, colours=colours)
+
+
+def _quantile(nines: float) -> float:
+    """Convert a number of nines to a quantile: 1 is 0.9, 2 is 0.99."""
+    return 1.0 - float(10.0**-nines)

@@ -20,9 +20,8 @@ from mesh.errors import LocalError, PeerError
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
 from mesh.payments.formats.csv_export import encode_csv
 from mesh.payments.formats.currency import Currency
-from mesh.payments.formatting.giveaways import format_giveaways
 from mesh.payments.formatting.labels import format_local_minute, format_time
-from mesh.payments.formatting.sales_table import format_sales
+from mesh.payments.formatting.sales_table import format_giveaways, format_sales
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.storage.stored_state import StoredState
 from mesh.payments.storage.stores import read_surviving, require_store

@@ -17,8 +17,9 @@ Clients are not authenticated. Downloads are encrypted, and uploads are verified
 from __future__ import annotations
 
 import json
+import re
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from http import HTTPStatus
 from ipaddress import ip_address
@@ -29,7 +30,6 @@ import trio
 from mesh.courier.chunk_source import ChunkSource
 from mesh.courier.exchange import DeviceState, Inventory, VisitPlan, store_chunk
 from mesh.courier.messages import InventoryRequest, describe_plan, parse_inventory, parse_summary_id
-from mesh.courier.page_catalogue import CATALOGUE_PATH, PageCatalogues
 from mesh.courier.parcels import ChunkName, UnknownKey, parse_chunk_name
 from mesh.courier.policy import Policy
 from mesh.courier.snapshot import is_key_range
@@ -38,6 +38,7 @@ from mesh.errors import PeerError
 from mesh.limits import PHONES_CONNECTIONS_MAX
 from mesh.shell.devices.host import Host
 from mesh.shell.system.output import Json
+from mesh.translations import LANGUAGES, shipped_catalogue
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
 from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_files
@@ -56,6 +57,8 @@ _PARCEL_PATH: Final = "/parcel/"
 _SUMMARY_PATH: Final = "/summary/"
 _PARCEL_CONTENT_TYPE: Final = "application/octet-stream"
 _NO_CONTENT: Final = Response(HTTPStatus.NO_CONTENT, _PARCEL_CONTENT_TYPE, b"", headers=PAGE_HEADERS)
+
+CATALOGUE_PATH: Final = "/phone_catalogue.js"
 
 
 class Endpoints(ABC):
@@ -190,3 +193,26 @@ def is_allowed_host(host: str) -> bool:
 
 def _json_response(content: dict[str, Json]) -> Response:
     return Response(HTTPStatus.OK, JSON, json.dumps(content, ensure_ascii=False).encode("utf-8"), headers=PAGE_HEADERS)
+
+
+class PageCatalogues:
+    """Translations of the messages in the page's `files`. Those of the register are not sent to phones."""
+
+    def __init__(self, files: Iterable[Response], own_catalogue: Mapping[str, str]) -> None:
+        self._ids = [found.decode() for file in files for found in re.findall(rb'\b_\("([^"]+)"', file.body)]
+        self._own = self._select(own_catalogue)
+        self._parsing = trio.CapacityLimiter(1)
+
+    async def respond(self, accept_language: str) -> Response:
+        """Use the browser's first language if it is shipped, else the venue's own file, else its next shipped one."""
+        preferred = [*re.findall(r"(?:^|,)\s*([a-z]{2,3})\b", accept_language.lower()), "en"]
+        if self._own and preferred[0] not in LANGUAGES:
+            language, catalogue = "", self._own
+        else:
+            language = next(code for code in preferred if code in LANGUAGES)
+            catalogue = self._select(await trio.to_thread.run_sync(shipped_catalogue, language, limiter=self._parsing))
+        script = f'const LANGUAGE = "{language}", TRANSLATIONS = new Map({json.dumps(list(catalogue.items()))});\n'
+        return Response(HTTPStatus.OK, "text/javascript; charset=utf-8", script.encode(), headers=PAGE_HEADERS)
+
+    def _select(self, catalogue: Mapping[str, str]) -> dict[str, str]:
+        return {message_id: catalogue[message_id] for message_id in self._ids if message_id in catalogue}

@@ -29,8 +29,8 @@ from mesh.payments.formats.online_check import WHOLE_WRISTBAND, CheckRequest, Ch
 from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.excess_returns import has_excess_return
 from mesh.payments.views.night.stale_adjustments import has_stale_correction
+from mesh.payments.views.payable import has_excess_return
 from mesh.payments.views.register.vouchers import Redemption
 from mesh.payments.views.ticket_tills import may_have_unseen_duplicate
 from mesh.payments.views.tickets.credit import TicketCredit

@@ -258,7 +258,7 @@ def test_stale_agent_adopts_a_resubmission_and_a_reset(site):
 
 @pytest.mark.full
 def test_commands_that_write_are_refused_while_another_machine_sends(site, monkeypatch):
-    monkeypatch.setattr("gateway.settlement.storage.waiting.COMMAND_WAIT_S", 0.0)
+    monkeypatch.setattr("gateway.settlement.storage.store.COMMAND_WAIT_S", 0.0)
     other = site.copy("standby")
     site.start_agent().until("ready")
     company, answers = site.directory / "company.toml", site.directory / "answers"

@@ -38,13 +38,13 @@ PURE: Final = tuple(
     gateway.fiscal.payments gateway.fiscal.phases gateway.fiscal.protocol gateway.fiscal.receipt gateway.fiscal.records
     gateway.fiscal.replay_hash gateway.fiscal.request_builder gateway.fiscal.settings gateway.fiscal.state
     gateway.fiscal.takeover gateway.fiscal_trial.faults gateway.fiscal_trial.initial_state gateway.fiscal_trial.journal
-    gateway.fiscal_trial.pagination gateway.fiscal_trial.records gateway.fiscal_trial.rendering
+    gateway.fiscal_trial.records gateway.fiscal_trial.rendering
     gateway.fiscal_trial.replay gateway.fiscal_trial.request_validation gateway.fiscal_trial.resources
     gateway.fiscal_trial.rules gateway.fiscal_trial.settings gateway.fiscal_trial.state gateway.fiscal_trial.tokens
     gateway.fiscal_trial.vat gateway.fiscal_trial.wire gateway.forward gateway.forwarding.statements
     gateway.settlement.accounting mesh.core mesh.device mesh.errors mesh.limits mesh.messages mesh.office.cutoff
     mesh.office.payouts.bank_files mesh.office.payouts.claim mesh.office.payouts.claim_import
-    mesh.office.payouts.code_list mesh.office.payouts.code_strength mesh.office.payouts.commitments
+    mesh.office.payouts.code_list mesh.office.payouts.commitments
     mesh.office.payouts.contacts mesh.office.payouts.first_terms mesh.office.payouts.holder_columns
     mesh.office.payouts.page_holds mesh.office.payouts.payee mesh.office.payouts.payer mesh.office.payouts.planning
     mesh.office.payouts.procedure mesh.office.payouts.release mesh.office.payouts.return_list

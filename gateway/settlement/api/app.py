@@ -21,8 +21,7 @@ from gateway.settlement.api.metrics import SettlementMetrics
 from gateway.settlement.api.server import listen, require_settlement, serve
 from gateway.settlement.api.service import SettlementService, UploadSummary
 from gateway.settlement.api.shop import ShopApi, ShopListener, read_shop_secrets
-from gateway.settlement.api.state import ActiveService, ServiceState
-from gateway.settlement.api.status import serve_status
+from gateway.settlement.api.status import ActiveService, ServiceState, serve_status
 from gateway.settlement.checkpoint import keep_checkpoint
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.opening import locate_ledger

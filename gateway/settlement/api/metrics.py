@@ -10,8 +10,7 @@ from typing import Final
 from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.service import UploadSummary
-from gateway.settlement.api.state import ServiceState
-from gateway.settlement.api.status import ledger_alerts
+from gateway.settlement.api.status import ServiceState, ledger_alerts
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.service.metrics import DOUBLE_SPENDS, ENTRIES, REVOKED, UNVERIFIED, warning_samples
 from mesh.shell.monitoring.monitor import Monitor

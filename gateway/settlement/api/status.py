@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 
 import trio
@@ -10,9 +11,10 @@ import trio
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from gateway.settlement.api.state import ServiceState
+from gateway.settlement.api.service import SettlementService
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.report import ledger_counts
+from gateway.settlement.storage.store import ActiveLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.payments.running.quota_alerts import quota_alerts
 from mesh.payments.service.status import status_without_mesh
@@ -23,6 +25,26 @@ from mesh.shell.system.alerts import Alert, alerts_json
 from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import unix_ms
 from mesh.shell.system.standard_output import output_alerts
+
+
+@dataclass(frozen=True, slots=True)
+class ActiveService:
+    """The parts of a process that exist only while it writes the ledger."""
+
+    service: SettlementService
+    held: ActiveLedger
+    count_connected: Callable[[], int]
+
+
+@dataclass(slots=True)
+class ServiceState:
+    """Whether a settlement process is active or a standby, for `tapmesh status` and monitoring."""
+
+    active: ActiveService | None = None
+    standby_reason: str = "the ledger is being opened"
+    """Why `active` is None."""
+    activations: int = 0
+    """The number of times that this process has become active."""
 
 
 async def serve_status(

@@ -6,15 +6,21 @@ from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
+
+import trio
 
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.storage.contacts import ContactLog
 from gateway.settlement.storage.fiscal_connection import FiscalConnection
 from mesh.core.certificate import DeviceCertificate, VenueRoot
+from mesh.errors import LocalError
 from mesh.shell.monitoring.monitor import Monitor
 from mesh.shell.system.log_levels import Level
+
+COMMAND_WAIT_S: Final = 12.0
+"""Long enough for the lease of a process that crashed to expire. Services wait indefinitely."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,3 +88,14 @@ class LedgerStore(Protocol):
         `LedgerUnavailable`, which may be in an exception group, the caller may try again.
         """
         ...
+
+
+def wait_briefly(remedy: str) -> Callable[[str, Level], None]:
+    """Return an `on_waiting` callback that raises `LocalError`, with the reason and `remedy`, after the wait."""
+    deadline = trio.current_time() + COMMAND_WAIT_S
+
+    def on_waiting(reason: str, level: Level) -> None:
+        if trio.current_time() > deadline:
+            raise LocalError(f"{reason}. {remedy}")
+
+    return on_waiting

@@ -21,7 +21,7 @@ from mesh.bench.festival.live_traffic import PEAK_SALES_PER_S
 from mesh.bench.festival.metrics import measure_metrics
 from mesh.bench.festival.night import measure_dashboard, measure_night
 from mesh.bench.festival.phone import measure_phone
-from mesh.bench.festival.reports import measure_reports
+from mesh.bench.festival.programs import InvalidMeasurement, run_command
 from mesh.bench.festival.spare import measure_spare
 from mesh.bench.festival.table import Figures, Row
 from mesh.bench.machine import describe_machine
@@ -106,7 +106,7 @@ class FestivalBenchmark:
                     return startup.measure_inspection(copy)
             case Row.REPORTS:
                 with self._copy(DeviceName.BAR, DeviceName.SETTLEMENT) as copy:
-                    return measure_reports(copy)
+                    return _measure_reports(copy)
             case Row.GUEST_PAGE:
                 with self._copy_ledger() as copy:
                     return trio.run(measure_guest_page, copy, self._size)
@@ -190,3 +190,14 @@ def _measure_tap(size: FestivalSize, report: Report) -> Figures:
         "checkpoint_p50_ms": during.get("p50"),
         "checkpoint_p99_9_ms": during.get("p99_9"),
     }
+
+
+def _measure_reports(directory: FestivalDirectory) -> Figures:
+    """Run the ledger's sales report and a bar's. The bar stores every log, and fails if its Z reports do not match."""
+    figures: Figures = {}
+    for *command, device in (("settlement", "takings", DeviceName.SETTLEMENT), ("report", DeviceName.BAR)):
+        usage, result = run_command(*command, "--dir", str(directory.device(device)))
+        if result.returncode != 0:
+            raise InvalidMeasurement(f"'{' '.join(command)}' failed: {result.stderr}")
+        figures |= {f"{command[-1]}_cpu_s": usage.cpu_s, f"{command[-1]}_mb": usage.peak_mb}
+    return figures

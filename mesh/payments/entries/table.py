@@ -26,7 +26,6 @@ from mesh.payments.entries.confirmation import CONFIRMATION
 from mesh.payments.entries.courier_pickup import CARRIED
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_fields
 from mesh.payments.entries.device_return import DEVICE_RETURN
-from mesh.payments.entries.double_spend import DOUBLE_SPEND
 from mesh.payments.entries.end import END
 from mesh.payments.entries.giveaway import GIVEAWAY
 from mesh.payments.entries.health import HEALTH
@@ -52,7 +51,7 @@ from mesh.payments.entries.ticket import TICKET_ACK, TICKET_LIST, TICKET_LOAD
 from mesh.payments.entries.till import TILL
 from mesh.payments.entries.top_up_credit import TOP_UP_CREDIT
 from mesh.payments.entries.trader import ADJUSTED_STATEMENT, TRADER, TRADER_PAYMENT, TRADER_STATEMENT
-from mesh.payments.entries.trust import FORK_PROOF, REVOCATION
+from mesh.payments.entries.trust import DOUBLE_SPEND, FORK_PROOF, REVOCATION
 
 _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),

@@ -1,6 +1,6 @@
-"""FORK_PROOF and REVOCATION: entries that end the trust in a log or in a device.
+"""FORK_PROOF, REVOCATION and DOUBLE_SPEND: entries that end the trust in a log, a device or a wristband.
 
-Both bodies can be verified with the venue's root certificate alone, so any device may publish them.
+Their bodies can be verified with the venue's root certificate alone, so any device may publish them.
 """
 
 from __future__ import annotations
@@ -26,3 +26,5 @@ def _show_revocation(statement: RevocationStatement) -> dict[str, DisplayValue]:
 
 
 REVOCATION: Final = EntryDefinition(Kind.REVOCATION, Lane.CONTROL, WithRoot(parse_revocation), _show_revocation)
+DOUBLE_SPEND: Final = EntryDefinition(Kind.DOUBLE_SPEND, Lane.CONTROL, bytes, lambda proof: {"proof": proof.hex()})
+"""Opaque here (docs/spec/evidence.md). :mod:`.views.wristbands.evidence` verifies it; an invalid one has no effect."""

@@ -8,7 +8,7 @@ from itertools import starmap
 from typing import Final
 
 from mesh.payments.formats.currency import Currency
-from mesh.payments.formatting.giveaways import format_giveaways
+from mesh.payments.formatting.sales_table import format_giveaways
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.night.report import (
     BY_COURIER,

@@ -1,11 +1,12 @@
-"""The table of sales with their VAT, which `tapmesh report` and `tapmesh settlement takings` share."""
+"""The tables that several reports share: sales with their VAT, and what cashiers gave away."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.table import format_table
+from mesh.payments.views.giveaways.view import GiveawayTotal
 from mesh.payments.views.register.sales import amount_cells, format_plain_amount
 from mesh.payments.views.sales.totals import SalesTotal
 
@@ -26,3 +27,13 @@ def format_sales(
     headings = (heading, *(["Quantity"] if quantities else []), "Gross", "Net", "VAT")
     totals = [cells("Total", total)] if len(rows) > 1 else []
     return format_table([headings, *(cells(*row) for row in rows), *totals], "<>")
+
+
+def format_giveaways(totals: Sequence[GiveawayTotal], money: Callable[[int], str]) -> list[str]:
+    if not totals:
+        return []
+    rows = [("Cashier", "Reason", "Times", "Amount", "Approved")]
+    for one in totals:
+        approved = f"{money(one.approved_minor)} by {', '.join(one.supervisors)}" if one.supervisors else ""
+        rows.append((one.cashier or "Not signed in", one.label, f"{one.count:,}", money(one.amount_minor), approved))
+    return format_table([*rows, ("Total", "", "", money(sum(one.amount_minor for one in totals)), "")], "<<>><")

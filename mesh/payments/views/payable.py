@@ -6,19 +6,20 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from mesh.core.kinds import Operation
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.excess_returns import has_excess_return
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
 from mesh.payments.views.tickets.duplicates import held_duplicates
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.caps import TillCap
 from mesh.payments.views.wristbands.case_status import find_resolution
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout, has_rivals, in_doubt_minor, rivals_of
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
-from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.payments.views.wristbands.replacements import assess_replaced, with_predecessors
 from mesh.payments.views.wristbands.statement import (
     AccountStatement,
     wristband_statement,
@@ -127,3 +128,20 @@ def released_rivals(views: DeviceViews, payout: SignedPayout) -> list[SignedPayo
 def _has_open_case(account: WristbandAccount) -> bool:
     """A resolved case may leave the wristband blocked, but it has settled how much the guest is owed."""
     return any(find_resolution(account, conflict)[0] is None for conflict in blocking_conflicts(account))
+
+
+def has_excess_return(views: DeviceViews, card: bytes) -> bool:
+    """Return True if a reader above its cap on deposit returns has credited this wristband, or one that it replaced.
+
+    Such returns stay valid, because a lowered cap must not take money from guests. But they are not paid out, in cash
+    or by bank, until a manager has raised the cap, or has revoked the reader and so chosen which of its taps count.
+    """
+    cards, config = views.cards, views.venue.document()
+    taps = (txn for member in with_predecessors(cards, card) for txn in cards.account(member).counted)
+    logs = {cards.ref(card, txn).log_id for txn in taps if txn.operation == Operation.DEPOSIT_RETURN}
+    return config is not None and any(
+        TillCap.BAR_RETURNS in totals.over(config.caps)
+        for log_id in logs
+        if not views.trust.is_revoked(log_id)
+        for totals in views.cash.signed([log_id], config.limits.period).values()
+    )

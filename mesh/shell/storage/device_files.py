@@ -13,8 +13,8 @@ from mesh.shell.storage.damage import (
     explain_own_damage,
     explain_replica_damage,
     open_own_store,
+    require_own_store,
 )
-from mesh.shell.storage.ownership import require_own_store
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.runtime import Runtime

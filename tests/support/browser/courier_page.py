@@ -5,8 +5,7 @@ import re
 
 import trio
 
-from mesh.courier.endpoints import load_page
-from mesh.courier.page_catalogue import CATALOGUE_PATH, PageCatalogues
+from mesh.courier.endpoints import CATALOGUE_PATH, PageCatalogues, load_page
 
 LOG = "ab" * 16
 SALES = {

@@ -18,7 +18,7 @@ from installer.services import Service, reports_ready
 from installer.system import Failed, Refused
 from installer.versions import Versions
 
-from gateway.settlement.api.state import ServiceState
+from gateway.settlement.api.status import ServiceState
 from mesh.payments.service.status_socket import SOCKET_FILE, serve_status
 
 READER, DASHBOARD = "tapmesh-reader@bar.service", "tapmesh-dashboard@bar.service"

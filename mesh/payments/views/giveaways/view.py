@@ -1,10 +1,12 @@
-"""The view of all registers' GIVEAWAY entries."""
+"""The view of all registers' GIVEAWAY entries, and their totals by cashier and reason."""
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from struct import Struct
 from typing import Final, TypeAlias
 
@@ -16,6 +18,8 @@ from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.fields import BODY, KIND, SEQ
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason, decode_giveaway
+from mesh.payments.views.giveaways.rules import RULES
+from mesh.payments.views.lists.staff import cashier_label
 from mesh.replication.trust import TrustView
 
 _KEY: Final = Struct(f">IH{LOG_ID_BYTES}s")
@@ -62,3 +66,42 @@ class GiveawaysView:
     def of_cashier(self, cashier: int, night: int) -> list[Giveaway]:
         """Return a cashier's giveaways at all registers that were in this night."""
         return [one for *_, one in self.select(lambda number, stated, _: (number, stated) == (cashier, night))]
+
+
+@dataclass(frozen=True, slots=True)
+class GiveawayTotal:
+    cashier: str
+    """Empty if nobody was signed in."""
+    reason: str
+    """The name of a `GiveawayReason`, in lower case."""
+    count: int
+    amount_minor: int
+    """Negative for a reversal."""
+    approved_minor: int
+    supervisors: tuple[str, ...]
+    registers: tuple[str, ...]
+
+    @property
+    def label(self) -> str:
+        return RULES[GiveawayReason[self.reason.upper()]].label
+
+
+def total_giveaways(giveaways: Iterable[tuple[str, Giveaway]], names: Mapping[int, str]) -> tuple[GiveawayTotal, ...]:
+    """Sum giveaways, each given after its register's name. `names` has the cashiers by number."""
+    groups = defaultdict[tuple[int, GiveawayReason], list[tuple[int, int, str]]](list)
+    for register, giveaway in giveaways:
+        for reason, minor in giveaway.amounts.items():
+            signed_minor = -minor if reason is GiveawayReason.REVERSAL else minor
+            groups[giveaway.cashier, reason].append((signed_minor, giveaway.supervisor, register))
+    return tuple(
+        GiveawayTotal(
+            cashier_label(names, cashier),
+            reason.name.lower(),
+            len(group),
+            sum(minor for minor, _, _ in group),
+            sum(minor for minor, supervisor, _ in group if supervisor),
+            tuple(sorted({cashier_label(names, supervisor) for _, supervisor, _ in group if supervisor})),
+            tuple(sorted({register for _, _, register in group})),
+        )
+        for (cashier, reason), group in sorted(groups.items())
+    )

@@ -13,7 +13,7 @@ from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.giveaway import Giveaway
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.giveaways.rules import RULES, counted_amounts, nightly_limits
-from mesh.payments.views.giveaways.totals import GiveawayTotal, total_giveaways
+from mesh.payments.views.giveaways.view import GiveawayTotal, total_giveaways
 from mesh.payments.views.lists.staff import cashier_label, cashier_names
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings

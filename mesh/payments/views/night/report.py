@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from mesh.payments.views.giveaways.totals import GiveawayTotal
+from mesh.payments.views.giveaways.view import GiveawayTotal
 from mesh.payments.views.wristbands.risk import Risk
 
 BY_COURIER: Final = "by_courier"

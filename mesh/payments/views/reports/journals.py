@@ -22,7 +22,7 @@ from mesh.payments.entries.table import validation_error
 from mesh.payments.entries.till import ClosingTotals
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.giveaways.totals import GiveawayTotal, total_giveaways
+from mesh.payments.views.giveaways.view import GiveawayTotal, total_giveaways
 from mesh.payments.views.lists.staff import cashier_label, cashier_names
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import WHOLE_EVENT, Scope

@@ -14,8 +14,7 @@ import trio
 import trio.testing
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.courier.endpoints import REQUEST_BYTES_MAX, load_page
-from mesh.courier.page_catalogue import PageCatalogues
+from mesh.courier.endpoints import REQUEST_BYTES_MAX, PageCatalogues, load_page
 from mesh.limits import PARCELS_PER_PHONE_MAX
 from mesh.payments.courier.server import PhoneServer
 from mesh.payments.running.device import Device, open_device
