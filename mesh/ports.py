@@ -182,32 +182,28 @@ class Links(Protocol):
         ...
 
 
-class UpstreamHealth(Protocol):
-    """The forwarding state of one upstream, for status output. `trouble` is the last error."""
+@dataclass(frozen=True, slots=True)
+class UpstreamHealth:
+    """An upstream's JSON status. `remaining` counts entries for a settlement service and events for a backend."""
 
-    @property
-    def upstream(self) -> str: ...
+    upstream: str
+    reached: bool
+    remaining: int
+    refused: tuple[str, ...]
+    """A settlement service's refused logs with their reasons, or the ids of a backend's dead letters."""
+    trouble: str
+    """The last error message; empty while the upstream is reachable."""
+    to_download: int | None = None
+    """The entries that are still to come from a settlement service. None if unknown, or if it serves none."""
+    omitted: int = 0
+    """The entries of other sites that the `metered` setting leaves out."""
+    standby: str | None = None
+    """On standby, the name of the device that carries the site's traffic, or "" while that is being decided."""
 
-    @property
-    def reached(self) -> bool: ...
-
-    @property
-    def remaining(self) -> int: ...
-
-    @property
-    def refused(self) -> Sequence[str]: ...
-
-    @property
-    def trouble(self) -> str: ...
-
-    @property
-    def to_download(self) -> int | None: ...
-
-    @property
-    def omitted(self) -> int: ...
-
-    @property
-    def standby(self) -> str | None: ...
+    def __str__(self) -> str:
+        refused = f", {len(self.refused)} rejected" if self.refused else ""
+        state = "connected" if self.reached else "not connected" if self.standby is None else "on standby"
+        return f"{self.upstream} {state}, {self.remaining} pending{refused}"
 
 
 class Uplink(Protocol):

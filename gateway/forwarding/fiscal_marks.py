@@ -16,23 +16,16 @@ import math
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Protocol
 
 import trio
 
 from gateway.forwarding.sender import FiscalAcksPublished
-from gateway.settlement_api import StatementPage
+from gateway.upstreams.settlement import SettlementClient
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import FISCAL_MARK_DELAY_S_MAX, FISCAL_POLL_S
 from mesh.payments.formats.fiscal_mark import FiscalMark, verify_mark
 from mesh.payments.running.device import Device
-
-
-class FiscalAckSource(Protocol):
-    """The settlement service. Requests raise `PeerError` on failure."""
-
-    async def marks(self, since: int) -> StatementPage: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +45,7 @@ class FiscalAckRelay:
     def __init__(
         self,
         device: Device,
-        upstream: FiscalAckSource,
+        upstream: SettlementClient,
         notify: Callable[[FiscalAcksPublished], None],
         now: Callable[[], float] = trio.current_time,
     ) -> None:

@@ -19,13 +19,14 @@ from gateway.backends.delivery import EVENTS_INITIAL, EVENTS_MAX, DeliveryPolicy
 from gateway.backends.notices import BackendNotice, BackendUnavailable
 from gateway.forwarding.sender import Sender, SenderNotice
 from gateway.forwarding.settlement import DeviceLogs
-from gateway.forwarding.uplink import Uplink, UpstreamStatus
+from gateway.forwarding.uplink import Uplink
 from gateway.upstreams.addresses import AnyAddress, BackendAddress, WebAddress
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.core.kinds import SELLING
 from mesh.errors import StorageError, TapmeshError
 from mesh.payments.entries.health import Fault, FaultCode, to_health_text
 from mesh.payments.running.device import Device
+from mesh.ports import UpstreamHealth
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.runtime import first_error
 
@@ -83,12 +84,12 @@ class UpstreamManager:
             for worker in self.workers:
                 await worker.resend()
 
-    async def statuses(self, *, list_dead_letters: bool = True) -> list[UpstreamStatus]:
+    async def statuses(self, *, list_dead_letters: bool = True) -> list[UpstreamHealth]:
         """Return the status of every upstream, settlement services first."""
         services = self.uplink.statuses()
         return [*services, *[await self._backend_status(backend, list_dead_letters) for backend in self._backends]]
 
-    async def _backend_status(self, backend: BackendAddress, list_dead_letters: bool) -> UpstreamStatus:
+    async def _backend_status(self, backend: BackendAddress, list_dead_letters: bool) -> UpstreamHealth:
         endpoint, ledger_sender = self.endpoints.get(backend), self._ledger_senders.get(backend)
         if endpoint is not None and ledger_sender is not None:
             with suppress(StorageError):
@@ -96,11 +97,11 @@ class UpstreamManager:
                 remaining = max(ledger_sender.remaining(), await endpoint.undelivered())
                 refused = tuple(await endpoint.dead_letter_ids()) if list_dead_letters else ()
                 error = endpoint.last_error
-                return UpstreamStatus(str(backend), not error, remaining, refused, error)
+                return UpstreamHealth(str(backend), not error, remaining, refused, error)
         # Without the local ledger, no money entry is known to be delivered.
         remaining = sum(branch.head.seq for branch in DeviceLogs(self._device).money_heads())
         trouble = self._ledger_error or _OPENING
-        return UpstreamStatus(str(backend), reached=False, remaining=remaining, refused=(), trouble=trouble)
+        return UpstreamHealth(str(backend), reached=False, remaining=remaining, refused=(), trouble=trouble)
 
     def alerts(self) -> Iterator[Alert]:
         """Yield the backends' warnings for `status` and `doctor`."""

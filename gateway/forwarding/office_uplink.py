@@ -9,7 +9,7 @@ import trio
 
 from gateway.forwarding.replicator import Replicator
 from gateway.forwarding.settlement import DeviceLogs, create_client
-from gateway.forwarding.uplink import Uplink, UplinkSettings, UpstreamStatus
+from gateway.forwarding.uplink import Uplink, UplinkSettings
 from gateway.upstreams.settlement import parse_upstream
 from mesh.core.kinds import Lane
 from mesh.errors import PeerError
@@ -17,6 +17,7 @@ from mesh.limits import ACK_BATCH_LOGS_MAX
 from mesh.payments.formats.acknowledgement_batch import verify_acknowledgement_batch
 from mesh.payments.running.device import Device
 from mesh.payments.running.key_distribution import distribute_missing_keys
+from mesh.ports import UpstreamHealth
 
 _UNFINISHED: Final = "the sync has not finished"
 
@@ -53,7 +54,7 @@ class OfficeUplink:
                 return f"it rejected {reason}"
         return next((f"it sent invalid entries in {error}" for error in sender.downloader.errors()), "")
 
-    async def statuses(self) -> list[UpstreamStatus]:
+    async def statuses(self) -> list[UpstreamHealth]:
         return self._uplink.statuses()
 
     async def sync(self) -> bool:

@@ -15,7 +15,7 @@ import trio
 
 from gateway.forward import ACK_BYTES, Forwarder, LocalHead, MissingRange, SentBatch, Upload
 from gateway.forwarding.acknowledgements import AcknowledgementQueue
-from gateway.forwarding.batch_publisher import BatchPublisher
+from gateway.forwarding.batch_publisher import AcknowledgementLog, BatchPublisher
 from gateway.forwarding.epochs import EpochTracker
 from gateway.settlement_api import HeadsResponse, OfferedBatch, StatementPage, UploadResponse
 from gateway.upstreams.settlement import RequestAbandoned, UpstreamUnavailable
@@ -33,7 +33,7 @@ from mesh.replication.frontier import LogState
 from mesh.shell.net.tls import HandshakeRefused
 
 
-class LocalLogs(Protocol):
+class LocalLogs(AcknowledgementLog, Protocol):
     """The sender's access to the device's logs."""
 
     def heads(self) -> list[LocalHead]: ...
@@ -46,10 +46,6 @@ class LocalLogs(Protocol):
 
     async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedBatch:
         """Return a non-empty batch from `first_seq` that ends at a verified signature, by `last_seq` if possible."""
-        ...
-
-    async def publish(self, ack: bytes) -> None:
-        """Append an individual acknowledgement to this device's acknowledgement log."""
         ...
 
     def has_check_response(self, response: bytes) -> bool:

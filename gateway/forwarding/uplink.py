@@ -30,35 +30,12 @@ from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.payments.formats.ledger_address import LEDGER_PORT
 from mesh.payments.running.device import Device
 from mesh.payments.running.rules_version import announce_rules_version
+from mesh.ports import UpstreamHealth
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.alerts import Alert
 
 _REVIEW_S: Final = 0.5
 _PROBE_PAUSE_S: Final = 2.0
-
-
-@dataclass(frozen=True, slots=True)
-class UpstreamStatus:
-    """An upstream's JSON status. `remaining` counts entries for a settlement service and events for a backend."""
-
-    upstream: str
-    reached: bool
-    remaining: int
-    refused: tuple[str, ...]
-    """A settlement service's refused logs with their reasons, or the ids of a backend's dead letters."""
-    trouble: str
-    """The last error message; empty while the upstream is reachable."""
-    to_download: int | None = None
-    """The entries that are still to come from a settlement service. None if unknown, or if it serves none."""
-    omitted: int = 0
-    """The entries of other sites that the `metered` setting leaves out."""
-    standby: str | None = None
-    """On standby, the name of the device that carries the site's traffic, or "" while that is being decided."""
-
-    def __str__(self) -> str:
-        refused = f", {len(self.refused)} rejected" if self.refused else ""
-        state = "connected" if self.reached else "not connected" if self.standby is None else "on standby"
-        return f"{self.upstream} {state}, {self.remaining} pending{refused}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,14 +105,14 @@ class Uplink:
         is_settling = trio.current_time() < self.standby.overdue_at
         return self.standby.other_path if is_settling or not self._count_unsettled() else ""
 
-    def statuses(self) -> list[UpstreamStatus]:
+    def statuses(self) -> list[UpstreamHealth]:
         known = [*self._preferred, *reversed(self._cache.serials)]
         if self._is_on_standby and (known or self.settings.mdns):
             name = str(known[0]) if known else "the ledger"
-            return [UpstreamStatus(name, False, self.remaining(), (), "", standby=self.standby.carrier)]
+            return [UpstreamHealth(name, False, self.remaining(), (), "", standby=self.standby.carrier)]
         if self.senders and (substitute := self._find_substitute()):
             address, sender = next(iter(self.senders.items()))
-            return [UpstreamStatus(str(address), False, self.remaining(), (), sender.last_error, standby=substitute)]
+            return [UpstreamHealth(str(address), False, self.remaining(), (), sender.last_error, standby=substitute)]
         return [_describe(str(address), self.senders[address]) for address in self.addresses]
 
     async def run(self, *, task_status: trio.TaskStatus[None]) -> None:
@@ -304,10 +281,10 @@ class Uplink:
                 yield Alert("ledger_address", text, "Correct the address in the office's Settings, or in `upstream`")
 
 
-def _describe(name: str, sender: Replicator) -> UpstreamStatus:
+def _describe(name: str, sender: Replicator) -> UpstreamHealth:
     refused = tuple(f"{log_id.hex()}: {reason}" for log_id, reason in sender.refused().items())
     downloader = sender.downloader
     to_download = None if downloader.page is None else downloader.planner.remaining(background=False)
-    return UpstreamStatus(
+    return UpstreamHealth(
         name, sender.reached, sender.remaining(), refused, sender.last_error, to_download, downloader.count_omitted()
     )

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import partial
 from importlib.metadata import entry_points
 from pathlib import Path
@@ -104,19 +104,7 @@ class StatusReporter:
 
     async def _upstreams(self) -> list[Json]:
         found = () if self._device.upstreams is None else await self._device.upstreams()
-        return [
-            {
-                "upstream": health.upstream,
-                "reached": health.reached,
-                "remaining": health.remaining,
-                "refused": list(health.refused[:STATUS_UNFINISHED_MAX]),
-                "trouble": health.trouble,
-                "to_download": health.to_download,
-                "omitted": health.omitted,
-                "standby": health.standby,
-            }
-            for health in found
-        ]
+        return [asdict(health) | {"refused": list(health.refused[:STATUS_UNFINISHED_MAX])} for health in found]
 
     async def money_at_risk(self) -> MoneyAtRisk:
         """Sum the transactions that exist only on this device."""

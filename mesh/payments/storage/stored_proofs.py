@@ -2,26 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-from typing import Protocol
-
 from mesh.errors import PeerError
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.evidence import DoubleSpendProof, verify_proof
 from mesh.shell.storage.damage import explain_own_damage
+from mesh.shell.storage.loading import LoadableStore
 from mesh.shell.storage.store_file import StoreDamaged
 
 
-class ProofStore(Protocol):
-    """Implemented by `BatchStore` and by the simulator's store."""
-
-    @property
-    def path(self) -> Path: ...
-
-    def evidence(self) -> list[tuple[bytes, bytes]]: ...
-
-
-def load_proofs(views: DeviceViews, own: ProofStore) -> list[DoubleSpendProof]:
+def load_proofs(views: DeviceViews, own: LoadableStore) -> list[DoubleSpendProof]:
     """Return the double-spend proofs in own.db, and let the loaded views report each conflict anew.
 
     The caller must import the proofs' missing taps, so that wristbands stay blocked if replica.db was lost, and so that

@@ -31,8 +31,9 @@ from mesh.payments.views.wristbands.packed_transactions import (
     contains_field,
     may_fork,
 )
+from mesh.payments.views.wristbands.payouts import EntryPosition
 from mesh.payments.views.wristbands.reissues import record_after_reissue
-from mesh.payments.views.wristbands.state import POSITION, AbortRef, WristbandState
+from mesh.payments.views.wristbands.state import POSITION, WristbandState
 
 _TAP: Final = int(Kind.TAP)
 _ABORT: Final = int(Kind.ABORT)
@@ -59,10 +60,10 @@ class WristbandIngest:
             for fields, identifier in zip(batch.fields, batch.ids, strict=True):
                 if fields[KIND] == _ABORT:
                     to_check += self._fold_abort(
-                        AbortRef(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES]), fields[BODY]
+                        EntryPosition(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES]), fields[BODY]
                     )
                 elif fields[KIND] == Kind.ABORTED_CREDIT:
-                    ref = AbortRef(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES])
+                    ref = EntryPosition(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES])
                     with suppress(PeerError):
                         self._state.aborted_credits.edit(decode_aborted_credit(fields[BODY]), dict)[ref] = None
                 elif fields[KIND] == _REIMBURSEMENT:
@@ -146,7 +147,7 @@ class WristbandIngest:
         if records is None or collides(stored, packed) or may_fork(stored, *records):
             to_check.append(card)
 
-    def _fold_abort(self, ref: AbortRef, body: bytes) -> list[bytes]:
+    def _fold_abort(self, ref: EntryPosition, body: bytes) -> list[bytes]:
         """Add an abort. Return the candidates with its tap, which may have shadowed a duplicate that is now valid."""
         try:
             abort = decode_abort(body)

@@ -10,7 +10,7 @@ from mesh.payments.entries.tap_validation import LogAuthor, abort_applies, autho
 from mesh.payments.entries.transaction import Transaction, is_premature
 from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.payouts import EntryPosition
-from mesh.payments.views.wristbands.state import AbortRef, WristbandState
+from mesh.payments.views.wristbands.state import WristbandState
 from mesh.replication.trust import TrustView
 
 
@@ -43,7 +43,7 @@ class OpenedLogs:
     def is_revoked(self, log: int) -> bool:
         return self._trust.is_revoked(self.by_number[log].log_id)
 
-    def is_untrusted(self, entry: Transaction | ReimbursementClaim | AbortRef | EntryPosition) -> bool:
+    def is_untrusted(self, entry: Transaction | ReimbursementClaim | EntryPosition) -> bool:
         return not self._trust.counts(self.by_number[entry.log].log_id, entry.seq, entry.entry_id)
 
     def invalid_ids(self, transactions: Sequence[Transaction], rules: int) -> frozenset[bytes]:

@@ -4,24 +4,17 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, TypeVar
 
 from mesh.core.tables import Table, Tables
 from mesh.payments.entries.tap_validation import TapRejection
 from mesh.payments.views.wristbands.account import ReimbursementClaim
+from mesh.payments.views.wristbands.payouts import EntryPosition
 
 POSITION: Final = struct.Struct(">II")
 """A log number and a seq, as a table key."""
 
 _Item = TypeVar("_Item")
-
-
-class AbortRef(NamedTuple):
-    """The position of an ABORT entry: local log number, seq and entry id prefix."""
-
-    log: int
-    seq: int
-    entry_id: bytes
 
 
 def _open_ordered_sets(tables: Tables, name: str, make: Callable[[Any], _Item]) -> Table[dict[_Item, None]]:
@@ -36,9 +29,9 @@ class WristbandState:
         """Packed transactions by wristband id."""
         self.candidates: Table[bytes] = tables.open("conflict candidates", cached=True)
         """The wristbands that may have a conflict, with their packed transactions as of their last evaluation."""
-        self.aborts_by_tap = _open_ordered_sets(tables, "aborts by tap", AbortRef._make)
-        self.aborts_by_record = _open_ordered_sets(tables, "aborts by record", AbortRef._make)
-        self.aborted_credits = _open_ordered_sets(tables, "aborted credits", AbortRef._make)
+        self.aborts_by_tap = _open_ordered_sets(tables, "aborts by tap", EntryPosition._make)
+        self.aborts_by_record = _open_ordered_sets(tables, "aborts by record", EntryPosition._make)
+        self.aborted_credits = _open_ordered_sets(tables, "aborted credits", EntryPosition._make)
         """The positions of ABORTED_CREDIT entries, by wristband id."""
         self.claims = _open_ordered_sets(tables, "reimbursement claims", ReimbursementClaim._make)
         """The claims of tills and the decisions of managers, by wristband id."""
