@@ -11,7 +11,7 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
-from dataclasses import replace
+from dataclasses import KW_ONLY, dataclass, replace
 from functools import partial
 from typing import Any, Final
 
@@ -40,6 +40,7 @@ _TLS_ROUND_TRIPS: Final = 3
 """Allowed for the TLS handshake, if the link is too slow for `HANDSHAKE_S_MAX`."""
 
 
+@dataclass(eq=False, repr=False)
 class HttpClient:
     """A keep-alive connection to one server, for one request at a time.
 
@@ -53,24 +54,17 @@ class HttpClient:
         detects_outages: If True, a request on a dead connection fails within seconds.
     """
 
-    def __init__(
-        self,
-        server: Endpoint,
-        tls: ssl.SSLContext | None,
-        *,
-        body_bytes_max: int,
-        truncates: bool = False,
-        check_server: Callable[[bytes], None] | None = None,
-        reconnects: bool = True,
-        detects_outages: bool = False,
-    ) -> None:
-        self._server = server
-        self._tls = tls
-        self._body_bytes_max = body_bytes_max
-        self._truncates = truncates
-        self._check_server = check_server
-        self._reconnects = reconnects
-        self._watchdog = Watchdog() if detects_outages else None
+    _server: Endpoint
+    _tls: ssl.SSLContext | None
+    _: KW_ONLY
+    body_bytes_max: int
+    truncates: bool = False
+    check_server: Callable[[bytes], None] | None = None
+    reconnects: bool = True
+    detects_outages: bool = False
+
+    def __post_init__(self) -> None:
+        self._watchdog = Watchdog() if self.detects_outages else None
         self._proxy: Proxy | None = None
         self._transport: httpx2.AsyncHTTPTransport | None = None
         self._stream: httpcore2.AsyncNetworkStream | None = None
@@ -105,7 +99,7 @@ class HttpClient:
                 self._transport = None
 
     async def _attempt(self, request: Request, timeout_s: float) -> Response:
-        exchange = _Exchange(request.body, self._stream, self._server, self._check_server, self._reconnects)
+        exchange = _Exchange(request.body, self._stream, self._server, self.check_server, self.reconnects)
         try:
             with trio.fail_after(timeout_s), exchange.scope:
                 return await self._send_watched(request, exchange)
@@ -150,11 +144,11 @@ class HttpClient:
         extensions = {"trace": exchange.trace, "target": request.path.encode()}  # The target is sent verbatim.
         prepared = httpx2.Request(request.method, url, headers=headers, stream=exchange, extensions=extensions)
         async with aclosing(await self._transport.handle_async_request(prepared)) as response:
-            truncate = self._truncates or not response.is_success
+            truncate = self.truncates or not response.is_success
             try:
-                body = await exchange.read_body(response, self._body_bytes_max, truncate=truncate)
+                body = await exchange.read_body(response, self.body_bytes_max, truncate=truncate)
             except httpx2.TransportError:
-                if not (self._truncates or (truncate and "retry-after" in response.headers)):
+                if not (self.truncates or (truncate and "retry-after" in response.headers)):
                     raise
                 body = b""  # The status and the headers say all that the caller needs.
         received = dict(response.headers.items())
