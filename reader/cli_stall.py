@@ -7,6 +7,7 @@ import threading
 import webbrowser
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -124,12 +125,12 @@ def open_command(
     from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
     from reader.program.run import run_reader  # noqa: PLC0415
 
-    greeting = _Greeting(directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
+    greet = partial(_greet, directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
 
     def opened(address: str) -> None:
         save_settings(directory, settings_text)  # Saved only now that they are known to work.
         if not as_json:
-            greeting.opened(address)
+            greet(address)
 
     options = ProgramOptions(
         directory,
@@ -197,28 +198,23 @@ def _is_relevant(event: str, fields: Mapping[str, Json]) -> bool:
     return event not in {"ready", "screen", "loaded"} and (event != "warm" or fields["obstacle"] is not None)
 
 
-class _Greeting:
-    """Prints first steps and launches the browser once the page is available."""
+def _greet(directory: Path, name: str, has_open_drawer: bool, browser: bool, address: str) -> None:
+    """Print first steps and launch the browser, once the page is available."""
+    from reader.screen.page_server import LAUNCH_FILE  # noqa: PLC0415
 
-    def __init__(self, directory: Path, name: str, has_open_drawer: bool, browser: bool) -> None:
-        self._directory, self._name, self._has_open_drawer, self._browser = directory, name, has_open_drawer, browser
-
-    def opened(self, address: str) -> None:
-        from reader.screen.page_server import LAUNCH_FILE  # noqa: PLC0415
-
-        echo(f"{self._name} is open. Use this address in a browser on this machine:")
-        echo(f"  {address}")
-        if self._has_open_drawer:
-            echo("The drawer has no closing count, so the previous day continues. You can sell.")
-        else:
-            echo("Count the cash in the drawer and enter the float, for example:  float 100")
-        echo("At closing time, count it again and enter the total:  count 82.50")
-        echo("The count closes the night. Ctrl-C only stops this program.")
-        if self._browser:
-            # Pass the launch file because the URL contains the access key and other users can see command lines. Use a
-            # thread because some browsers block until their window is closed.
-            page = (self._directory / LAUNCH_FILE).absolute().as_uri()
-            threading.Thread(target=_browse, args=(page,), daemon=True).start()
+    echo(f"{name} is open. Use this address in a browser on this machine:")
+    echo(f"  {address}")
+    if has_open_drawer:
+        echo("The drawer has no closing count, so the previous day continues. You can sell.")
+    else:
+        echo("Count the cash in the drawer and enter the float, for example:  float 100")
+    echo("At closing time, count it again and enter the total:  count 82.50")
+    echo("The count closes the night. Ctrl-C only stops this program.")
+    if browser:
+        # Pass the launch file because the URL contains the access key and other users can see command lines. Use a
+        # thread because some browsers block until their window is closed.
+        page = (directory / LAUNCH_FILE).absolute().as_uri()
+        threading.Thread(target=_browse, args=(page,), daemon=True).start()
 
 
 def _browse(page: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,14 @@ from reader.chips.timing import LAYOUTS, Chip
 
 _DISKS = "This machine's disk, a RAM disk, or simulated flash storage."
 _BULK_TRANSFER_OPTIONS = ("held", "arriving", "gives_way", "frequent_checkpoints")
+_readers_option = click.option(
+    "--readers", default=REFERENCE_READERS, show_default=True, type=click.IntRange(5, 500), help="Bars and tills."
+)
+_keep_option = click.option(
+    "--keep",
+    type=click.Path(path_type=Path, file_okay=False),
+    help="Keep the generated festival in this directory, or reuse that of 'bench festival --keep'.",
+)
 
 
 @click.group()
@@ -58,10 +67,7 @@ def sync(
     """
     scale = WorkloadSize(entries, logs, entries * 2 // 5 if cards is None else cards, clones, readers)
     result = measure_sync(scale, rounds, seed, _quiet if as_json else echo)
-    if as_json:
-        click.echo(json.dumps(result))
-    else:
-        _show_sync(result)
+    _print_result(result, _show_sync, as_json=as_json)
 
 
 @bench.command()
@@ -138,10 +144,7 @@ def tap(  # noqa: PLR0913 - one parameter per option
             taps or 20_000, held, arriving, storage, gives_way, seed, model, frequent_checkpoints, keyed
         )
         result = measure_tap(workload, report)
-    if as_json:
-        click.echo(json.dumps(result))
-    else:
-        (_show_whole_tap if whole else _show_tap)(result)
+    _print_result(result, _show_whole_tap if whole else _show_tap, as_json=as_json)
 
 
 def _check_tap_options(chip: Chip, *, whole: bool) -> None:
@@ -187,10 +190,7 @@ def settle(entries: int, upload_entries: int | None, address: str | None, venues
         raise click.UsageError("--venues needs --ledger")
     report = _quiet if as_json else echo
     result = measure_settle(entries, report, upload_entries=upload_entries, address=address, venues=venues)
-    if as_json:
-        click.echo(json.dumps(result))
-    else:
-        _show_settle(result)
+    _print_result(result, _show_settle, as_json=as_json)
 
 
 @bench.command()
@@ -239,14 +239,8 @@ def festival(sales: int, readers: int, keep: Path | None, rows: tuple[str, ...],
 @click.option(
     "--claims", default=40_000, show_default=True, type=click.IntRange(100, 400_000), help="Number of claims."
 )
-@click.option(
-    "--readers", default=REFERENCE_READERS, show_default=True, type=click.IntRange(5, 500), help="Bars and tills."
-)
-@click.option(
-    "--keep",
-    type=click.Path(path_type=Path, file_okay=False),
-    help="Keep the generated festival in this directory, or reuse that of 'bench festival --keep'.",
-)
+@_readers_option
+@_keep_option
 @click.option("--max-transfers", type=click.IntRange(1), help="Split the claims into runs of this size.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def payouts(claims: int, readers: int, keep: Path | None, max_transfers: int | None, *, as_json: bool) -> None:
@@ -268,14 +262,8 @@ def payouts(claims: int, readers: int, keep: Path | None, max_transfers: int | N
 @click.option(
     "--sales", default=REFERENCE_SALES, show_default=True, type=click.IntRange(2000), help="Size of the festival."
 )
-@click.option(
-    "--readers", default=REFERENCE_READERS, show_default=True, type=click.IntRange(5, 500), help="Bars and tills."
-)
-@click.option(
-    "--keep",
-    type=click.Path(path_type=Path, file_okay=False),
-    help="Keep the generated festival in this directory, or reuse that of 'bench festival --keep'.",
-)
+@_readers_option
+@_keep_option
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def office(sales: int, readers: int, keep: Path | None, *, as_json: bool) -> None:
     """Time the pages of 'tapmesh office' at a festival: at rest, while sales arrive, and after a restart.
@@ -292,6 +280,13 @@ def office(sales: int, readers: int, keep: Path | None, *, as_json: bool) -> Non
         click.echo(f"{name}: ready after {phase['ready_s']:.1f} s, {phase['cpu_s']:.1f} CPU s, {phase['peak_mb']} MB")
         for page, slowest_ms in phase["slowest_ms"].items():
             click.echo(f"  {slowest_ms:5} ms  {page}")
+
+
+def _print_result(result: dict[str, Any], show: Callable[[dict[str, Any]], None], *, as_json: bool) -> None:
+    if as_json:
+        click.echo(json.dumps(result))
+    else:
+        show(result)
 
 
 def _report_progress(text: str) -> None:

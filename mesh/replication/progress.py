@@ -18,7 +18,7 @@ from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.limits import BUCKETS_COUNT, LINK_SILENCE_S_MAX
 from mesh.replication.durability import OwnLogReplicas
-from mesh.replication.frontier import Frontier, LogState
+from mesh.replication.frontier import Frontier, LogState, entry_count
 
 PLAN_TIMEOUT_S: Final = LINK_SILENCE_S_MAX
 """A peer's planned transfers are ignored after this much silence. By then they were requested elsewhere."""
@@ -214,7 +214,7 @@ class ProgressTracker:
         missing = tuple(self._missing(offers))
         peers = tuple(self._peer(link, missing, now) for link in links)
         logs = self._frontier.logs
-        return NodeStatus(sum(map(_entries_of, logs.values())), len(logs), peers, missing, tuple(own_logs))
+        return NodeStatus(entry_count(logs.values()), len(logs), peers, missing, tuple(own_logs))
 
     def _missing(self, offers: Iterable[PeerOffer]) -> Iterator[IncompleteLog]:
         by_log: dict[bytes, list[PeerOffer]] = {}
@@ -282,19 +282,15 @@ class ProgressTracker:
         snapshot = self._snapshots[index]
         if snapshot is None or snapshot.digest != digest:
             logs = self._frontier.logs
-            counts = {log_id: _entries_of(logs[log_id]) for log_id in self._frontier.bucket_ids(index)}
+            counts = {log_id: entry_count([logs[log_id]]) for log_id in self._frontier.bucket_ids(index)}
             snapshot = self._snapshots[index] = _BucketSnapshot(digest, counts)
         return snapshot
-
-
-def _entries_of(log: LogState) -> int:
-    return sum(branch.head.seq - branch.from_seq + 1 for branch in log.branches.values())
 
 
 def _lacking(log: LogState, snapshot: _BucketSnapshot | None, has: Position | None) -> int:
     """Count the entries of a log that the peer is not known to have."""
     confirmed = 0 if snapshot is None else snapshot.entries.get(log.log_id, 0)
-    lacking = _entries_of(log) - confirmed
+    lacking = entry_count([log]) - confirmed
     if has is None:
         return lacking
     if len(log.branches) == 1:

@@ -19,7 +19,7 @@ from mesh.bench.festival.journal import Journal
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
 from mesh.bench.festival.live_traffic import PEAK_SALES_PER_S
 from mesh.bench.festival.programs import InvalidMeasurement, Program, open_programs
-from mesh.bench.festival.table import Figures
+from mesh.bench.festival.table import Figures, delay_figures
 from mesh.bench.festival.trading import Trading
 from mesh.bench.festival.venue import Venue, enrol_new_registers
 from mesh.core.chain import encode_batch
@@ -74,9 +74,9 @@ async def measure_guest_page(directory: FestivalDirectory, size: FestivalSize) -
         "requests_per_s": round(len(forms) / elapsed_s, 1),
         "cpu_ms_per_request": round(1000 * (after.cpu_s - before.cpu_s) / len(forms), 2),
         "peak_mb": after.peak_mb,
-        **_quantiles("request", requests),
-        **_quantiles("without", without),
-        **_quantiles("with", during),
+        **delay_figures("request", requests),
+        **delay_figures("without", without),
+        **delay_figures("with", during),
     }
 
 
@@ -131,8 +131,3 @@ async def _visit_all(port: int, forms: list[bytes], times_s: list[float]) -> Non
         for index, form in enumerate(forms):
             await trio.sleep_until(due := began + index / REQUESTS_PER_S)
             nursery.start_soon(visit, form, due)
-
-
-def _quantiles(name: str, times_s: list[float]) -> Figures:
-    ordered = sorted(times_s)
-    return {f"{name}_p{rank}_ms": round(1000 * ordered[len(ordered) * rank // 100], 1) for rank in (50, 99)}

@@ -31,7 +31,7 @@ from mesh.bench.festival.live_traffic import (
 )
 from mesh.bench.festival.neighbours import SERIALS, Neighbours, connect_neighbours
 from mesh.bench.festival.programs import InvalidMeasurement, Reader, open_programs
-from mesh.bench.festival.table import Figures
+from mesh.bench.festival.table import Figures, delay_figures
 from mesh.bench.festival.venue import enrol_peer
 from mesh.core.entry import decode_entry, verify_signature
 from mesh.core.kinds import Kind
@@ -109,15 +109,10 @@ async def measure_live(directory: FestivalDirectory, size: FestivalSize) -> Figu
             figures[f"{name}_core_percent"] = round(100 * used.cpu_s / used.at_s, 1)
             figures["too_busy"] |= used.is_too_busy
             if phase.sales:
-                figures |= _relay_figures(name, live.neighbours.relay_delays_s)
+                figures |= delay_figures(f"{name}_relay", live.neighbours.relay_delays_s)
             if phase.sales_per_s == PEAK_SALES_PER_S:
                 figures |= _peak_figures(used, phase.sales, _time_signature_check_s(live.traffic))
     return figures
-
-
-def _relay_figures(phase: str, delays_s: Sequence[float]) -> Figures:
-    ordered = sorted(delays_s)
-    return {f"{phase}_relay_p{rank}_ms": round(1000 * ordered[len(ordered) * rank // 100], 1) for rank in (50, 99)}
 
 
 def _peak_figures(used: _Counters, sales: int, check_s: float) -> Figures:

@@ -96,6 +96,11 @@ LINES: Final = (
 )
 
 
+def delay_figures(name: str, delays_s: Sequence[float]) -> Figures:
+    ordered = sorted(delays_s)
+    return {f"{name}_p{rank}_ms": round(1000 * ordered[len(ordered) * rank // 100], 1) for rank in (50, 99)}
+
+
 def format_table(columns: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield a Markdown table with a column for each size's `sales` and `rows`."""
     cells = [["", *(f"{column['sales']:,} sales" for column in columns), "target"]]

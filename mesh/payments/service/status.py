@@ -35,7 +35,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.frontier import Segment
 from mesh.replication.ingest import OWN_BRANCH
-from mesh.replication.progress import EntryDeficit, IncompleteLog, NodeStatus, PeerProgress
+from mesh.replication.progress import IncompleteLog, NodeStatus, PeerProgress
 from mesh.shell.identity.keys import Identity, read_device_certificates
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore
 from mesh.shell.system.alerts import Alert, alerts_json
@@ -227,14 +227,10 @@ def _peer(peer: PeerProgress, now_s: float) -> dict[str, Json]:
         "zone": peer.zone,
         "linked_s": round(now_s - peer.met_at, 3),
         "in_step": peer.in_step,
-        "they_lack": _backlog(peer.they_lack),
-        "we_lack": _backlog(peer.we_lack),
+        "they_lack": asdict(peer.they_lack),
+        "we_lack": asdict(peer.we_lack),
         "coming": {"entries": peer.coming.entries, "bytes": peer.coming.bytes},
     }
-
-
-def _backlog(amount: EntryDeficit) -> dict[str, Json]:
-    return {"logs": amount.logs, "entries": amount.entries}
 
 
 def _own_log(log: OwnLogReplicas, lane: Lane, acknowledged_seq: int) -> dict[str, Json]:

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -24,6 +23,7 @@ from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, BadSignature
 from mesh.core.kinds import Lane
 from mesh.device.chunks import split_to_limits
+from mesh.device.writing import write_batches
 from mesh.errors import PeerError
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENROLMENT_BYTES_MAX
 from mesh.replication.frontier import Branch, Segment
@@ -35,12 +35,6 @@ from mesh.shell.system.lock import lock_directory
 
 SAVED_BOOTSTRAP_FILE: Final = "venue.starter"
 _BATCH_FRAME_BYTES_MAX: Final = BATCH_BYTES_MAX + 64
-
-
-@dataclass(frozen=True, slots=True)
-class _VerifiedLog:
-    genesis: chain.Genesis
-    batch: chain.EntryBatch
 
 
 def export_bootstrap(identity: Identity) -> tuple[bytes, ...]:
@@ -99,13 +93,11 @@ def _import_batches(batches: Iterable[bytes], replica: Path, root: VenueRoot) ->
     verified_logs = [_verify_log(log_id, entries, root) for log_id, entries in _group_by_log(batches).items()]
     with closing(BatchStore(replica, Durability.POWER_CUT)) as store:
         stored = {log.log_id: log for log in store.logs()}
-        additions = [
-            (log, _select_new_entries(store, stored.get(log.batch.log_id), log.batch)) for log in verified_logs
-        ]
+        additions = [_select_new_entries(store, stored.get(log.log_id), log) for log in verified_logs]
         with store.transaction():
-            for log, new in additions:
-                _store_batch(store, log.genesis, new)
-        return sum(len(new.entries) for _log, new in additions)
+            for new in additions:
+                write_batches(store, split_to_limits(new))
+        return sum(len(new.entries) for new in additions)
 
 
 def _encode_control_logs(stores: Sequence[BatchStore], identity: Identity) -> Iterator[bytes]:
@@ -160,7 +152,7 @@ def _group_by_log(batches: Iterable[bytes]) -> dict[bytes, list[bytes]]:
     return by_log
 
 
-def _verify_log(log_id: bytes, entries: list[bytes], root: VenueRoot) -> _VerifiedLog:
+def _verify_log(log_id: bytes, entries: list[bytes], root: VenueRoot) -> chain.EntryBatch:
     batch = chain.validate_batch(log_id, entries)
     if batch.first_seq != 0:
         raise PeerError("a bootstrap bundle must contain each log from its beginning")
@@ -170,15 +162,7 @@ def _verify_log(log_id: bytes, entries: list[bytes], root: VenueRoot) -> _Verifi
         raise BadSignature(
             f"the bootstrap bundle's entry at seq {bad} has a bad signature: {Advice.BAD_BOOTSTRAP.text()}"
         )
-    return _VerifiedLog(genesis, batch)
-
-
-def _store_batch(store: BatchStore, genesis: chain.Genesis, new: chain.EntryBatch) -> None:
-    if new.entries and new.first_seq == 0:
-        store.add_log(new.log_id, genesis.entry)
-        store.add_branch(new.log_id, 0, 0, NO_PREV, parent=None, attached=True)
-    for chunk in split_to_limits(new):
-        store.append_batch(chunk, 0, verified=True)
+    return batch
 
 
 def _select_new_entries(store: BatchStore, stored: StoredLog | None, batch: chain.EntryBatch) -> chain.EntryBatch:

@@ -135,10 +135,10 @@ def replace_path(source: Path, target: Path) -> None:
     source.replace(target)
 
 
-def make_new_directory(path: Path, *, private: bool = True) -> None:
-    """Create `path` (mode 0700 if private), or raise :class:`AlreadyExists`."""
+def make_new_directory(path: Path) -> None:
+    """Create `path` with mode 0700, or raise :class:`AlreadyExists`."""
     try:
-        path.mkdir(mode=0o700 if private else 0o755)
+        path.mkdir(mode=0o700)
         sync_directory(path.parent)
     except FileExistsError as error:
         raise AlreadyExists(f"{path} already exists and was not modified; choose another directory") from error
