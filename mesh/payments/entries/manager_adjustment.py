@@ -29,10 +29,6 @@ from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 NO_WRISTBAND: Final = b""
 
 
-class BadManagerAdjustment(PeerError):
-    """Malformed MANAGER_ADJUSTMENT entry body."""
-
-
 class Reason(IntEnum):
     MISSING_TAPS = 0
     """Posts a gap in a wristband's history. The subject is the record that ends it."""
@@ -121,7 +117,7 @@ class ManagerAdjustment:
 
 
 def decode_manager_adjustment(body: bytes) -> ManagerAdjustment:
-    """Decode and validate a MANAGER_ADJUSTMENT body, or raise :class:`BadManagerAdjustment` or another `PeerError`."""
+    """Decode and validate a MANAGER_ADJUSTMENT body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [reason, subject, number, bytes(card), list(amounts), serial, str(trader), night, gap, str(note)] if (
             is_int_in(reason, 0, max(Reason))
@@ -151,7 +147,7 @@ def decode_manager_adjustment(body: bytes) -> ManagerAdjustment:
                 note=note,
             )
         case _:
-            raise BadManagerAdjustment(
+            raise PeerError(
                 "an adjustment must be [reason, subject, number, card, amounts, serial, trader, night, gap, note]"
             )
     _check_parties(adjustment)
@@ -161,7 +157,7 @@ def decode_manager_adjustment(body: bytes) -> ManagerAdjustment:
 def _parse_amounts(values: list[Value]) -> list[int]:
     amounts = [value for value in values if is_int_in(value, -AMOUNT_MINOR_MAX, AMOUNT_MINOR_MAX)]
     if not len(amounts) == len(values) == 4:
-        raise BadManagerAdjustment("an adjustment's amounts must be [wristband, sales, top_ups, trader]")
+        raise PeerError("an adjustment's amounts must be [wristband, sales, top_ups, trader]")
     return amounts
 
 
@@ -173,22 +169,22 @@ def _parse_gap(value: Value) -> GapExtent | None:
             others = tuple(other for other in values if is_bytes_of(other, HASH_PREFIX_BYTES))
             if len(others) == len(values):
                 return GapExtent(first, last, others)
-    raise BadManagerAdjustment("an adjustment's gap must be [] or [first_seq, last_seq, others]")
+    raise PeerError("an adjustment's gap must be [] or [first_seq, last_seq, others]")
 
 
 def _check_parties(one: ManagerAdjustment) -> None:
     is_correction, fills_gap = one.reason is Reason.CORRECTION, one.reason is Reason.MISSING_TAPS
     if fills_gap != (one.gap is not None):
-        raise BadManagerAdjustment("an adjustment names a gap if, and only if, it is for missing taps")
+        raise PeerError("an adjustment names a gap if, and only if, it is for missing taps")
     if not one.card and (one.wristband_minor or not is_correction):
-        raise BadManagerAdjustment("this adjustment needs a wristband")
+        raise PeerError("this adjustment needs a wristband")
     if one.reason is Reason.DUPLICATE_CREDIT:
         if one.sales_minor or one.serial is not None or not one.top_ups_minor <= one.wristband_minor <= 0:
-            raise BadManagerAdjustment("a duplicate credit lowers the top-ups, and the wristband by at most as much")
+            raise PeerError("a duplicate credit lowers the top-ups, and the wristband by at most as much")
     elif (one.sales_minor or one.top_ups_minor) and not (is_correction or fills_gap):
-        raise BadManagerAdjustment("only corrections and missing taps change sales or top-ups")
+        raise PeerError("only corrections and missing taps change sales or top-ups")
     if one.trader_minor and not (is_correction and one.trader):
-        raise BadManagerAdjustment("only a correction that names a trader changes what the trader is due")
+        raise PeerError("only a correction that names a trader changes what the trader is due")
 
 
 def _show(adjustment: ManagerAdjustment) -> dict[str, DisplayValue]:
