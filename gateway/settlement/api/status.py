@@ -16,7 +16,7 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.report import ledger_counts
 from gateway.settlement.storage.store import ActiveLedger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.payments.running.quota_alerts import quota_alerts
+from mesh.payments.running.alerts import quota_alerts
 from mesh.payments.service.status import status_without_mesh
 from mesh.payments.service.status_socket import StatusSocketError
 from mesh.payments.service.status_socket import serve_status as serve_status_socket

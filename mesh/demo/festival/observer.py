@@ -16,7 +16,7 @@ from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, ZONES
 from mesh.errors import TapmeshError
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
-from mesh.payments.running.own_revocation import REVOKED_CODE
+from mesh.payments.running.alerts import REVOKED_CODE
 from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.payments.views.monitoring.money_at_risk import sum_money_at_risk
 from mesh.shell.identity.keys import load_identity

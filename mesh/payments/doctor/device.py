@@ -31,7 +31,7 @@ from mesh.payments.doctor.checks import (
     is_ready,
     program_status,
 )
-from mesh.payments.running.own_revocation import REVOKED_CODE, revocation_alerts
+from mesh.payments.running.alerts import REVOKED_CODE, revocation_alerts
 from mesh.payments.running.sealed_keys import MISSING_KEY_ALERT
 from mesh.payments.running.timekeeper import SET_BY_HAND
 from mesh.payments.service.notice_text import roles, roles_text

@@ -28,11 +28,9 @@ from mesh.payments.device.neighbours import Neighbours
 from mesh.payments.device.proofs import SignedTap, find_signed_tap
 from mesh.payments.entries.fields import BODY, KIND, TIME_MS
 from mesh.payments.running import notices
-from mesh.payments.running.faults import Faults
+from mesh.payments.running.alerts import Faults, quota_alerts, revocation_alerts
 from mesh.payments.running.history import OwnHistory, note_missing_store
-from mesh.payments.running.own_revocation import revocation_alerts
 from mesh.payments.running.prover import Prover
-from mesh.payments.running.quota_alerts import quota_alerts
 from mesh.payments.running.sealed_keys import load_link_seed, load_wristband_mac_key
 from mesh.payments.running.timekeeper import Timekeeper
 from mesh.payments.storage.stored_proofs import load_proofs

@@ -8,8 +8,8 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.formats.ticket_code import ticket_number
 from mesh.payments.running import notices
+from mesh.payments.running.alerts import revocation_alerts
 from mesh.payments.running.device import Device
-from mesh.payments.running.own_revocation import revocation_alerts
 from mesh.payments.views.tickets.duplicates import find_duplicates
 from mesh.payments.views.wristbands.evidence import SignedTap, verify_proof
 from mesh.payments.views.wristbands.number import wristband_number

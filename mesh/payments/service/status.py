@@ -21,9 +21,8 @@ from mesh.core.kinds import SELLING, Lane, Role
 from mesh.limits import STATUS_MISSING_LOGS_MAX, STATUS_UNFINISHED_MAX
 from mesh.payments.device.closing import ReaderNight, reader_night
 from mesh.payments.formats.currency import Currency
+from mesh.payments.running.alerts import quota_alerts, revocation_alerts
 from mesh.payments.running.device import Device
-from mesh.payments.running.own_revocation import revocation_alerts
-from mesh.payments.running.quota_alerts import quota_alerts
 from mesh.payments.service.catch_up import backlog_alert, backlog_fields
 from mesh.payments.service.notice_text import author_name, roles
 from mesh.payments.storage.stored_state import StoredState, fold_stores

@@ -12,7 +12,7 @@ from mesh.demo.festival.observer import Observation, Payment
 from mesh.demo.festival.programs import Power
 from mesh.demo.festival.site import BARS, BEACH_BAR, GATEWAY, MAIN_BAR, REGISTERS, TILL
 from mesh.demo.festival.tray import Clone, NotPossible
-from mesh.payments.running.own_revocation import REVOKED_CODE
+from mesh.payments.running.alerts import REVOKED_CODE
 
 CARD = bytes(8)
 
