@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from mesh.errors import LocalError
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.siret import SIREN_DIGITS, BadBusinessNumber, parse_siret, parse_vat_number
 from mesh.payments.views.config.automerge_document import NO_FISCAL
+from mesh.payments.views.config.bars import TraderDetails
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import SELLER_OPTIONS
 from mesh.payments.views.config.settings import SETTINGS
 from mesh.remedies import Caution
+
+ONE_COMPANY: Final = "fiscal mode reports every sale under the organiser's company"
 
 
 def seller_changes(typed: Mapping[str, str | None], currency: Currency, config: VenueConfig | None) -> dict[str, Any]:
@@ -27,6 +30,28 @@ def seller_changes(typed: Mapping[str, str | None], currency: Currency, config: 
             "must be the last nine of the other. Nothing was changed"
         )
     return {field: value for field, value in new.items() if value != current[field]}
+
+
+def changed_details(
+    old: TraderDetails, address: str | None, vat_number: str | None, config: VenueConfig
+) -> TraderDetails:
+    """Apply what was typed for a trader, or raise `LocalError`. None keeps a detail, and "-" removes it."""
+
+    def parse(field: str, text: str | None, kept: str) -> str:
+        return (
+            kept
+            if text is None
+            else ""
+            if text == "-"
+            else _normalise(field, SETTINGS[field].parse(config.currency, text))
+        )
+
+    new = TraderDetails(
+        old.name, parse("seller_address", address, old.address), parse("vat_number", vat_number, old.vat_number)
+    )
+    if vat_number and new.vat_number and new.vat_number == config.vat_number:
+        raise LocalError(f"{new.vat_number} is the organiser's VAT number: give the trader's own. Nothing was changed")
+    return new
 
 
 def require_fiscal_vat_number(config: VenueConfig, fiscal: str | None, seller: Mapping[str, str]) -> None:

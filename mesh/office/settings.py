@@ -13,7 +13,9 @@ from mesh.core.device_name import plain_name
 from mesh.core.text import format_list
 from mesh.errors import LocalError
 from mesh.office.location import remember_venue
-from mesh.office.seller import require_fiscal_vat_number, seller_changes
+from mesh.office.seller import ONE_COMPANY, require_fiscal_vat_number, seller_changes
+from mesh.office.state import load_office
+from mesh.office.traders.book import TraderBook
 from mesh.office.venue import (
     allow_small_chips,
     create_venue,
@@ -25,7 +27,7 @@ from mesh.office.venue import (
 from mesh.payments.entries.rules import RULES_REISSUE_CODE
 from mesh.payments.formats.cash_rounding import default_increment
 from mesh.payments.formats.currencies import known_currency
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
+from mesh.payments.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.override_pin import new_override_pin
 from mesh.payments.views.config.seller import SELLER_OPTIONS
@@ -85,6 +87,9 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
     # Adding a zone must work without a valid configuration: two offices may have removed all zones between them.
     if typed := {key: text for key, text in change.typed.items() if text is not None}:
         fields = _changed_fields(typed, await edit_document(venue, ConfigEdit()))
+    is_fiscal = fields.get(FISCAL.key, NO_FISCAL) != NO_FISCAL
+    if is_fiscal and (traders := TraderBook.of((await load_office(venue)).views).holders()):
+        raise LocalError(f"{ONE_COMPANY}, but traders have bars: {', '.join(traders)}. Nothing was changed")
     if change.allow_ntag:
         await allow_small_chips(venue)
     if change.newest_rules:

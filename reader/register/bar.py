@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from mesh.limits import NIGHTS_MAX
+from mesh.office.traders.book import TraderBook
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.running.device import Device
 
@@ -14,3 +16,9 @@ def own_names(device: Device) -> tuple[str, ...]:
 def own_methods(device: Device) -> frozenset[PaymentMethod]:
     """Return the payment methods that this register may take now."""
     return device.venue.bars().methods(device.certificate, device.bar)
+
+
+def trader_at(device: Device, night: int, bar: str) -> str:
+    """Return the trader whose statement has this register's sales of a night and bar; empty for the organiser."""
+    last_night = device.views.closes.last_night() or NIGHTS_MAX
+    return TraderBook.of(device.views).holder(device.certificate.serial, night or 1, last_night, bar) or ""

@@ -25,6 +25,7 @@ from mesh.payments.entries.till import NOT_COUNTED, TillAction, TillBody, decode
 from mesh.payments.running.device import Device
 from mesh.payments.views.register.day import BusinessDay, business_days, days_of_shifts
 from mesh.payments.views.register.replay import replay_days
+from mesh.payments.views.register.workplaces import stated_journal
 from mesh.payments.views.sales.journal import Journal, fields_of, post_shifts
 from mesh.payments.views.sales.log_order import RegisterLog
 from mesh.shell.storage.own_logs import LogWriter
@@ -119,13 +120,17 @@ class Drawer:
         """Return the totals since the last close (the X report)."""
         history = self._device.history
         total = _replay_open_day if history.recovered.money_entries else _current_day
-        day = await scan_own_entries(self._device, total, after_gaps=False)
+        day = await scan_own_entries(self._device, partial(total, self._journal()), after_gaps=False)
         day.z = max(day.z, history.mark.z + 1)
         return day
 
     async def closed_day(self, z: int | None) -> BusinessDay | None:
         """Return the totals of Z report number `z`, or of the latest for None; None if there is no such report."""
-        return await scan_own_entries(self._device, partial(_find_closed_day, z, self._device.history.money_logs()))
+        find = partial(_find_closed_day, z, self._device.history.money_logs(), self._journal())
+        return await scan_own_entries(self._device, find)
+
+    def _journal(self) -> Journal:
+        return stated_journal(self._device.history.money_logs(), self._device.venue.bars())
 
     async def close(self, counted_minor: int | None, cashier: int) -> BusinessDay:
         """Close the day and return its totals (the Z report). Only a day without any cash needs no count."""
@@ -205,7 +210,7 @@ def _store_state(state: RegisterState, store: BatchStore) -> None:
     store.put_intent(REGISTER_KEY, state.encode())
 
 
-def _current_day(entries: Iterator[Entry]) -> BusinessDay:
+def _current_day(journal: Journal, entries: Iterator[Entry]) -> BusinessDay:
     """Total the money entries, given newest first, back to the last close and its supplement."""
     since = []
     for entry in entries:
@@ -213,7 +218,7 @@ def _current_day(entries: Iterator[Entry]) -> BusinessDay:
         if entry.kind == Kind.TILL and decode_till(entry.body).closing is not None:
             since += filter(None, [take_supplement(entry, entries)])
             break
-    *_closed, (day, _closing) = business_days(reversed(since))
+    *_closed, (day, _closing) = business_days(reversed(since), journal)
     return day
 
 
@@ -222,16 +227,18 @@ def _is_open(entries: Iterator[Entry]) -> bool:
     return next((what for what in actions if what in {TillAction.FLOAT, TillAction.CLOSE}), None) is TillAction.FLOAT
 
 
-def _replay_open_day(entries: Iterator[Entry]) -> BusinessDay:
+def _replay_open_day(journal: Journal, entries: Iterator[Entry]) -> BusinessDay:
     """Replay the whole journal: the last count may have been signed without entries that were lost at the time."""
-    shifts = post_shifts(map(fields_of, reversed(list(entries))), Journal(deduplicate=True))
+    shifts = post_shifts(map(fields_of, reversed(list(entries))), journal)
     *_closed, (day, _signed, _records) = days_of_shifts(shifts)
     return day
 
 
-def _find_closed_day(z: int | None, logs: Sequence[RegisterLog], entries: Iterator[Entry]) -> BusinessDay | None:
+def _find_closed_day(
+    z: int | None, logs: Sequence[RegisterLog], journal: Journal, entries: Iterator[Entry]
+) -> BusinessDay | None:
     """Replay the whole journal, as `tapmesh report` does: a day may reverse a tap of an earlier one."""
-    days = replay_days(logs, map(fields_of, reversed(list(entries))), Journal(deduplicate=True))
+    days = replay_days(logs, map(fields_of, reversed(list(entries))), journal)
     closed = {day.z: day for day, signed, _records in days if signed is not None}
     return closed.get(max(closed, default=0) if z is None else z)
 

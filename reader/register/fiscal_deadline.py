@@ -26,12 +26,14 @@ from mesh.errors import TapmeshError
 from mesh.limits import FISCAL_STOP_S, FISCAL_URGE_S, FISCAL_WARN_S, UNSENT_BYTES_MAX
 from mesh.messages import _, sentences
 from mesh.payments.entries.health import Fault, FaultCode
+from mesh.payments.entries.rules import RULES_BARS
 from mesh.payments.formats.fiscal_mark import FiscalMark, FiscalState
 from mesh.payments.running.device import Device
 from mesh.shell.system.files import read_file, replace_file
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
 from reader.display.panel_parts import Light, Panel
+from reader.register.bar import trader_at
 from reader.register.reply import RegisterReply
 from reader.register.unsent_age import ClockReading, UnsentSales, decode_unsent_sales
 
@@ -68,6 +70,15 @@ class FiscalDeadline:
     def obstacle(self) -> str | None:
         """Return the message for staff if new sales are blocked, otherwise None."""
         unsent, ack = self._refresh()
+        device = self._device
+        # Each office refuses this, but two may not have heard of each other's change.
+        if (
+            unsent is not None
+            and device.views.money_rules() >= RULES_BARS
+            and device.night
+            and trader_at(device, device.night.number, device.bar or "")
+        ):
+            return _("Call the office: a trader cannot sell here, because sales are reported as the organiser's.")
         if unsent is None or self._urgency(unsent, ack) < Urgency.STOP:
             return None
         text = _(

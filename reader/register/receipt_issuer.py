@@ -7,21 +7,22 @@ with an unknown outcome does. Showing a receipt on screen records nothing.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 
 import trio
 
 from mesh.core.kinds import Kind, Lane
-from mesh.core.log_flags import LogFlag, has_flag
+from mesh.core.log_flags import LogFlag, has_flag, stated_night
 from mesh.messages import _
 from mesh.payments.entries.receipt_print import COPY_MAX, PrintBody
 from mesh.payments.entries.sale import OrderLine, SaleBody
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.automerge_document import FiscalCountry
-from mesh.payments.views.config.seller import seller_lines
+from mesh.payments.views.config.seller import seller_lines, trader_lines
 from reader.orders.local_time import format_local_time
+from reader.register.bar import trader_at
 from reader.register.drawer import RegisterError
 from reader.register.escpos import encode_receipt
 from reader.register.own_sales import RecordedSale, find_receipt_number, find_sales, scan_own_entries
@@ -29,14 +30,17 @@ from reader.register.print_queue import PrintQueue, ReceiptJob
 from reader.register.receipt import CustomerReceipt, ReceiptHeading, Translate, build_receipt
 
 
-def letterhead(device: Device, translate: Translate) -> tuple[str, ...]:
-    """Return the first lines of a receipt or printed report: the venue, which may be empty, then the seller."""
-    config = device.venue.document()
+def letterhead(device: Device, translate: Translate, places: Iterable[tuple[int, str]] = ()) -> tuple[str, ...]:
+    """Return the venue, which may be empty, then the sellers of these nights and bars, or else the organiser."""
+    config, lines = device.venue.document(), list[str]()
+    for trader in sorted({trader_at(device, *place) for place in places}) or [""]:
+        if config is not None:
+            lines += trader_lines(config.bars.details(trader)) if trader else seller_lines(config)
     # A stall's venue, register and seller may have the same name, which is printed once.
-    venue = "" if config is None or config.name in {device.certificate.name, config.seller_name} else config.name
+    venue = "" if config is None or config.name in {device.certificate.name, *lines} else config.name
     if device.identity.root.is_test:
         venue = translate(_("TEST EVENT")) + f" {venue}"  # It must not pass for proof of purchase.
-    return venue, *map(translate, () if config is None else seller_lines(config))
+    return venue, *map(translate, lines)
 
 
 class ReceiptIssuer:
@@ -111,7 +115,9 @@ class ReceiptIssuer:
 
     def _heading(self, recorded: RecordedSale, translate: Translate) -> ReceiptHeading:
         config, certificate = self._device.venue.document(), self._device.certificate
-        venue, *seller_details = letterhead(self._device, translate)
+        genesis = self._device.node.frontier.logs[recorded.entry.log_id].genesis
+        place = stated_night(genesis) or 1, self._device.venue.bars().stated(genesis)
+        venue, *seller_details = letterhead(self._device, translate, [place])
         return ReceiptHeading(
             venue,
             certificate.name,

@@ -88,7 +88,7 @@ class RegisterReports:
             heading,
             self._currency(),
             self.translate,
-            letterhead=letterhead(self._device, self.translate),
+            letterhead=letterhead(self._device, self.translate, day.places),
             printed_ms=self._device.surroundings.unix_ms(),
         )
         return ReportJob(encode_report(rows), screen, partial(_failure_reply, day, sheet))

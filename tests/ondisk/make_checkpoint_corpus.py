@@ -250,7 +250,7 @@ def first_nights():
 
 
 def traders():
-    """Return a manager's records about a trader, which no view keeps."""
+    """Return a manager's records about a trader."""
     office, day = checkpoints.office_log([]), date(2031, 7, 5)
     bars = frozenset({BARS[0].certificate.serial})
     office.append(Kind.TRADER, Assignment(1, "Marie", Commission(1000), range(1, 3), bars).encode())

@@ -4,7 +4,10 @@ import json
 from contextlib import ExitStack
 
 import pytest
+import trio
 
+from mesh.office.venue import edit_document
+from mesh.payments.views.config.automerge_document import ConfigEdit, FiscalCountry
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE, STOCK, TAPMESH, VENUE
@@ -136,3 +139,31 @@ def test_enrolment_asks_on_a_terminal_what_the_device_is(tmp_path):
     office = create_office(tmp_path / "event")
     status, output = on_terminal(f"venue enrol Gate --venue {office} --device {tmp_path / 'gate'}", "desk\n")
     assert status == 0 and "What is Gate?" in output and "till" in output and "reader" not in output
+
+
+def test_receipts_and_z_reports_follow_a_move_and_a_change_of_hands(festival):
+    def sellers(number):
+        receipt = json.dumps(register.request(f"receipt {number}", "receipt"))
+        return [text for text in ("Club", "DE136695976", "Marie", "1 Quay", "ATU13585627", "Ben") if text in receipt]
+
+    festival.run("venue", "edit", "--seller-name=Club", "--vat-number=DE136695976")
+    festival.run("traders", "assign", "Marie", "--address=1 Quay", "--vat-number=atu 13585627")
+    festival.run("traders", "assign", "Ben", "Truck", "--from-night=2")
+    register = festival.add("One", "--kind=bar", "--bar=Main")
+    sell(register, "cola")
+    festival.run("venue", "bars", "set", "Truck", "One")
+    register.program.until("bar")
+    sell(register, "taco")
+    register.request("close", "closed")
+    register.request("open", "opened")
+    register.request("back 2", "amber")
+    register.request("card", "amber")
+    register.request("charged", "paid")
+    assert list(map(sellers, (1, 2, 3))) == [["Club", "DE136695976"], ["Marie", "1 Quay", "ATU13585627"], ["Ben"]]
+    assert "Night 1, Main\nNight 1, Truck\n" in run_ok(TAPMESH, "report", register.directory)
+
+
+def test_a_fiscal_register_takes_no_order_for_a_trader(festival):
+    trio.run(edit_document, festival.office, ConfigEdit(fiscal=FiscalCountry.FR.value))  # As another office might.
+    register = festival.add("One", "--kind=bar", "--bar=Truck")
+    assert "a trader cannot sell here" in register.request("order taco")["reason"]

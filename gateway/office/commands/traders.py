@@ -108,6 +108,8 @@ def traders() -> None:
 @click.option("--commission", "rate", type=_Percent(), help="The organiser's share of sales, for the whole event.")
 @click.option("--commission-vat", "vat_rate", type=_Percent(), help="VAT that is added to the commission.")
 @click.option("--on-net/--on-gross", default=None, help="Charge commission on sales without VAT [default: with VAT].")
+@click.option("--address", help="The trader's postal address, printed on its receipts; '-' removes it.")
+@click.option("--vat-number", help="The trader's VAT number, printed on its receipts; '-' removes it.")
 @_night_options
 @_office_options
 def assign(
@@ -120,14 +122,15 @@ def assign(
     night: int | None,
     **options: Any,
 ) -> None:
-    """Assign bars to a trader, or change its commission.
+    """Assign bars to a trader, or change its commission or the details on its receipts.
 
     TRADER is a business name. Every device stores it for good, so do not use a private person's name. BAR is the name
     or fingerprint of a reader or till. A name includes replaced devices, and a replacement inherits its traders.
     """
     nights = _select_nights(from_night, night)
     work = partial(actions.assign, name=name, bars=bars, nights=nights, rate=rate, vat_rate=vat_rate, is_on_net=on_net)
-    _at_office(work, **options)
+    details = options.pop("address"), options.pop("vat_number")
+    _at_office(partial(work, address_and_vat_number=details), **options)
 
 
 @traders.command()

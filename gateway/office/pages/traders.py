@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -76,11 +77,11 @@ def assign(form: Submission) -> Done:
         return Done(*_at_office(form, lambda office: actions.unassign(office, bars, nights)))
     rate, vat_rate = (drafts.parse_rate(form.text(name)) if form.text(name) else None for name in ("rate", "vat_rate"))
     name, is_on_net = form.text("trader"), {"net": True, "gross": False}.get(form.text("base"))
-    lines = _at_office(
-        form,
-        lambda office: actions.assign(office, name, bars, nights, rate=rate, vat_rate=vat_rate, is_on_net=is_on_net),
+    work = partial(
+        actions.assign, name=name, bars=bars, nights=nights, rate=rate, vat_rate=vat_rate, is_on_net=is_on_net
     )
-    return Done(*lines)
+    details = form.text("address") or None, form.text("vat_number") or None
+    return Done(*_at_office(form, partial(work, address_and_vat_number=details)))
 
 
 @routes.action("/traders/pay", "Recording the payment")

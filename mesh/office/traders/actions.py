@@ -10,11 +10,15 @@ from typing import Any, Final
 
 import trio
 
+from mesh.office.seller import ONE_COMPANY, changed_details, vat_number_warning
 from mesh.office.traders import drafts, text
 from mesh.office.traders.book import Trader, payment_id
 from mesh.office.traders.office import Issue, Presentation, TraderOffice, today
+from mesh.office.venue import append_edit
 from mesh.payments.entries.trader import Assignment
-from mesh.payments.views.config.bars import bar_serial
+from mesh.payments.views.config.automerge_document import ConfigEdit
+from mesh.payments.views.config.bars import Bars, bar_serial
+from mesh.payments.views.config.seller import trader_lines
 from mesh.payments.views.night.scope import NightChoice
 from mesh.remedies import AssignBars, advise, option
 
@@ -30,8 +34,11 @@ async def assign(
     rate: int | None,
     vat_rate: int | None,
     is_on_net: bool | None,
+    address_and_vat_number: tuple[str | None, str | None] = (None, None),
 ) -> list[str]:
-    """Assign bars to a trader, and describe the result. The terms of the commission that are None stay as they are."""
+    """Assign bars to a trader, and describe the result. The terms and details that are None stay as they are."""
+    if bars and office.config.fiscal is not None:
+        raise drafts.Refused(f"{ONE_COMPANY}, so a trader needs an event of its own. Nothing was changed")
     stated: dict[str, Any] = {"rate": rate, "vat_rate": vat_rate, "is_on_net": is_on_net}
     trader = drafts.name_trader(office.book, name) if bars else office.book.find(name)
     commission = replace(trader.commission, **{key: value for key, value in stated.items() if value is not None})
@@ -43,18 +50,25 @@ async def assign(
         )
     registers = drafts.find_outlets(office.sales.views, office.book.bars, office.registers, bars)
     assignment = drafts.draft_assignment(office.book, replace(trader, commission=commission), registers, nights)
+    before = office.book.bars.details(trader.name)
+    details = changed_details(before, *address_and_vat_number, office.config)
+    if details != before:
+        await append_edit(office.manager, ConfigEdit(bars=Bars(traders=(details,))))
+        office.has_signed = True
     await office.sign(filter(None, [assignment]))
     lines = [f"Added the trader {trader.name}."] if office.book.get(name) is None else []
     if labels := ", ".join(one.name for one in registers):
         lines.append(f"Assigned to {trader.name}, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}.")
     lines.append(f"Commission for {trader.name}, whole event: {text.commission_text(commission)}.")
+    lines.append(f"Once its registers have synced, their receipts say: {', '.join(trader_lines(details))}.")
+    lines += filter(None, [vat_number_warning(details.vat_number)])
     if assignment is not None and _has_predecessor(office, trader, assignment):
         lines.append(
             "Note: Z reports and the evidence file show a register's grand total, which includes its earlier nights. "
             "To keep that private, give this trader a device that is enrolled under a new name."
         )
     lines += _describe_own_sales(office, registers)
-    if assignment is None:
+    if assignment is None and details == before:
         lines.append("This was already recorded. Nothing was changed.")
     return lines
 

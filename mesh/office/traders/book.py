@@ -29,6 +29,7 @@ from mesh.payments.entries.trader import (
     Payment,
 )
 from mesh.payments.views.config.bars import NO_BARS, Bars, bar_serial
+from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.remedies import AssignBars, advise
 
@@ -84,6 +85,17 @@ class TraderBook:
         records = (counted[entry_id] for entry_id in counted.keys() - ignored.keys())
         devices = (device for source in sources for device in source.views.devices.all())
         return cls(records, ignored.values(), sources[0].views.venue.bars(), devices)
+
+    @classmethod
+    def of(cls, views: DeviceViews) -> TraderBook:
+        """Return a book with only the assignments, without reading any log."""
+        records = views.assignments.trusted() if views.money_rules() >= RULES_TRADERS else []
+        return cls(records, (), views.venue.bars(), views.devices.all() if records else ())
+
+    def holders(self) -> list[str]:
+        """Return the names of the traders that have a bar in any night."""
+        periods = (self.periods(serial, one.nights) for one in self._assignments for serial in one.serials)
+        return sorted({name for period in periods for _, name in period if name})
 
     def traders(self) -> list[Trader]:
         """Return all traders by name."""

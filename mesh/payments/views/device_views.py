@@ -25,10 +25,12 @@ from mesh.payments.entries.rules import RULES_INITIAL, RULES_WRITERS
 from mesh.payments.entries.staff import decode_staff
 from mesh.payments.entries.tap_body import TapValues
 from mesh.payments.entries.tap_validation import TapValidation
+from mesh.payments.entries.trader import Assignment, decode_assignment
 from mesh.payments.formats.chip_keys import ChipKeys, may_hold_chip_keys
 from mesh.payments.views.config.document import VenueConfig, VenueConfigView
 from mesh.payments.views.giveaways.view import GiveawaysView
 from mesh.payments.views.lists.catalogue import CatalogueView
+from mesh.payments.views.lists.published import ManagerRecords
 from mesh.payments.views.lists.staff import StaffView
 from mesh.payments.views.lists.stock import StockView
 from mesh.payments.views.membership.bundle_keys import BundleKeysView
@@ -104,6 +106,7 @@ class DeviceViews:
         self.catalogue = CatalogueView(decode_catalogue, self.trust)
         self.staff = StaffView(decode_staff, self.trust)
         self.stock = StockView(self.trust)
+        self.assignments = ManagerRecords(decode_assignment, Assignment.encode, self.trust)
         self.vouchers = VouchersView(self.trust, tables)
         self.tickets = TicketsView(self.cards, tables)
         self.card_refunds = CardRefundsView(self.trust, tables)
@@ -263,6 +266,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
         entry.log_id, entry.seq, entry.author.roles, entry.body
     ),
     Kind.STOCK: lambda views, entry: views.stock.fold(*entry.with_roles),
+    Kind.TRADER: lambda views, entry: views.assignments.fold(*entry.with_roles),
     Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
     Kind.CARD_KEY: lambda views, entry: views.card_keys.fold(*entry.with_roles),
     Kind.CHIP_KEY: lambda views, entry: views.chip_keys.fold(*entry.with_roles),

@@ -4,6 +4,7 @@
 
     bar       = [name, [method, ...], is_removed]
     placement = [revision, register, bar]
+    trader    = [name, address, vat_number]
 
 Each is one field of the venue configuration. Registers are placed by name, so a replacement is where its predecessor
 was. A placement is only an instruction: money counts at the bar that the register's own log states.
@@ -25,15 +26,17 @@ from mesh.core.device_name import check_device_name, folded_name, same_device_na
 from mesh.core.kinds import Role
 from mesh.core.log_flags import BAR_TAG_BYTES, stated_bar_tag
 from mesh.errors import PeerError
-from mesh.limits import ENTRY_BODY_BYTES_MAX
+from mesh.limits import ENTRY_BODY_BYTES_MAX, SELLER_TEXT_CHARS_MAX
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.views.config.setting_types import text
 
 OPTIONAL_METHODS: Final = (PaymentMethod.CASH, PaymentMethod.CARD, PaymentMethod.VOUCHER)
 """The methods that a bar may refuse. Every bar takes wristbands."""
 ALL_METHODS: Final = frozenset(PaymentMethod)
-KEY_PREFIXES: Final = ("bar:", "device_bar:")
+KEY_PREFIXES: Final = ("bar:", "device_bar:", "trader:")
 _SERIAL_BYTES: Final = 16
+_is_detail: Final = text(SELLER_TEXT_CHARS_MAX).is_valid
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,12 +56,21 @@ class Placement(NamedTuple):
     """The register's own name if it leaves all bars."""
 
 
+class TraderDetails(NamedTuple):
+    """What a trader's receipts say about it."""
+
+    name: str
+    address: str = ""
+    vat_number: str = ""
+
+
 @dataclass(frozen=True)
 class Bars:
     """An event's bars, or in an edit, the bars and registers that change."""
 
     records: tuple[Bar, ...] = ()
     placements: tuple[Placement, ...] = ()
+    traders: tuple[TraderDetails, ...] = ()
 
     @cached_property
     def _bars(self) -> Mapping[str, Bar]:
@@ -79,6 +91,9 @@ class Bars:
 
     def get(self, name: str) -> Bar | None:
         return self._bars.get(folded_name(name))
+
+    def details(self, trader: str) -> TraderDetails:
+        return next((one for one in self.traders if same_device_name(one.name, trader)), TraderDetails(trader))
 
     def history(self, register: str) -> tuple[str, ...]:
         """Return the bars at which a register was ever placed. The last is the current one."""
@@ -120,12 +135,14 @@ class Bars:
 
     def encode(self) -> Iterator[tuple[str, bytes]]:
         """Yield the keys and values of the configuration's fields."""
-        bar_prefix, register_prefix = KEY_PREFIXES
+        bar_prefix, register_prefix, trader_prefix = KEY_PREFIXES
         for bar in self.records:
             methods: list[Value] = [int(method) for method in sorted(bar.methods)]
             yield bar_prefix + folded_name(bar.name), encode([bar.name, methods, bar.is_removed])
         for one in self.placements:
             yield f"{register_prefix}{bar_tag(one.bar).hex()}:{folded_name(one.register)}", encode(list(one))
+        for trader in self.traders:
+            yield trader_prefix + folded_name(trader.name), encode(list(trader))
 
 
 NO_BARS: Final = Bars()
@@ -144,7 +161,7 @@ def bar_tag(name: str) -> bytes:
 
 def decode_bars(values: Iterable[object]) -> Bars:
     """Ignore invalid fields, because the configuration must be valid wherever older releases accept it."""
-    records, placements = [], []
+    records, placements, traders = [], [], []
     for value in values:
         with suppress(PeerError):
             match decode_array(value, bytes_max=ENTRY_BODY_BYTES_MAX) if isinstance(value, bytes) else None:
@@ -152,7 +169,9 @@ def decode_bars(values: Iterable[object]) -> Bars:
                     records.append(Bar(name, frozenset(one for one in OPTIONAL_METHODS if one in methods), is_removed))
                 case [revision, name, bar] if is_int_in(revision, 1, UINT32_MAX) and _is_name(name) and _is_name(bar):
                     placements.append(Placement(revision, name, bar))
-    return Bars(tuple(records), tuple(placements))
+                case [name, str(address), str(number)] if _is_name(name) and all(map(_is_detail, (address, number))):
+                    traders.append(TraderDetails(name, address, number))
+    return Bars(tuple(records), tuple(placements), tuple(traders))
 
 
 def _is_name(value: Value) -> TypeGuard[str]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from mesh.messages import _
+from mesh.payments.views.config.bars import TraderDetails
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.settings import settings_in
 from mesh.remedies import advise, option
@@ -21,6 +22,12 @@ def seller_lines(config: VenueConfig) -> Iterator[str]:
         yield _("SIRET {number}").format(number=config.siret)
     if config.vat_number:
         yield _("VAT number {number}").format(number=config.vat_number)
+
+
+def trader_lines(trader: TraderDetails) -> Iterator[str]:
+    yield from filter(None, (trader.name, trader.address))
+    if trader.vat_number:
+        yield _("VAT number {number}").format(number=trader.vat_number)
 
 
 def missing_seller_warning(config: VenueConfig | None) -> str | None:

@@ -50,7 +50,7 @@ class ManagerRecords(Generic[_Key, _Record]):
             return
         self._records.setdefault(self._key(record), (record, set()))[1].add((log_id, seq, entry_id))
 
-    def _trusted(self) -> list[_Record]:
+    def trusted(self) -> list[_Record]:
         return [
             record
             for record, entries in self._records.values()
@@ -66,7 +66,7 @@ class PublishedView(ManagerRecords[bytes, ListT]):
 
     def rivals(self) -> list[ListT]:
         """Return the versions that are neither replaced nor revoked, the effective one first. Usually there is one."""
-        lists = self._trusted()
+        lists = self.trusted()
         replaced = {digest for version in lists for digest in version.replaces}
         return sorted(
             (version for version in lists if version.digest not in replaced), key=lambda version: version.digest
@@ -78,7 +78,7 @@ class PublishedView(ManagerRecords[bytes, ListT]):
 
     def known(self) -> list[ListT]:
         """Return every version ever published, newest first: :meth:`rivals` lead, and revoked versions come last."""
-        trusted = {version.digest: version for version in self._trusted()}
+        trusted = {version.digest: version for version in self.trusted()}
         revoked = {digest: version for digest, (version, _) in self._records.items() if digest not in trusted}
         return [*_newest_first(trusted), *_newest_first(revoked)]
 

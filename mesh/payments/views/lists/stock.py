@@ -34,7 +34,7 @@ class StockView(ManagerRecords[Hashable, Delivery]):
 
     def deliveries(self) -> list[Delivery]:
         """Return the distinct deliveries that are not cut off by a revocation."""
-        return self._trusted()
+        return self.trusted()
 
     def delivered(self) -> dict[StockKey, int]:
         """Return the net quantities delivered, sorted by bar and product. Negative totals become 0."""

@@ -147,6 +147,8 @@ class BusinessDay:
     card_top_ups_minor: int = 0
     adjustments: defaultdict[AdjustmentGroup, SalesTotal] = field(default_factory=lambda: defaultdict(SalesTotal))
     """Their numbers and positive amounts. All amounts of top-ups are net of these voids."""
+    places: set[tuple[int, str]] = field(default_factory=set, compare=False)
+    """The nights and bars of its records."""
     card_refunds_due_minor: int = 0
     """The voids of top-ups by card, less the refunds that followed. Negative if those were for an earlier day."""
     signed_after_restore: bool = False
@@ -246,12 +248,14 @@ def days_of_shifts(
             day = day_after(replace(totals, z=last_z), day.drawer.counted_minor or 0)
 
 
-def business_days(entries: Iterable[Entry]) -> Iterator[tuple[BusinessDay, ClosingTotals | None]]:
+def business_days(
+    entries: Iterable[Entry], journal: Journal | None = None
+) -> Iterator[tuple[BusinessDay, ClosingTotals | None]]:
     """Yield each day with its signed totals, from a register's money entries. The last day is open (None).
 
     The entries may start anywhere. Each day after the first count among them is complete.
     """
-    for day, closing, _ in days_of_shifts(post_shifts(map(_validated_fields, entries))):
+    for day, closing, _ in days_of_shifts(post_shifts(map(_validated_fields, entries), journal)):
         yield day, closing
 
 
@@ -281,6 +285,7 @@ def _validated_fields(entry: Entry) -> Fields:
 def add_records(day: BusinessDay, records: Sequence[JournalRecord]) -> ClosingTotals | None:
     """Add records of one shift to `day`. Return the signed totals if they end with its count."""
     closing = None
+    day.places |= {(one.night, one.bar) for one in [one for one in records if one.postings] or records}
     for till, group in groupby(records, attrgetter("till")):
         batch = list(group)
         day.opened_ms = day.opened_ms or batch[0].time_ms

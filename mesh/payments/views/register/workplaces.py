@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.log_flags import stated_night
 from mesh.limits import NIGHTS_MAX
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.views.config.bars import Bars
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.sales.log_order import money_logs_by_id
+from mesh.payments.views.sales.journal import Journal
+from mesh.payments.views.sales.log_order import RegisterLog, money_logs_by_id
 
 
 def bars_with_sales(views: DeviceViews, register: DeviceCertificate) -> set[str]:
@@ -39,3 +42,12 @@ def with_bar(views: DeviceViews, register: DeviceCertificate, draft: ManagerAdju
     """Name the bar in an adjustment, so that no later move affects it. One that pays a trader has no room for that."""
     is_named = views.venue.bars().history(register.name) and not draft.trader_minor
     return replace(draft, trader=bar or register.name) if is_named else draft
+
+
+def stated_journal(
+    logs: Sequence[RegisterLog], bars: Bars, night_of: Callable[[bytes, int], int] | None = None
+) -> Journal:
+    """Return a journal for one register's logs. Without `night_of`, records have the night that their log states."""
+    nights = {log.log_id: stated_night(log.genesis) or 0 for log in logs}
+    stated = {log.log_id: bars.stated(log.genesis) for log in logs}
+    return Journal(deduplicate=True, night_of=night_of or (lambda log_id, _: nights.get(log_id, 0)), bars=stated)

@@ -107,6 +107,8 @@ class _Sections:
 
     def period(self) -> Iterator[ReportRow]:
         day, heading = self.day, self.heading
+        for night, bar in sorted(place for place in day.places if place[0]):
+            yield ReportRow(", ".join(filter(None, (self.translate(_("Night {number}").format(number=night)), bar))))
         yield self._text(_("Opened {when}").format(when=_time_and_cashier(day.opened_ms, day.opened_by, heading)))
         if day.is_closed:
             yield self._text(_("Closed {when}").format(when=_time_and_cashier(day.closed_ms, day.closed_by, heading)))

@@ -93,3 +93,26 @@ def test_bars_and_their_prices_need_rules_6(venue):
         assert "would ignore bars" in browser.submit(browser.get(BARS), BARS, name="Main").text
         rows = b"product;price;bars\nCola;3;\nCola;4;Truck\n"
         assert "only one row per product" in browser.submit(browser.get("/lists"), "/lists/prices", list=rows).text
+
+
+def test_a_traders_details_are_kept_until_they_are_removed(browser):
+    def assign(**values):
+        return browser.submit(browser.get("/traders"), "/traders/assign", trader="Marie", **values).text
+
+    browser.submit(browser.get(BARS), BARS, name="Truck")
+    assert "Receipts: Marie, 1 Quay, ATU13585627." in assign(bar="Truck", address="1 Quay", vat_number="ATU13585627")
+    assert "Receipts: Marie, ATU13585627." in assign(address="-")
+
+
+def test_no_trader_sells_under_the_organisers_company(venue):
+    def run(*words, code=0):
+        return tapmesh(*words, "--venue", venue, "--no-mdns", code=code)
+
+    run("venue", "bars", "set", "Truck")
+    run("venue", "edit", "--vat-number=FR11123456782")
+    assert "organiser's VAT number" in run("traders", "assign", "Marie", "Truck", "--vat-number=FR11123456782", code=2)
+    run("traders", "assign", "Marie", "Truck")
+    assert "traders have bars: Marie" in run("venue", "edit", "--fiscal=FR", code=2)
+    run("traders", "unassign", "Truck", "--from-night=1")
+    run("venue", "edit", "--fiscal=FR")
+    assert "an event of its own" in run("traders", "assign", "Marie", "Truck", code=2)
