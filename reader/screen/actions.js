@@ -41,7 +41,7 @@ function paymentActions(app, can, command) {
   const cancel = can("cancel") ? [command(part ? TEXTS.undo : TEXTS.cancel, "cancel")] : [];
   if (light === "red" && can("wristband") && !submenu) {
     const first = offers.length === 1 ? [command(...offers[0], true)] : [];
-    return { buttons: [...first, open(TEXTS.anotherWay, "another", !first.length), ...cancel] };
+    return { buttons: [...first, open(due > 0 ? TEXTS.anotherWay : TEXTS.otherOptions, "another", !first.length), ...cancel] };
   }
 
   // The reader computes the change.

@@ -63,6 +63,9 @@ export function watchKeyboard(app) {
     else if (types && key === "Backspace") type("⌫");
     else if (key === "Escape" && desk.isOpen) desk.leave();
     else if (key === "Escape" && app.isOwn && app.state.choices.includes("cancel")) app.do("cancel");
-    else if (key === "Enter" && event.target === document.body) desk.isOpen ? desk.ok() : app.pay();
+    else if (key === "Enter" && event.target === document.body) {
+      if (desk.isOpen) desk.ok();
+      else if (!app.offersBoth) app.pay(); // Otherwise staff must choose, or a guest who tops up could be charged.
+    }
   });
 }

@@ -17,6 +17,7 @@ export const TEXTS = {
   voucher: _("Voucher"),
   otherCash: _("Other"),
   anotherWay: _("Pay another way"),
+  otherOptions: _("Other options"),
   yes: _("Yes"),
   no: _("No"),
   done: _("Done"),

@@ -3,6 +3,7 @@
 import pytest
 
 from reader.display.panel_parts import Light, Panel
+from reader.screen.page_protocol import RegisterInfo
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.scanner import scan, type_keys
 from tests.support.browser.scripted_page import still_page
@@ -87,8 +88,17 @@ def test_numeric_keypad_types_digits_without_num_lock(browser):
     with still_page(browser) as still:
         for code, key in (("Numpad1", "End"), ("Numpad2", "ArrowDown"), ("NumpadDecimal", "Delete"), ("Numpad5", "5")):
             still.page.call("Input.dispatchKeyEvent", type="keyDown", code=code, key=key)
+        tab_to(still.page, "Sale")
         press(still.page, "Enter")
         assert still.said == ["sale 12.50"]
+
+
+@pytest.mark.full
+def test_enter_does_not_charge_a_guest_who_may_be_topping_up(browser):
+    with still_page(browser) as still:
+        press(still.page, "2", "0", "Enter")
+        Fingers(still.page).touch("Top up")
+        assert still.said == ["topup 20.00"]
 
 
 @pytest.mark.full
@@ -115,7 +125,8 @@ def test_foreign_barcode_neither_reaches_a_keypad_nor_pays(browser, many):
 
 @pytest.mark.full
 def test_person_types_amounts_and_numbers_and_corrects_a_slip(browser):
-    with still_page(browser) as still:
+    bar = RegisterInfo("Bar", 22 * 60 + 47, False, 0, "", False, ("sale",), ("cash", "card"), has_open_drawer=True)
+    with still_page(browser, about=bar) as still:
         page, staff = still.page, Fingers(still.page)
         type_keys(page, [*"12,5", "Enter"])
         assert still.said == ["sale 12.50"]
