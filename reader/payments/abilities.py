@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -13,8 +13,8 @@ from mesh.payments.entries.tap_validation import REQUIRED_ROLE
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
 from mesh.payments.views.config.bars import ALL_METHODS
-from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals
-from reader.orders.intent import Basket
+from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals, tap_totals
+from reader.orders.intent import Basket, Intent
 from reader.orders.operations import BALANCE_SYNC, signed_operation
 from reader.wristbands.order_checks import check_order, next_tap
 from reader.wristbands.terms import VenueTerms
@@ -36,6 +36,7 @@ class Abilities:
     is_antenna_lost: bool = False
     """True while the register's NFC reader is disconnected. `has_antenna` is then false."""
     terms: VenueTerms | None = field(default=None, repr=False)
+    torn_intents: Callable[[], Iterable[Intent]] = field(default=tuple, compare=False, repr=False)
     till_totals: Callable[[], Mapping[int, TillTotals]] = field(default=dict, compare=False, repr=False)
     """Looks up this device's top-up and payout totals by venue period."""
     methods: frozenset[PaymentMethod] = ALL_METHODS
@@ -78,7 +79,11 @@ class Abilities:
         tap, totals = next_tap(basket, self.terms), {} if basket.operation is Operation.SALE else self.till_totals()
         if basket.info is BALANCE_SYNC:  # It credits only the difference.
             tap = replace(tap, amount_minor=max(0, tap.amount_minor - decode_record(basket.about).balance))
-        refusal = check_order(tap, self.terms, self.roles, totals.get(self.terms.limits.period, ZERO_TOTALS))
+        used = totals.get(self.terms.limits.period, ZERO_TOTALS)
+        for torn in self.torn_intents() if tap.is_deposit_return else ():
+            if not basket.is_same_order(torn):
+                used += tap_totals(signed_operation(torn.operation, self.roles), torn.amount_minor)
+        refusal = check_order(tap, self.terms, self.roles, used)
         return "" if refusal is None else refusal.explanation
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -203,7 +203,8 @@ class _ReaderApp:
 
     def _abilities(self) -> Abilities:
         is_antenna_lost = self.tap_loop.antenna_monitor.problem is not None
-        return self._equipment.abilities(self._identity.roles, self._venue, is_antenna_lost=is_antenna_lost)
+        abilities = self._equipment.abilities(self._identity.roles, self._venue, is_antenna_lost=is_antenna_lost)
+        return replace(abilities, torn_intents=lambda: self.tap_loop.machine.torn_intents)
 
     def _on_antenna_changed(self, problem: str | None) -> None:
         if problem is None:

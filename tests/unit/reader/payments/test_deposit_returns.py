@@ -131,6 +131,8 @@ def test_a_torn_return_uses_up_the_cap(world, bar):
     bar.hold(torn, away_after_write=True)
     bar.cancel()
     ring(bar, CUP_BACK)
+    abilities = Abilities(frozenset({Role.READER}), terms=world.terms, torn_intents=lambda: bar.machine.torn_intents)
+    assert "EUR 1.99 left" in abilities.limit_obstacle(bar.machine.phase.basket)
     assert "EUR 1.99 left" in refusal(bar.hold(world.chip())).staff
     bar.cancel()
     assert greens(bar.hold(torn)) and signed(bar) == [(Operation.DEPOSIT_RETURN, 200)]
