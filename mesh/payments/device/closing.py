@@ -69,12 +69,12 @@ def follow_step(views: DeviceViews, device: DeviceCertificate) -> Step | None:
     archived, first = _archived_night(views), views.closes.first_nights().get(device.serial, 1)
     opened = opened_night(views)
     target = max(opened, archived, first, min((views.closes.last_night() or 0) + 1, NIGHTS_MAX))
-    if target == 1 and not archived:
+    if target == 1 and not archived and not views.closes.closes(device.serial):
         return None
     own, close = _last_night(views, device)
     record = DeviceRecord(views, device, ())
     if target <= own:
-        if own == archived and close is not None:
+        if close is not None:
             has_room = sum(one.night == own for one in record.closes) < CONFIRMATIONS_MAX
             return _confirm_step(views, device, own) if has_room else None
         return Step(close=own) if own == archived and not record.has_closed(own) else None

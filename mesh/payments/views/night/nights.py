@@ -47,7 +47,7 @@ def find_nights(views: DeviceViews) -> list[Night]:
     nights = [_night(number, devices, archives.get(number, ()), first) for number in range(1, (last or newest) + 1)]
     if views.money_rules() >= RULES_NIGHTS:
         by_serial = {record.device.serial: record for record in records}
-        nights = [with_reopenings(one, archives[one.number], by_serial) if one.is_ended else one for one in nights]
+        nights = [with_reopenings(one, archives.get(one.number, ()), by_serial) for one in nights]
     if last is not None and (late := tuple(one.part(total) for one in devices if one.spans[total])):
         nights.append(Night(total, late, total in archives, is_corrections=True))
     return nights

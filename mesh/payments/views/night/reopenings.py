@@ -1,4 +1,4 @@
-"""Sales that reopen an archived night, and the closes that they put in doubt (docs/spec/night.md).
+"""Sales that reopen a night after its archive or a long break, and the closes in doubt (docs/spec/night.md).
 
 Such a sale is either a last beer, or the first of an evening that nobody has opened. No entry tells which, and in the
 second case any other bar may be selling unseen. So each of them has to confirm its close, by naming those sales' logs.
@@ -17,11 +17,15 @@ from mesh.payments.views.night.record import DeviceRecord
 
 REOPENINGS_MAX: Final = 256
 """This many log ids fit into any CLOSE entry."""
+_BREAK_MS: Final = 6 * 3_600_000
+"""If two closes of a device are this far apart, the sales between them may be another evening's."""
 
 
 def with_reopenings(night: Night, archives: Sequence[NightEndBody], records: Mapping[int, DeviceRecord]) -> Night:
     """Mark the devices that have to confirm their close. `records` are by serial."""
-    logs = set[bytes]()
+    logs = {
+        log_id for part in night.devices for log_id in _after_break(night.number, part, records[part.device.serial])
+    }
     for rows in ({row.device: row for row in archive.roster} for archive in archives):
         for part in night.devices:
             serial = part.device.serial
@@ -29,9 +33,18 @@ def with_reopenings(night: Night, archives: Sequence[NightEndBody], records: Map
             if reopenings and part.close is None and part.write_off is None:
                 return night  # It waits for that bar first: a confirmation must follow the last sale, not the first.
             logs.update(reopenings)
-    named = sorted(logs)[:REOPENINGS_MAX]
+    if not (named := sorted(logs)[:REOPENINGS_MAX]):
+        return night
     parts = (_require_confirmation(night.number, part, records[part.device.serial], named) for part in night.devices)
     return replace(night, devices=tuple(parts))
+
+
+def _after_break(night: int, part: DeviceNight, record: DeviceRecord) -> list[bytes]:
+    """Return the reopenings of a device that closed again much later. Without an archive, only its clock shows that."""
+    earlier = (one.time_ms for one in record.closes if one.night == night and not one.by_manager)
+    if part.close is None or part.close.time_ms - min(earlier, default=part.close.time_ms) < _BREAK_MS:
+        return []
+    return _find_reopenings(night, part, record, None)
 
 
 def _find_reopenings(night: int, part: DeviceNight, record: DeviceRecord, row: RosterRow | None) -> list[bytes]:

@@ -212,13 +212,17 @@ def _check_unopened_night(festival: Festival) -> None:
 
 @action
 def forget_to_open(festival: Festival, step: Step) -> None:
-    """Close and archive the night. The next evening's staff just start selling."""
+    """Close the night, and usually archive it. The next evening's staff just start selling."""
     venue = festival.venue
     if venue.office.views.closes.last_night() is None:
-        festival.story.append("The readers close the night, the office archives it, and nobody opens the next")
+        festival.story.append("The readers close the night, and nobody opens the next")
         _close_night(festival)
         night = find_nights(venue.office.views)[-1]
-        venue.office.append_all(archive_drafts(night.end_body()))
+        if step.choice % 4 == 3:
+            venue.wait(12 * 3600)
+        else:
+            festival.story.append("The office archives the night")
+            venue.office.append_all(archive_drafts(night.end_body()))
         venue.sync()
         # An office that is cut off may not know of the readers' night, which then has no archive.
         archived = (one for one in venue.readers if (one.shown_night() or 1) <= night.number)

@@ -152,3 +152,14 @@ def test_end_of_the_event_leaves_a_bar_that_is_still_selling_in_its_night():
     b.sell()
     event.mark(NightEvent.EVENT_ENDED, 1)
     assert event.night_of(b.sell()) == 1
+
+
+@pytest.mark.parametrize(("hours", "awaited"), [(1, {}), (20, {"B": "silent"})])
+def test_without_an_archive_only_a_long_break_needs_confirmations(hours, awaited):
+    event, a, b = closed_night()
+    event.clock_ms += hours * 3_600_000
+    a.sell()
+    a.close()
+    assert event.nights() == [awaited]
+    b.hear()
+    assert event.nights() == [{}]
