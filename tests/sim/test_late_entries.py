@@ -14,6 +14,8 @@ from mesh.office.adjustments.expiry import plan_expiry
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.payouts.planning import ClaimHold, plan_run
+from mesh.office.traders.book import TraderBook
+from mesh.office.traders.text import Overview
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.views.adjusting import Verdict
 from mesh.payments.views.night.assemble import night_report
@@ -205,3 +207,12 @@ def test_a_correction_that_may_count_twice_is_not_written_to_a_wristband(visit, 
         event.adjust("adjust", correct if is_confirmed else cancel)
         play(event, "ask_at_till@A")
         assert on_wristband(event) == event.payable(bands[-1]).amount_minor == owed_minor
+
+
+def test_amounts_due_include_recovered_returns_and_the_office_warns_of_lost_deposits():
+    with after("top_up=50 Bob.top_up partition@C buy_cups@C Bob.return_cups@C lose@C buy=5 Bob.buy=5") as event:
+        plan = plan_missing_taps(event.office, [event.devices[2].certificate], Verdict.ACCEPT)
+        assert any("include any deposits" in note for note in plan.notes)
+        play(event, "write_off")
+        adjustments.decide_missing_taps(event)
+        assert Overview(event.office, TraderBook.read(event.office)).fields()["owed_to_bars_minor"] == 650 - 200 + 1000

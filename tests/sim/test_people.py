@@ -103,6 +103,7 @@ EPISODES = {
         "top_up Bob.top_up partition@C return_cups@C Bob.return_cups@C#6 lose@C buy Bob.buy"
     ),
     "lost_return_is_told_from_a_lost_sale": "top_up=50 partition@C buy@C=5 return_cups@C lose@C buy write_off",
+    "lost_tills_returns_cost_the_trader_nothing": "top_up partition@B return_cups@B lose@B buy write_off",
     "lost_returns_are_no_top_up": "top_up partition@C return_cups@C return_cups@C lose@C buy write_off",
     "interrupted_return_costs_the_trader_nothing": "top_up return_cups@C!bc",
     "lost_void_is_no_return": "top_up=50 buy_cups buy@C=5 partition@C void_sale@C lose@C buy write_off",
@@ -124,6 +125,7 @@ EPISODES = {
     "replacement_sells_for_the_same_bar": "move_register@C#2 top_up=50 buy@C lose@C revoke replace_register buy@C=5",
     # Nights
     "nobody_opens_the_second_night": "top_up=100 forget_to_open partition@B buy@C=5 buy@B=40 next_night",
+    "nobody_archives_or_opens": "top_up=100 forget_to_open#3 partition@B buy@C=5 buy@B=40 next_night",
     "credit_torn_after_the_close_is_listed": "top_up rest@B unpack top_up@B!ac",
     "credit_torn_after_the_event_is_listed": "Bob.top_up end_event Bob.refund@B!ac",
     # Tickets

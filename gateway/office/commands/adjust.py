@@ -90,7 +90,7 @@ def adjust_command() -> None:
 @click.option(
     "--count-as",
     type=click.Choice([one.value for one in CountAs]),
-    help="Count ambiguous amounts as sales and voids, as top-ups and cash payouts, or as ticket credit.",
+    help="Count ambiguous amounts as sales and voids, top-ups and cash payouts, ticket credit, or returned deposits.",
 )
 @_NOTE
 @signing_options

@@ -44,6 +44,12 @@ _NO_DEVICE: Final = advise(
     "name its device",
     option(" with --bar.", " under 'The taps in doubt were made at'."),
 )
+_INCLUDES_DEPOSITS: Final = advise(
+    "Wristbands show no products, so these sales include any deposits that were charged. Count the bar's cups. To move "
+    "their deposits from the bar to the venue, ",
+    CorrectAmount(),
+    ".",
+)
 _BAR_IS_PROVEN: Final = advise(
     "Taps whose device is proven stay with that device. To pay another bar, ", CorrectAmount(), "."
 )
@@ -83,12 +89,14 @@ def plan_missing_taps(
             undecided.append(found)
     if night is not None:
         select_night(find_nights(views), night)
+    prices = views.catalogue.current()
     applies = {
         _guess_note(guessed): bool(guessed),
         _MAY_BE_REPLACEMENTS: any(one.gap and one.gap.first_seq == 1 and one.top_ups_minor > 0 for one in drafts),
         _ONLY_UNPOSTED: bool(night or bar or count_as) and not is_revision,
         _BAR_IS_PROVEN: bar is not None and bool(drafts) and all(one.serial != bar.serial for one in drafts),
         _NO_DEVICE: any(one.serial is None and (one.sales_minor or one.top_ups_minor) for one in drafts),
+        _INCLUDES_DEPOSITS: bool(prices and prices.deposits) and any(one.sales_minor > 0 for one in drafts),
         _REPLACES: is_revision and any(one.number > 1 for one in drafts),
     }
     notes = [text for text, is_true in applies.items() if is_true]
@@ -110,7 +118,8 @@ def _guess_note(cards: Collection[bytes]) -> str:
         "of the whole balance like a cash payout. This decides what traders are due, so check the cash drawers. "
         "To choose, ",
         option(
-            "run 'tapmesh adjust missing-taps' with --count-as sales or cash, and --wristband NUMBER for one guest.",
+            "run 'tapmesh adjust missing-taps' with --count-as sales, cash or deposits, and --wristband NUMBER for one "
+            "guest.",
             "set 'Count ambiguous amounts as' under Adjustments, for all guests or for one.",
         ),
     )

@@ -25,6 +25,7 @@ from mesh.office.traders.evidence import VerifiedStatement
 from mesh.office.traders.figures import amount_due, settlement, sum_amounts
 from mesh.office.traders.office import Issue, local_day
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, Statement
+from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.entries.trader import Amounts, Assignment, Commission, Payment
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.table import format_section, format_table, join_sections
@@ -92,6 +93,8 @@ class Overview:
             if self._bars(account.trader) or account.payments or account.corrections or book.statements(account.trader)
         ]
         self._own_minor = sum(bar.figures.owed_minor for bar in accounts.own_bars)
+        if config.rules >= RULES_DEPOSIT_RETURNS:  # Recovered returns name no register.
+            self._own_minor += sum(one.body.sales_minor for one in reader.adjustments if one.body.serial is None)
         bars = (*accounts.own_bars, *(bar for account, _ in self._rows for bar in account.bars))
         self._excluded_minor = sum(bar.excluded_owed_minor for bar in bars)
         self._total = sum_amounts(contents.amounts for _, contents in self._rows)

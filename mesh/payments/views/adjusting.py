@@ -223,8 +223,11 @@ class TapSearch:
             credited_minor=credit_minor,
             count_as=None if self._count_as is CountAs.TICKET else self._count_as,
         )
-        if device is None or Role.TILL in device.roles or not self._deposits_minor:
+        if device is None or not self._deposits_minor:
             return split
+        if Role.TILL in device.roles and self._count_as is not CountAs.DEPOSITS:
+            may_be_return = Role.READER in device.roles and gap.extent.first_seq > 1 and split.top_ups_minor > 0
+            return split._replace(is_guess=split.is_guess or (may_be_return and self._count_as is None))
         if (gap.card, device.serial) in self._torn_refunds:  # Only a credit that names its bar replaces that refund.
             return split
         has_lost_till = any(Role.TILL in one.roles for one in self._lost_devices())

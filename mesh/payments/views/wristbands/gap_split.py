@@ -23,6 +23,8 @@ class CountAs(StrEnum):
     """Top-ups and cash payouts."""
     TICKET = "ticket"
     """Ticket credit, for which the till took no money."""
+    DEPOSITS = "deposits"
+    """Returned deposits, and sales."""
 
 
 class GapSplit(NamedTuple):
@@ -63,7 +65,7 @@ def split_gap(
     may_be_void = credit_minor > 0 and gap.extent.first_seq > 1 and (fits_a_sale or not is_till)
     may_be_payout = is_till and debit_minor > 0 and gap.record.balance == 0
     is_void = may_be_void and (fits_a_sale and not is_till if count_as is None else count_as is CountAs.SALES)
-    is_payout = may_be_payout and count_as is not CountAs.SALES
+    is_payout = may_be_payout and count_as not in {CountAs.SALES, CountAs.DEPOSITS}
     sales_minor = (0 if is_payout else debit_minor) - (credit_minor if is_void else 0)
     return GapSplit(sales_minor, sales_minor + change_minor, count_as is None and (may_be_void or may_be_payout))
 
@@ -84,6 +86,8 @@ def split_returns(
     if count_as is None:
         is_void = credit_minor in {debit_minor, *voidable_minor} and all(credit_minor % one for one in deposits_minor)
         is_other = is_void or (has_lost_till and split.top_ups_minor > 0)
+    elif count_as is CountAs.DEPOSITS:
+        is_other = False
     else:
         is_other = may_be_void if count_as is CountAs.SALES else split.top_ups_minor > 0
     if is_other or not credit_minor or gap.extent.first_seq == 1 or gap.is_disputed:

@@ -222,6 +222,8 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
     count_as = CountAs.TICKET if Flow.TICKET in flows else CountAs.SALES if flows == {Flow.GOODS} else CountAs.CASH
     if flows == {Flow.GOODS} and any(one.deposit > 0 for one in real) and not any(x.is_till for x in festival.missing):
         count_as = None  # Accept the office's guess.
+    elif flows == {Flow.GOODS} and {one.deposit > 0 for one in real if one.cents > 0} == {True}:
+        count_as = CountAs.DEPOSITS
     told = f"adjust missing-taps {band.name} accept --bar {bar and bar.name} --count-as {count_as}"
     signed = festival.adjust(told, partial(plan, verdict=Verdict.ACCEPT, bar=bar, count_as=count_as))
     for adjustment in signed.adjustments if signed else ():

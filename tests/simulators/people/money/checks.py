@@ -303,13 +303,14 @@ def _unitemised(festival: Festival, deals: list[Deal]) -> Bounds:
 
 
 def _is_evident_return(festival: Festival, deal: Deal) -> bool:
-    """Return True for cups that came back without a drink, if the wristband shows that and no till can have made it."""
+    """Return True for cups that came back without a drink, if the wristband shows them apart from any top-up."""
     suspects = (one for one in festival.devices if one in festival.missing or one.name == deal.place)
-    if deal.wristband is None or deal.wristband.is_copied or any(one.is_till for one in suspects):
+    if deal.wristband is None or deal.wristband.is_copied:
         return False
     taps = (one for one in festival.truth.deals() if one.wristband is deal.wristband)
     lost = [one for one in taps if not festival.truth.is_trusted(one, festival.venue.office.name)]
-    return deal.cents == deal.deposit > 0 and (deal.wristband.is_signed or lost == [deal])
+    is_distinct = deal.wristband.is_signed and not any(one.is_till for one in suspects)
+    return deal.cents == deal.deposit > 0 and (is_distinct or lost == [deal])
 
 
 def _mixed_up(festival: Festival, trader: str) -> Bounds:
