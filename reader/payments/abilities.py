@@ -81,7 +81,7 @@ class Abilities:
             tap = replace(tap, amount_minor=max(0, tap.amount_minor - decode_record(basket.about).balance))
         used = totals.get(self.terms.limits.period, ZERO_TOTALS)
         for torn in self.torn_intents() if tap.is_deposit_return else ():
-            if not basket.is_same_order(torn):
+            if (torn.order and torn.order.nonce) != (basket.order and basket.order.nonce):
                 used += tap_totals(signed_operation(torn.operation, self.roles), torn.amount_minor)
         refusal = check_order(tap, self.terms, self.roles, used)
         return "" if refusal is None else refusal.explanation
