@@ -146,7 +146,7 @@ def test_receipts_and_z_reports_follow_a_move_and_a_change_of_hands(festival):
         receipt = json.dumps(register.request(f"receipt {number}", "receipt"))
         return [text for text in ("Club", "DE136695976", "Marie", "1 Quay", "ATU13585627", "Ben") if text in receipt]
 
-    festival.run("venue", "edit", "--seller-name=Club", "--vat-number=DE136695976")
+    run_ok(VENUE, "edit", "--venue", festival.office, "--seller-name=Club", "--vat-number=DE136695976")
     festival.run("traders", "assign", "Marie", "--address=1 Quay", "--vat-number=atu 13585627")
     festival.run("traders", "assign", "Ben", "Truck", "--from-night=2")
     register = festival.add("One", "--kind=bar", "--bar=Main")
@@ -160,7 +160,7 @@ def test_receipts_and_z_reports_follow_a_move_and_a_change_of_hands(festival):
     register.request("card", "amber")
     register.request("charged", "paid")
     assert list(map(sellers, (1, 2, 3))) == [["Club", "DE136695976"], ["Marie", "1 Quay", "ATU13585627"], ["Ben"]]
-    assert "Night 1, Main\nNight 1, Truck\n" in run_ok(TAPMESH, "report", register.directory)
+    assert "Night 1, Main\nNight 1, Truck\n" in run_ok(TAPMESH, "report", register.directory, "--z=1")
 
 
 def test_a_fiscal_register_takes_no_order_for_a_trader(festival):

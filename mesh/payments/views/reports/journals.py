@@ -31,6 +31,7 @@ from mesh.payments.views.register.night_days import part_in_night
 from mesh.payments.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
 from mesh.payments.views.register.replay import replay_days
 from mesh.payments.views.register.sales import ProductNameLookup, SalesGroup, group_postings, product_names
+from mesh.payments.views.register.workplaces import stated_journal
 from mesh.payments.views.register.z_report import ReportHeading
 from mesh.payments.views.sales.journal import Journal, fields_of
 from mesh.payments.views.sales.log_order import money_logs
@@ -141,7 +142,8 @@ def build_journals(
     for register in registers:
         logs = [log for log in source.logs if log.genesis.certificate.serial == register.serial]
         entries = _TrustedEntries(logs, views.trust, views.root)
-        days = tuple(_reported_days(register, entries, name_of, hour_of, scope))
+        journal = stated_journal(logs, views.venue.bars(), scope.night_of)
+        days = tuple(_reported_days(journal, entries, name_of, hour_of, scope))
         earlier = [_latest_totals(logs, views.root) for logs in predecessor_logs(register, source.logs)]
         carried = carried_totals(register, earlier)
         given = total_giveaways(((register.name, one) for one in entries.giveaways(scope)), cashiers)
@@ -185,13 +187,12 @@ def _latest_totals(logs: Sequence[SourceLog], root: VenueRoot) -> PerpetualTotal
 
 
 def _reported_days(
-    register: DeviceCertificate,
+    journal: Journal,
     entries: _TrustedEntries,
     name_of: ProductNameLookup,
     hour_of: Callable[[int], str],
     scope: Scope,
 ) -> Iterator[ReportedDay]:
-    journal = Journal(register.name, register.serial, deduplicate=True, night_of=scope.night_of)
     for day, signed, all_records in replay_days(entries.logs, entries, journal):
         part, records = part_in_night(day, all_records, scope.night)
         if records:

@@ -106,13 +106,13 @@ def test_a_traders_details_are_kept_until_they_are_removed(browser):
 
 def test_no_trader_sells_under_the_organisers_company(venue):
     def run(*words, code=0):
-        return tapmesh(*words, "--venue", venue, "--no-mdns", code=code)
+        return tapmesh(*words, "--venue", venue, *(() if "edit" in words else ["--no-mdns"]), code=code)
 
     run("venue", "bars", "set", "Truck")
     run("venue", "edit", "--vat-number=FR11123456782")
     assert "organiser's VAT number" in run("traders", "assign", "Marie", "Truck", "--vat-number=FR11123456782", code=2)
     run("traders", "assign", "Marie", "Truck")
-    assert "traders have bars: Marie" in run("venue", "edit", "--fiscal=FR", code=2)
+    assert "traders have bars: Marie" in run("venue", "edit", "--fiscal=fr", code=2)
     run("traders", "unassign", "Truck", "--from-night=1")
-    run("venue", "edit", "--fiscal=FR")
+    run("venue", "edit", "--fiscal=fr")
     assert "an event of its own" in run("traders", "assign", "Marie", "Truck", code=2)
