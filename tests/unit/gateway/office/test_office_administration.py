@@ -166,7 +166,8 @@ def test_revoked_device_is_marked_as_found_and_missing_again(browser, venue):
     enrol(venue, "Bar A")
     address = "/devices/remove?device=Bar+A"
     browser.confirm(browser.submit(browser.get(address), "/devices/revoke"))
-    assert "Change the cutoff of Bar A?" in browser.submit(browser.get(address), "/devices/revoke").text
+    assert browser.get(address).fields("/devices/revoke")["keep"] == ["before"]
+    assert "Change the cutoff of Bar A?" in browser.submit(browser.get(address), "/devices/revoke", keep="held").text
     for state, heading in (("found", "Mark as found"), ("missing again", "Mark as missing again")):
         preview = browser.submit(browser.wait_for(address, heading), "/devices/found")
         assert f"Bar A is marked as {state}" in browser.confirm(preview).text
