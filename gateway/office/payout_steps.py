@@ -24,12 +24,25 @@ class Step(NamedTuple):
     text: str
 
 
+def claims_in_no_run(claims: set[bytes], runs: Sequence[Run]) -> set[bytes]:
+    return claims - {one.body.claim for run in runs for one in run.payouts if one.state is not PayoutState.CANCELLED}
+
+
 def payout_steps(
-    claims: set[bytes], runs: Sequence[Run], files: Collection[str], with_balance: Collection[bytes], *, can_sign: bool
+    claims: set[bytes],
+    runs: Sequence[Run],
+    files: Collection[str],
+    with_balance: Collection[bytes],
+    *,
+    can_sign: bool,
+    nothing_due: int = 0,
 ) -> dict[str, Step]:
-    """Return the steps by name. `with_balance` has those of the runs' wristbands that are not empty."""
+    """Return the steps by name. `with_balance` has those of the runs' wristbands that are not empty.
+
+    `nothing_due` counts the claims in no run that a new run would neither pay nor hold back.
+    """
     signed = [one for run in runs for one in run.payouts if one.state is not PayoutState.CANCELLED]
-    left = len(claims - {one.body.claim for one in signed})
+    left = len(claims_in_no_run(claims, runs)) - nothing_due
     latest = {one.body.card: one for one in signed if one.body.card in with_balance}.values()
     failed = {one.body.claim for one in signed if one.state is PayoutState.RETURNED}
     returned = sum(one.body.claim in failed for one in latest)
@@ -56,7 +69,9 @@ def payout_steps(
 
 def _sign_step(left: int, returned: int, credited: int, *, has_run: bool, can_sign: bool) -> Step:
     if has_run and not (left or returned or credited):
-        return Step(Status.DONE, "Every collected claim is in a run. Later claims need another run.")
+        return Step(
+            Status.DONE, "Every collected claim is in a run, or has nothing due. Later claims need another run."
+        )
     if not (can_sign and (left or credited)):
         return Step(Status.WAITING, "Collect claims first." if can_sign else "Finish step 1 first.")
     if not has_run:

@@ -64,7 +64,7 @@ def wristbands(visit: Visit) -> Page:
 def _read_claims(visit: Visit, card: bytes) -> list[tuple[int, str]]:
     """Return only the time and status of each claim: bank details stay with the organiser."""
     with open_claims(visit.venue) as claims:
-        stored = claims.store.load_of(card, visit.office.claim_index)  # Slow at first, so the snapshot stays free.
+        stored = claims.store.load_of({card}, visit.office.claim_index)  # Slow at first, so the snapshot stays free.
     if not stored:
         return []
     with visit.replica() as replica:

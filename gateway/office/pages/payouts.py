@@ -11,15 +11,16 @@ from typing import Any, Final
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
 from gateway.office.payout_connections import connect_office
-from gateway.office.payout_steps import payout_steps
+from gateway.office.payout_steps import claims_in_no_run, payout_steps
 from gateway.office.text import payouts as reports
 from mesh.errors import LocalError, StorageError
 from mesh.limits import STATEMENT_BYTES_MAX
 from mesh.messages import message_of
+from mesh.office.payouts.claim_store import ClaimStore
 from mesh.office.payouts.claims import open_claims, update_payer
 from mesh.office.payouts.directory import DirectoryOffice
 from mesh.office.payouts.payer import PAYER_FIELDS, Payer, make_payer
-from mesh.office.payouts.planning import Plan, run_obstacles
+from mesh.office.payouts.planning import Plan, plan_run, run_obstacles
 from mesh.office.payouts.procedure import Correction, Reversal, cancel_run, record_paid, record_returns
 from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.return_list import read_returns
@@ -31,6 +32,8 @@ from mesh.payments.views.wristbands.payouts import PayoutState
 _BANK_FILES: Final = "bank"
 _ALL_RUNS: Final = "all"
 _ROWS_SHOWN_MAX: Final = 200
+_CLAIMS_ASSESSED_MAX: Final = 1000
+"""More are left to the preview of a run, which has a progress page."""
 
 routes = Routes()
 
@@ -57,16 +60,20 @@ def payouts(visit: Visit) -> Page:
     names = {f"payouts-{run.name}.{suffix}": (run, suffix) for run in runs for suffix in FILE_METHODS}
     cancelled = {name for name, (run, suffix) in names.items() if run.is_file_cancelled(suffix)}
     files = {path: link for path, link in list_exports(visit.venue, _BANK_FILES).items() if path.name not in cancelled}
-    claims, payers = set[bytes](), list[Payer]()
+    claims, payers, nothing_due = set[bytes](), list[Payer](), 0
     try:
         with open_claims(visit.venue) as opened:
             claims, payers = opened.store.unrejected_ids(), opened.store.payers()
+            if 0 < len(left := claims_in_no_run(claims, runs)) < min(len(claims), _CLAIMS_ASSESSED_MAX):
+                nothing_due = _count_nothing_due(visit, opened.store, left)
     except StorageError as error:  # Downloads and returned transfers need no claims.
         obstacles.append(message_of(error))
     return Page(
         "payouts.html",
         report=replica.report,
-        steps=payout_steps(claims, runs, [path.name for path in files], with_balance, can_sign=not obstacles),
+        steps=payout_steps(
+            claims, runs, [path.name for path in files], with_balance, can_sign=not obstacles, nothing_due=nothing_due
+        ),
         obstacles=obstacles,
         runs=[reports.run_fields(run) | {"name": run.name} for run in runs],
         files=files,
@@ -79,6 +86,15 @@ def payouts(visit: Visit) -> Page:
         payer_fields=PAYER_FIELDS,
         state_labels=reports.STATE_LABELS,
     )
+
+
+def _count_nothing_due(visit: Visit, store: ClaimStore, claims: set[bytes]) -> int:
+    store.load_of((), index := visit.office.claim_index)
+    stored = store.load_of({index[claim] for claim in claims}, index)
+    with visit.replica() as replica:
+        plan = plan_run(replica.holdings, stored)
+    due = {one.claim.wristband for one in plan.payments} | {one.wristband for one in plan.held}
+    return sum(index[claim] not in due for claim in claims)
 
 
 @routes.action("/payouts/run", "Preparing the payout run")

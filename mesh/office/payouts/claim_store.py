@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from dataclasses import asdict
 from pathlib import Path
@@ -55,13 +55,14 @@ class ClaimStore:
         """Decrypt all claims."""
         return self._decrypt(self._file.read("SELECT sealed, from_page, decision FROM claim ORDER BY rowid"))
 
-    def load_of(self, wristband: bytes, index: dict[bytes, bytes]) -> list[StoredClaim]:
-        """Decrypt one wristband's claims. The wristband is sealed too, so the caller keeps an `index` by claim id."""
-        query = "SELECT sealed, from_page, decision FROM claim WHERE id = ?"
-        ids = (one for one in self.ids() if index.get(one, wristband) == wristband)
-        claims = self._decrypt(row for one in ids for row in self._file.read(query, [one]))
-        index.update({one.claim.id: one.claim.wristband for one in claims})
-        return [one for one in claims if one.claim.wristband == wristband]
+    def load_of(self, wristbands: Container[bytes], index: dict[bytes, bytes]) -> list[StoredClaim]:
+        """Decrypt these wristbands' claims, and complete `index`, the caller's cache of each claim's wristband."""
+        query, found = "SELECT sealed, from_page, decision FROM claim WHERE id = ?", []
+        for claim_id in (one for one in self.ids() if one not in index or index[one] in wristbands):
+            for stored in self._decrypt(self._file.read(query, [claim_id])):
+                index[claim_id] = stored.claim.wristband
+                found += [stored] if stored.claim.wristband in wristbands else []
+        return found
 
     def _decrypt(self, rows: Iterable[tuple[object, ...]]) -> list[StoredClaim]:
         return [

@@ -1,7 +1,14 @@
 from types import SimpleNamespace
 
+import pytest
+
 from gateway.office.payout_steps import Status, payout_steps
+from mesh.office.payouts.directory import DirectoryOffice
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
+from tests.support.guest_page import IBAN, OTHER_IBAN, GuestEvent, create_office
+from tests.support.office import running_office
+from tests.support.payout_desk import Desk
 
 
 def run(name, state, claim):
@@ -17,3 +24,23 @@ def test_return_of_an_earlier_transfer_needs_a_claim_but_does_not_hold_up_an_exp
     runs += [run("three", PayoutState.RETURNED, b"b"), run("four", PayoutState.PENDING, b"c")]
     steps = payout_steps({b"a", b"b", b"c"}, runs, ["two"], {b"a", b"b"}, can_sign=True)
     assert steps["export"].status is Status.NEXT and steps["submit"].text.endswith("three.")
+
+
+@pytest.mark.full
+def test_claim_with_nothing_due_leaves_no_step_open_but_one_that_is_held_back_does(tmp_path, monkeypatch):
+    def claim(*claims):
+        rows = "".join(f"\n{wristband_number(band.card)},Ann,{account}" for band, account in claims)
+        upload = f"wristband,name,iban{rows}".encode()
+        return browser.confirm(browser.submit(browser.get("/payouts"), "/payouts/import", list=upload))
+
+    with GuestEvent(tmp_path, create_office(tmp_path / "event")) as event:
+        desk, emptied, disputed = Desk(event), event.issue(2, 450), event.issue(3, 900)
+        emptied.sell(event.bar, 450)
+        desk.receive_logs()
+        office = DirectoryOffice(desk.venue, lambda: None, desk.ledger_heads)
+        monkeypatch.setattr("mesh.office.payouts.planning.has_ledger", lambda views: True)
+        monkeypatch.setattr("gateway.office.pages.payouts.connect_office", lambda *_, mdns: office)
+        with running_office(desk.venue) as browser:
+            page = claim((event.band, IBAN), (emptied, OTHER_IBAN))
+            assert "Sign a run Done" in browser.confirm(browser.submit(page, "/payouts/run")).text
+            assert "Sign a run Check Claims in no run: 2." in claim((disputed, IBAN), (disputed, OTHER_IBAN)).text
