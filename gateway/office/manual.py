@@ -34,7 +34,7 @@ TOPICS: Final = {
     "/sales": "reports",
     "/sales/giveaways": "permissions",
     "/settings": "limits",
-    "/summary": "reports",
+    "/summary": "journal",
     "/team": "team",
     "/tickets": "tickets",
     "/traders": "traders",

@@ -12,6 +12,7 @@ from typing import Final
 
 from gateway.office.progress import Progress
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, place_adjustments
+from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.takings_index import TakingsIndex
 from mesh.errors import LocalError
 from mesh.office.payouts.planning import event_config
@@ -51,6 +52,7 @@ class Sales:
     adjustments: Sequence[PlacedAdjustment]
     cashier_names: Mapping[int, str]
     bars: Bars
+    sellers: Sellers
 
     def select(self, night: str) -> tuple[Period, TakingsReport]:
         if (period := self.periods.get(night)) is None:
@@ -88,5 +90,5 @@ class SalesReader:
             periods[str(night.number)] = Period(scope, finality, drawers_of_night(shifts, night.number))
         adjustments = place_adjustments((one.body for one in in_effect), views)
         currency, name_of = event_config(views).currency, product_names(views.catalogue.known())
-        cashiers = cashier_names(views.staff.known())
-        return Sales(currency, copy(self._index), name_of, periods, adjustments, cashiers, views.venue.bars())
+        cashiers, bars = cashier_names(views.staff.known()), views.venue.bars()
+        return Sales(currency, copy(self._index), name_of, periods, adjustments, cashiers, bars, Sellers(holdings))

@@ -15,6 +15,7 @@ from typing import Final, NoReturn
 import trio
 
 from gateway.settlement.accounting.holdings import LedgerHoldings
+from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.child_process import ChildFailed, run_module
 from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -37,11 +38,11 @@ _POLL_S: Final = 30.0
 _LOWEST_PRIORITY: Final = 19
 
 
-class _ServiceHoldings:
-    """A ledger's logs, with the certificate that the ledger itself does not know."""
+class ServiceHoldings:
+    """A ledger's logs and takings, with the certificate that the ledger itself does not know."""
 
-    def __init__(self, certificate: DeviceCertificate, logs: LedgerHoldings) -> None:
-        self.certificate, self.quotas = certificate, logs.quotas
+    def __init__(self, certificate: DeviceCertificate, ledger: VenueLedger, logs: LedgerHoldings) -> None:
+        self.certificate, self.quotas, self.takings = certificate, logs.quotas, ledger.reports.takings
         self.views, self.geneses, self.last_ms = logs.views, logs.geneses, logs.last_ms
         self.held_seq, self.settled_seq, self.batches = logs.held_seq, logs.settled_seq, logs.batches
 
@@ -51,10 +52,10 @@ def open_ledger_holdings(directory: Path, certificate: DeviceCertificate, root: 
     """Read a snapshot of the ledger, which is not changed. The service may be running."""
     for may_refresh in (True, False):
         file = CheckpointFile(directory / VIEWS_FILE, read_only=True)
-        with closing(file), _continue_from(file, directory, root) as (holdings, unfolded):
+        with closing(file), _continue_from(file, directory, root) as (ledger, holdings, unfolded):
             if unfolded <= QUERY_LAG_ENTRIES or not may_refresh:
                 holdings.fold_all()
-                yield _ServiceHoldings(certificate, holdings)
+                yield ServiceHoldings(certificate, ledger, holdings)
                 return
         with suppress(StorageError, OSError):  # Without the cache, the query is only slower.
             refresh_checkpoint(directory, root)
@@ -67,7 +68,7 @@ def refresh_checkpoint(directory: Path, root: VenueRoot) -> None:
     with try_locking(directory / _LOCK_FILE) as is_ours, closing(CheckpointFile(directory / VIEWS_FILE)) as file:
         if not is_ours:
             return
-        with _continue_from(file, directory, root) as (holdings, _):
+        with _continue_from(file, directory, root) as (_, holdings, _):
             unsaved = 0
 
             def limit_memory(entries: int) -> None:
@@ -81,8 +82,10 @@ def refresh_checkpoint(directory: Path, root: VenueRoot) -> None:
 
 
 @contextmanager
-def _continue_from(file: CheckpointFile, directory: Path, root: VenueRoot) -> Iterator[tuple[LedgerHoldings, int]]:
-    """Yield the ledger's logs with the views of `file` if it is usable, and the number of entries left to fold."""
+def _continue_from(
+    file: CheckpointFile, directory: Path, root: VenueRoot
+) -> Iterator[tuple[VenueLedger, LedgerHoldings, int]]:
+    """Yield the ledger, its logs with the views of `file` if it is usable, and the number of entries to fold."""
     try:
         file.open()  # Before the ledger, whose snapshot must not be older.
     except CheckpointUnusable:
@@ -92,7 +95,7 @@ def _continue_from(file: CheckpointFile, directory: Path, root: VenueRoot) -> It
         if (unfolded := holdings.count_unfolded()) is None:
             file.discard()
             holdings, unfolded = ledger.reports.holdings(Tables(file)), ledger.count_entries()
-        yield holdings, unfolded
+        yield ledger, holdings, unfolded
 
 
 async def keep_checkpoint(

@@ -15,6 +15,7 @@ from gateway.settlement.api.service import UploadSummary
 from gateway.settlement.api.shop import shop_listener
 from gateway.settlement.audit import audit
 from gateway.settlement.file_store import MIGRATED_FILE
+from gateway.settlement.journal.command import show_journal
 from gateway.settlement.opening import configured_database, locate_ledger
 from gateway.settlement.options import ledger_options
 from gateway.settlement.reports.advice import REBUILD_NEEDED
@@ -154,13 +155,14 @@ def show(directory: Path, as_json: bool) -> None:
 @_DIRECTORY
 @_JSON
 def summary(directory: Path, as_json: bool) -> None:
-    """Show the closing summary: what guests paid in, and where it went. Works while the service runs."""
+    """Reconcile the wristband money: what guests paid in, and where it went. Works while the service runs."""
     with _locate(directory).read() as ledger:
         closing = closing_summary(ledger)
     echo_lines([json.dumps(summary_fields(closing))] if as_json else summary_lines(closing))
 
 
 settlement.add_command(show_takings)
+settlement.add_command(show_journal)
 
 
 @settlement.command("stock")

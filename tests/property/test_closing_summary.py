@@ -10,6 +10,8 @@ from gateway.office.text.cases_json import history_document
 from gateway.settlement.accounting.takings import compute_takings, place_adjustments
 from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
+from gateway.settlement.journal.accounts import Account
+from gateway.settlement.journal.command import read_journal
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.summary import closing_summary, replica_summary
 from gateway.settlement.reports.takings_report import stored_balances, wristband_rows
@@ -115,6 +117,9 @@ def test_the_ledger_and_a_replica_have_the_same_summary(sqlite_ledgers, seed):
         takings.add_adjustments(place_adjustments((one.body for one in views.cards.adjustments()), views), None)
         report, wristbands = night_report(holdings, 0), examine_wristbands(holdings, TapReader(holdings))
         summary = replica_summary(holdings, ledger.document(), report, wristbands, takings)
+        journal = read_journal(holdings).balances()
+        stated = -journal[Account.GUESTS], journal[Account.LOSSES], journal[Account.SUSPENSE]
+        assert stated == (expected.owed_to_guests_minor, expected.lost_minor, expected.suspense_minor)
         balances = ledger.reports.wristband_balances(), ledger.reports.unposted_changes()
         assert stored_balances(holdings) == balances
         _, *rows = wristband_rows(*balances, ledger.document())

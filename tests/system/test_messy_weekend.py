@@ -32,6 +32,7 @@ from tests.support.processes.deployment import (
 from tests.support.processes.payouts import DEBTOR, PageVisitor, audit, execute, start_guest_page
 from tests.support.processes.programs import Program, eventually, free_tcp_ports, run, run_ok, unwrap
 from tests.support.processes.readers import clone
+from tests.support.settlement.hledger import hledger_balances
 
 ACCOUNTS = {
     "ann": "DE89370400440532013000",
@@ -71,6 +72,7 @@ class Weekend:
     def __init__(self, directory, stack):
         self.directory, self.stack, self.phone = directory, stack, Phone()
         self.guests, self.bars, self.numbers, self.paid_in = Counter(), Counter(), {}, 0
+        self.sales = Counter()
         self.office = create_office(directory / "event", "--zone", "field")
         self.gate = self.ledger = enrol(self.office, "Laptop", "gateway", "settlement")
         self.till, self.booth = (
@@ -143,6 +145,7 @@ class Weekend:
         self.tap(bar, f"sale {euros(cents)}", guest)
         self.guests[guest] -= cents
         self.bars[bar] += cents
+        self.sales[bar] += cents
 
     def claim(self, *guests):
         rows = (f"{self.numbers[guest]},{guest.title()} Guest,{ACCOUNTS[guest]}" for guest in guests)
@@ -277,7 +280,6 @@ def check_figures(event, balances):
     with running_office(event.office) as browser, start_guest_page(event):
         assert f"Owed to guests {euros(owed)}" in browser.get("/summary").text
         assert f"Owed to guests EUR {euros(owed)}" in browser.get("/payouts").text
-        assert not owed or f"Owed to guests (on wristbands) {euros(owed)}" in browser.get("/closing").text
         assert "no taps that have not been posted" in browser.get("/adjustments").text
         for guest, cents in balances.items():
             assert f"Balance EUR {euros(cents)}" in browser.get(f"/wristbands?number={event.numbers[guest]}").text
@@ -301,6 +303,23 @@ def check_ticket_books(event, audited):
     assert [(one["order"], one["is_safe"]) for one in books["cancelled"]] == [("CANCL", True)]
     duplicates = {"duplicates": CREDIT["TWICE"], "charged": CREDIT["TWICE"]}
     assert audited == expected | duplicates | {"interrupted": 0, "up_to_date_tills": ["Booth", "Till"]}
+
+
+def check_journal(event, lost):
+    """hledger finds the test's own books in the export. The guests have been paid, but not the traders or the shop."""
+    printed = run_ok(TAPMESH, "settlement", "journal", event.ledger, "--csv", file := event.directory / "journal.csv")
+    assert "Still to do: refund the unused ticket credit" in printed
+    assert hledger_balances(file) == {
+        "Cash": event.sales[event.till] - event.bars[event.till],
+        "Ticket shop": sum(CREDIT.values()) - CREDIT["CANCL"],
+        "Bank": -event.guests.total(),
+        "Own sales": -event.sales[event.till],
+        "Lost, including reimbursements": lost,
+        "Ticket credit never loaded": -CREDIT["UNUSD"],
+        **{f"Due to traders:{name}": -event.bars[bar] for name, bar in event.traders.items()},
+    }
+    for name, bar in event.traders.items():
+        assert hledger_balances(file, f"payee:{name}")["Owed to guests"] == event.sales[bar]
 
 
 def is_settled_anew(event):
@@ -352,5 +371,6 @@ def test_books_close_after_a_messy_weekend(tmp_path, stack):
     accounts = ledger_report(event.ledger)["accounts"]
     assert Counter(accounts) == Counter(audited["accounts"]) and accounts["suspense"] == 0
     check_ticket_books(event, audited["tickets"])
+    check_journal(event, lost)
     assert not any(audited["balances"].values())
     check_figures(event, dict.fromkeys(ACCOUNTS, 0))

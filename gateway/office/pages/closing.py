@@ -20,7 +20,7 @@ from mesh.office.manager import as_manager
 from mesh.office.sign_off import end_event, resume_event
 from mesh.payments.archive.archive import missing_lines
 from mesh.payments.entries.night_mark import SignOffType
-from mesh.payments.formatting.night import PLACE_LABELS, STATE_LABELS, night_lines
+from mesh.payments.formatting.night import STATE_LABELS, night_lines
 from mesh.payments.service.night import open_holdings
 from mesh.payments.service.night_archive import archive_night, archived_figures
 from mesh.payments.views.night.assemble import night_report
@@ -70,7 +70,6 @@ def closing(visit: Visit) -> Page:
             archives=list_exports(visit.venue, _ARCHIVES),
             archived=archived_figures(visit.venue / MANAGER_DIRECTORY),
             state_labels=STATE_LABELS,
-            place_labels=PLACE_LABELS,
         )
 
 

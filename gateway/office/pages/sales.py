@@ -10,7 +10,7 @@ from gateway.office.handlers import Download, Page, Routes, Submission, Visit
 from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
 from gateway.office.sales_reader import Sales
-from gateway.settlement.reports import takings_report
+from gateway.settlement.reports import sellers, takings_report
 from mesh.core.device_name import matches_search
 from mesh.dashboard.text import natural_order
 from mesh.errors import LocalError
@@ -53,7 +53,7 @@ def sales_page(visit: Visit) -> Page:
     minutes = sales.index.by_minute(period.scope.night)
     amounts = minutes or [(start_ms, takings.turnover_minor) for start_ms, takings in hours]
     draw = chart_by_minute if minutes else chart_by_hour
-    total = report.total()
+    total, by_seller = report.total(), sellers.seller_tables(sales.sellers.sales(report))
     methods = {PaymentMethod.WRISTBAND: total.sold_minor - total.refunded_minor, **total.by_method}
     return Page(
         "sales.html",
@@ -62,7 +62,8 @@ def sales_page(visit: Visit) -> Page:
         period=period,
         total=total,
         methods={label: methods[method] for method, label in PAYMENT_LABELS.items() if method in methods},
-        rates=[*takings_report.sales_by_rate(report.products), ("Total", sum_totals(report.products.by_rate.values()))],
+        sellers=[[(name, sum_totals(sold for _, sold in rows)), *rows] for name, rows in by_seller.items()],
+        all_sellers=[("Total", sum_totals(report.products.by_rate.values()))],
         adjusted=sum_takings(report.adjusted.values()) if report.adjusted else None,
         chart=draw(amounts) if amounts else None,
         chart_unit="minute" if minutes else "hour",
@@ -151,10 +152,12 @@ def download_sales(visit: Visit) -> Download:
     period, report = sales.select(visit.query.get("night", ""))
     if visit.query.get("table") == "products":
         name, rows = "products", takings_report.product_rows(report.products, sales.currency)
+    elif visit.query.get("table") == "sellers":
+        name, rows = "sellers", sellers.seller_rows(sales.sellers.sales(report), sales.currency)
     else:
         name, rows = "takings", takings_report.takings_rows(report, sales.currency, format_local_minute)
     marked = period.finality.mark_rows(period.scope.mark_rows(rows))
-    return _csv(f"{name}-{period.scope.title.replace(' ', '-')}", marked, "decimal_comma" in visit.query)
+    return csv_download(f"{name}-{period.scope.title.replace(' ', '-')}", marked, "decimal_comma" in visit.query)
 
 
 @routes.action("/sales/balances", "Computing the balances")
@@ -162,8 +165,8 @@ def download_balances(form: Submission) -> Download:
     with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
         balances, config = takings_report.stored_balances(holdings), event_config(holdings.views)
         rows = find_finality(holdings).mark_rows(takings_report.wristband_rows(*balances, config))
-    return _csv("wristbands", rows, form.flag("decimal_comma"))
+    return csv_download("wristbands", rows, form.flag("decimal_comma"))
 
 
-def _csv(stem: str, rows: Iterable[Sequence[str | int]], decimal_comma: bool) -> Download:
+def csv_download(stem: str, rows: Iterable[Sequence[str | int]], decimal_comma: bool) -> Download:
     return Download(f"{stem}.csv", "text/csv; charset=utf-8", encode_csv(rows, decimal_comma=decimal_comma))

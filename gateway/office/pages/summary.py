@@ -1,26 +1,62 @@
-"""The closing summary of `tapmesh settlement summary`, from the office's replica."""
+"""The balances and the export of `tapmesh settlement journal`, from the office's replica."""
 
 from __future__ import annotations
 
-from gateway.office.handlers import Page, Routes, Visit
+from pathlib import Path
+from typing import Final
+
+from gateway.office.backup import EXPORTS_DIRECTORY
+from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
+from gateway.office.pages.sales import csv_download
 from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
-from gateway.settlement.reports import summary_text
-from gateway.settlement.reports.summary import replica_summary
+from gateway.settlement.journal import text
+from gateway.settlement.journal.accounts import NUMBER_COLUMNS, NUMBERS_CSV_BYTES_MAX, Account, number_of, read_numbers
+from gateway.settlement.journal.entries import EventJournal, build_journal
+from mesh.office.payouts.directory import prepare_directory
+from mesh.payments.formats.csv_export import escape_formula
+from mesh.shell.system.files import explain_write_errors, replace_file
+
+_NUMBERS_FILE: Final = Path(EXPORTS_DIRECTORY, "account-numbers")
+"""The list as it was uploaded."""
 
 routes = Routes()
 
 
+def _read(visit: Visit) -> tuple[EventJournal, dict[str, str]]:
+    with visit.replica() as replica:
+        if isinstance(sales := replica.sales, Progress):
+            raise StillLoading(sales)
+        _, takings = sales.select("")
+        journal = build_journal(replica.holdings, replica.reporter.money, replica.report, takings, sales.sellers)
+    path = visit.venue / _NUMBERS_FILE
+    return journal, read_numbers(path.read_bytes()) if path.exists() else {}
+
+
 @routes.page("/summary")
 def summary_page(visit: Visit) -> Page:
-    with visit.replica() as replica:
-        if isinstance(replica.sales, Progress):
-            raise StillLoading(replica.sales)
-        wristbands, (_, takings) = replica.reporter.money.wristbands, replica.sales.select("")
-        summary = replica_summary(replica.holdings, replica.config, replica.report, wristbands, takings)
-    tables = {
-        "Paid in by guests": summary_text.paid_in_rows(summary),
-        "Where it went": summary_text.use_rows(summary),
-        "For information": summary_text.information_rows(summary),
-    }
-    return Page("summary.html", summary=summary, tables=tables, verdict=summary_text.verdict(summary))
+    journal, numbers = _read(visit)
+    verdict, warnings = text.journal_verdict(journal), text.number_warnings(journal, numbers)
+    status = {"verdict": verdict, "is_finished": verdict == text.FINISHED, "finality": journal.summary.finality}
+    return Page("summary.html", tables=text.balance_tables(journal), number_warnings=warnings, **status)
+
+
+@routes.page("/summary/csv")
+def download_journal(visit: Visit) -> Download:
+    (journal, numbers), decimal_comma = _read(visit), "decimal_comma" in visit.query
+    if visit.query.get("table") == "accounts":
+        rows = ((name, escape_formula(number_of(name, numbers))) for name in sorted({*Account, *journal.balances()}))
+        return csv_download("accounts", [NUMBER_COLUMNS, *rows], decimal_comma)
+    return csv_download(
+        "journal", journal.summary.finality.mark_rows(text.journal_rows(journal, numbers)), decimal_comma
+    )
+
+
+@routes.action("/summary/accounts", "Reading the account numbers")
+def import_numbers(form: Submission) -> Done:
+    data, notes = form.upload("list", csv_bytes_max=NUMBERS_CSV_BYTES_MAX), list[str]()
+    numbers, path = read_numbers(data, notes.append), form.venue / _NUMBERS_FILE
+    prepare_directory(path.parent)
+    with explain_write_errors(path):
+        replace_file(path, data)
+    return Done(f"Account numbers saved: {len(numbers)}. They replace any earlier ones.", *notes)

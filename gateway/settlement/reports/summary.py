@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields
+from functools import partial
 from typing import Any
 
 from gateway.settlement.accounting.holdings import LedgerHoldings
@@ -21,10 +22,11 @@ from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.report import NightReport
-from mesh.payments.views.night.stale_adjustments import StaleAdjustment, stale_adjustments, untied_credit_minor
+from mesh.payments.views.night.stale_adjustments import StaleAdjustment, stale_adjustments, unloaded_credit
 from mesh.payments.views.night.wristbands import TapReader, WristbandFindings
 from mesh.payments.views.sales.takings import sum_takings
 from mesh.payments.views.tickets.duplicates import all_duplicates
@@ -181,11 +183,7 @@ def replica_summary(
     source, missing_sales_minor = TapReader(holdings).source, min(totals.missing_sales_minor, wristbands.balance_minor)
     missing = find_missing_taps({*wristbands.with_gaps, *wristbands.replaced}, lambda: source)
     in_suspense = [loss.amount_minor for _, loss, _ in wristbands.losses if loss.account is LossAccount.SUSPENSE]
-    lists_open = config.rules >= RULES_GUEST_ACCOUNTS
-
-    def is_plain(load: TicketLoad) -> bool:
-        return load.card not in wristbands.irregular and holdings.views.cards.has_tap(load.card, load.tap_id)
-
+    lists_open, is_plain = config.rules >= RULES_GUEST_ACCOUNTS, partial(is_plain_load, holdings.views, wristbands)
     return ClosingSummary(
         **_common_fields(config, takings, holdings.views.cards.payouts.all()),
         **_unattributed_fields(missing, [*in_suspense, untrusted_minor, missing_sales_minor]),
@@ -206,6 +204,10 @@ def replica_summary(
         at_risk_minor=totals.at_risk_minor,
         finality=find_finality(holdings),
     )
+
+
+def is_plain_load(views: DeviceViews, wristbands: WristbandFindings, load: TicketLoad) -> bool:
+    return load.card not in wristbands.irregular and views.cards.has_tap(load.card, load.tap_id)
 
 
 def _common_fields(config: VenueConfig, takings: TakingsReport, payouts: Iterable[SignedPayout]) -> dict[str, Any]:
@@ -240,15 +242,14 @@ def _open_fields(
     is_plain: Callable[[TicketLoad], bool],
 ) -> dict[str, Any]:
     """The summaries of events on earlier rules lack these, and so stay as they were printed."""
-    duplicates, untied_minor = list(all_duplicates(tickets)), untied_credit_minor(holdings.views, tickets)
+    duplicates, unloaded = list(all_duplicates(tickets)), unloaded_credit(holdings.views, tickets, is_plain)
     assessed = (assess_replaced(tickets.cards, card) for card in replaced)
-    unloaded_minor = tickets.unloaded_minor(is_plain) - untied_minor
     return {
         "has_cancelled_credit": any(one.cancelled_minor for one in duplicates),
         "uncharged_credit_minor": sum(max(0, one.open_minor) for one in duplicates),
-        "unloaded_credit_minor": max(0, unloaded_minor),
-        "untied_credit_minor": untied_minor,
-        "excess_credit_minor": max(0, -unloaded_minor),
+        "unloaded_credit_minor": unloaded.never_loaded_minor,
+        "untied_credit_minor": unloaded.untied_minor,
+        "excess_credit_minor": unloaded.excess_minor,
         "overcharged_credit_minor": sum(one.refundable_minor for one in duplicates),
         "has_obsolete_charge": any(one.open_minor < 0 for one in duplicates),
         "netted_minor": sum(one.undecided_netted_minor for one in assessed if one),

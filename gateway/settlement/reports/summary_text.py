@@ -70,6 +70,11 @@ def information_rows(summary: ClosingSummary) -> dict[str, int]:
 
 
 def verdict(summary: ClosingSummary) -> str:
+    return open_problem(summary) or f"The totals agree{' so far' if summary.finality.is_provisional else ''}."
+
+
+def open_problem(summary: ClosingSummary) -> str:
+    """Return the first reason why the amounts may be wrong, if any."""
     if summary.difference_minor:
         difference = summary.currency.format(abs(summary.difference_minor))
         return f"THE TOTALS DIFFER BY {difference}: run 'tapmesh settlement verify'."
@@ -84,7 +89,7 @@ def verdict(summary: ClosingSummary) -> str:
         return advise("Some ticket credit was charged, but is valid. To refund it, ", at_office(ChargeDuplicates()))
     if summary.netted_minor or summary.interrupted_minor:
         return "Guests may be owed more than this. The night report lists what to decide."
-    return "The totals agree so far." if summary.finality.is_provisional else "The totals agree."
+    return ""
 
 
 def summary_lines(summary: ClosingSummary) -> Iterator[str]:

@@ -13,20 +13,24 @@ import click
 
 from gateway.settlement.accounting.takings import TakingsReport, compute_takings, place_adjustments
 from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.checkpoint import ServiceHoldings
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports import takings_report
+from gateway.settlement.reports.sellers import Sellers, SellerSales, seller_fields, seller_rows, seller_tables
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.report_source import ReportRequest, open_source, source_options
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.payments.formats.csv_export import encode_csv
 from mesh.payments.formatting.labels import format_local_minute
-from mesh.payments.formatting.table import join_sections
+from mesh.payments.formatting.sales_table import format_sales
+from mesh.payments.formatting.table import format_section, join_sections
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.lists.staff import cashier_names
-from mesh.payments.views.night.holdings import Holdings, LogExtents
-from mesh.payments.views.night.provisional import Finality, find_finality
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.provisional import find_finality
 from mesh.payments.views.night.scope import Scope, find_scope, with_nights
 from mesh.payments.views.night.shifts import stored_shifts
 from mesh.payments.views.register.sales import format_plain_amount, product_names
@@ -39,38 +43,32 @@ from mesh.shell.system.garbage_collector import freeze_loaded_objects
 class _Source:
     """The queries that the command needs. They are valid while the source is open."""
 
-    logs: LogExtents
+    logs: Holdings
     config: VenueConfig | None
     cashiers: Mapping[int, str]
     takings: Callable[[Scope], TakingsReport]
     balances: Callable[[], tuple[dict[bytes, int], dict[bytes, int]]]
 
     @classmethod
-    def of_ledger(cls, ledger: VenueLedger) -> _Source:
+    def of_ledger(cls, ledger: VenueLedger, certificate: DeviceCertificate) -> _Source:
         logs, takings = ledger.reports.holdings(), partial(ledger.reports.takings, takings_report.start_of_hour)
         logs.fold_closes()
         config, cashiers, reports = ledger.document(), ledger.reports.cashier_names(), ledger.reports
-        return cls(logs, config, cashiers, takings, lambda: (reports.wristband_balances(), reports.unposted_changes()))
+        held = ServiceHoldings(certificate, ledger, logs)
+        return cls(held, config, cashiers, takings, lambda: (reports.wristband_balances(), reports.unposted_changes()))
 
     @classmethod
     def of_holdings(cls, holdings: Holdings) -> _Source:
-        views = holdings.views
-
-        def takings(scope: Scope) -> TakingsReport:
-            name_of = product_names(views.catalogue.known())
-            report = compute_takings(
-                stored_shifts(holdings, with_nights(scope, views)),
-                takings_report.start_of_hour,
-                name_of,
-                views.venue.bars(),
-            )
-            report.add_adjustments(
-                place_adjustments((one.body for one in views.cards.adjustments()), views), scope.night
-            )
-            return report
-
+        views, takings = holdings.views, partial(stored_takings, holdings)
         balances = partial(takings_report.stored_balances, holdings)
         return cls(holdings, views.venue.document(), cashier_names(views.staff.known()), takings, balances)
+
+
+def stored_takings(holdings: Holdings, scope: Scope) -> TakingsReport:
+    views, name_of = holdings.views, product_names(holdings.views.catalogue.known())
+    report = compute_takings(stored_shifts(holdings, scope), takings_report.start_of_hour, name_of, views.venue.bars())
+    report.add_adjustments(place_adjustments((one.body for one in views.cards.adjustments()), views), scope.night)
+    return report
 
 
 @click.command("takings")
@@ -79,6 +77,7 @@ class _Source:
 @click.option("--csv", "to_csv", type=FILE, help="Export takings by device and hour to this CSV file.")
 @click.option("--wristbands", "to_wristbands", type=FILE, help="Export all wristband balances to this CSV file.")
 @click.option("--products", "to_products", type=FILE, help="Export sales by product to this CSV file.")
+@click.option("--sellers", "to_sellers", type=FILE, help="Export sales and VAT by seller to this CSV file.")
 @decimal_comma_option
 def show_takings(
     request: ReportRequest,
@@ -86,9 +85,10 @@ def show_takings(
     to_csv: Path | None,
     to_wristbands: Path | None,
     to_products: Path | None,
+    to_sellers: Path | None,
     decimal_comma: bool,
 ) -> None:
-    """Show takings by bar, hour, cashier, product and VAT rate. Works while the service runs.
+    """Show takings by bar, hour, cashier, product, seller and VAT rate. Works while the service runs.
 
     SOURCE is the directory of the ledger or of a device, or the archive of a night.
 
@@ -100,21 +100,29 @@ def show_takings(
       tapmesh settlement takings ./ledger --night 1 --csv friday.csv
       tapmesh settlement takings night-2.zip --root venue.pem
     """
-    check_csv_outputs(to_csv, to_wristbands, to_products, decimal_comma=decimal_comma)
+    check_csv_outputs(to_csv, to_wristbands, to_products, to_sellers, decimal_comma=decimal_comma)
     with _open_source(request) as source:
         if source.config is None:
             raise LocalError("the currency is unknown because no venue configuration has arrived: connect a gateway")
         freeze_loaded_objects()
         scope, currency = find_scope(source.logs.views, request.night), source.config.currency
-        report, finality = source.takings(scope), find_finality(source.logs, scope.night)
+        report, finality = (
+            source.takings(with_nights(scope, source.logs.views)),
+            find_finality(source.logs, scope.night),
+        )
+        sales = Sellers(source.logs).sales(report)
         if as_json:
             context = {"currency": currency.code, "exponent": currency.exponent, **scope.fields()}
-            echo(json.dumps(context | takings_report.takings_fields(report, source.cashiers) | finality.fields()))
+            tables = takings_report.takings_fields(report, source.cashiers) | {"sellers": seller_fields(sales)}
+            echo(json.dumps(context | tables | finality.fields()))
         else:
-            echo_lines(_text_lines(report, source.config, source.cashiers, scope, finality))
+            echo_lines(
+                join_sections(_text_lines(report, sales, source.config, source.cashiers, scope), finality.lines())
+            )
         encode = partial(encode_csv, decimal_comma=decimal_comma)
         for file, rows in (
             (to_products, takings_report.product_rows(report.products, currency)),
+            (to_sellers, seller_rows(sales, currency)),
             (to_csv, takings_report.takings_rows(report, currency, format_local_minute)),
         ):
             if file is not None:
@@ -137,13 +145,14 @@ def _open_source(request: ReportRequest) -> Iterator[_Source]:
     if (warning := store.warning()) is not None:
         click.echo(f"Note: {warning}", err=True)
     with store.read() as ledger:
-        yield _Source.of_ledger(ledger)
+        yield _Source.of_ledger(ledger, read_device_certificates(path)[1])
 
 
 def _text_lines(
-    report: TakingsReport, config: VenueConfig, cashiers: Mapping[int, str], scope: Scope, finality: Finality
+    report: TakingsReport, sales: SellerSales, config: VenueConfig, cashiers: Mapping[int, str], scope: Scope
 ) -> Iterator[str]:
     money = partial(format_plain_amount, currency=config.currency)
+    tables = seller_tables(sales) if any(key.seller for key in sales) else {}
     return join_sections(
         [f"Takings for {config.name}, {scope.title}, amounts in {config.currency.code}"],
         takings_report.takings_lines(report, money, format_local_minute),
@@ -152,6 +161,9 @@ def _text_lines(
         takings_report.cup_lines(report, cashiers),
         takings_report.cashier_lines(report, money, cashiers),
         takings_report.adjustment_lines(report, money, cashiers),
-        takings_report.product_lines(report.products, config.currency),
-        finality.lines(),
+        takings_report.product_lines(report.products, config.currency, with_rates=not tables),
+        *(
+            format_section(f"Seller: {name}", format_sales("Item", rows, config.currency, quantities=False))
+            for name, rows in tables.items()
+        ),
     )

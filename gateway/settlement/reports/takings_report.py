@@ -94,7 +94,7 @@ def cashier_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int,
                 "Payouts": total.paid_out_minor,
                 "Credits without receipt": total.credits_minor,
                 "Refunds": total.refunds_minor,
-                "Sales less refunds": total.minor,
+                "Total of receipts": total.minor,
             },
         )
         for label, total in _cashiers_by_label(report, names)
@@ -140,7 +140,7 @@ def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[i
     table = partial(format_amounts, money=money, counts=["Number"])
     due_rows = [(labels[serial], {"Amount": minor}) for serial, minor in report.card_refunds_due().items()]
     adjusted = [
-        (name, {"Sales less refunds": one.owed_minor, "Top-ups": one.topped_up_minor, "Payouts": one.paid_out_minor})
+        (name, {"Adjusted sales": one.owed_minor, "Top-ups": one.topped_up_minor, "Payouts": one.paid_out_minor})
         for name, _, one in _adjusted(report)
     ]
     return join_sections(
@@ -153,22 +153,18 @@ def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[i
     )
 
 
-def product_lines(products: ProductTotals, currency: Currency) -> Iterable[str]:
+def product_lines(products: ProductTotals, currency: Currency, *, with_rates: bool = True) -> Iterable[str]:
     """Return the sales by product, largest first, and by VAT rate."""
     if set(products.by_name) <= {OPEN_AMOUNT_LABEL}:
         return []
     by_name = sorted(products.by_name.items(), key=lambda item: (-item[1].gross_minor, item[0]))
     names = [(product_title(name), total) for name, total in by_name]
-    rates = sales_by_rate(products)
+    by_rate = sorted(products.by_rate.items(), key=lambda item: -1 if item[0] is None else item[0])
+    rates = format_sales("Rate", [(rate_title(rate), total) for rate, total in by_rate], currency, quantities=False)
     return join_sections(
         format_section("By product, all payment methods", format_sales("Product", names, currency)),
-        format_section("By VAT rate, all payment methods", format_sales("Rate", rates, currency, quantities=False)),
+        format_section("By VAT rate, all payment methods", rates if with_rates else []),
     )
-
-
-def sales_by_rate(products: ProductTotals) -> list[tuple[str, SalesTotal]]:
-    by_rate = sorted(products.by_rate.items(), key=lambda item: -1 if item[0] is None else item[0])
-    return [(rate_title(rate), total) for rate, total in by_rate]
 
 
 def takings_by_label(report: TakingsReport) -> list[tuple[str, Takings]]:

@@ -47,7 +47,7 @@ _PAGES: Final = (
     *("/cases", "/cases/show?case={case}", "/lists", "/devices", "/settings"),
     *("/lists/product", "/lists/person", "/lists/prices.csv", "/lists/staff.csv"),
     *("/devices?role=reader&search=1", "/devices/show?device={device}"),
-    *("/closing", "/closing?night=1", "/payouts", "/traders"),
+    *("/closing", "/closing?night=1", "/payouts", "/traders", "/summary", "/summary/csv"),
 )
 _TRAFFIC: Final = Phase(sales_per_s=10, seconds=30)
 _TEAM_PAGES: Final = (*("/", "/sales", "/wristbands?amount=70") * 2, "/sales/cashiers", "/lists", "/devices", "/cases")

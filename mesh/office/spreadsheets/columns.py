@@ -88,6 +88,10 @@ SYNONYMS: Final = {
     "donation": "donate, donated, spende, spenden, don, faire un don, donatie",
     "attempt": "versuch, tentative",
     "email": "email address, e-mail adresse, mail, mailadresse, adresse e-mail, adresse mail, courriel, e-mailadres",
+    # The journal's account numbers
+    "account": "account name, kontoname, kontobezeichnung, bezeichnung, nom du compte, libellé, name, konto, compte",
+    "account code": """account number, account no, nominal code, kontonummer, konto nr, sachkonto, numéro de compte,
+        n° de compte, number, nummer, numéro, code, nr, no""",
     # Returned transfers
     "payment id": """end-to-end id, end-to-end reference, end-to-end, e2e id, e2e reference, eref, end-to-end-referenz,
         ende-zu-ende-referenz, kundenreferenz end-to-end, kundenreferenz, référence de bout en bout, payment, reference,

@@ -16,7 +16,7 @@ from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.provisional import find_finality
-from mesh.payments.views.night.stale_adjustments import untied_credit_minor
+from mesh.payments.views.night.stale_adjustments import unloaded_credit
 from mesh.payments.views.ticket_tills import loading_tills, lost_tills, tills_in_service
 from mesh.payments.views.tickets.credit import SignedLoad, TicketCredit
 from mesh.payments.views.tickets.duplicates import Duplicate, all_duplicates, find_duplicates
@@ -90,8 +90,8 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
     credits_, duplicates = list(map(orders.correct, tickets.all())), list(all_duplicates(tickets))
     list_ids = tickets.lists().keys()
     unlisted_minor = sum(max(0, one.loaded_minor - one.imported_minor) for one in credits_)
-    unloaded_minor = sum(one.unloaded_minor for one in credits_)
-    untied_minor = min(unloaded_minor, untied_credit_minor(views, tickets))
+    unloaded = unloaded_credit(views, tickets, {load.body for one in credits_ for load in one.loads}.__contains__)
+    untied_minor = unloaded.untied_minor - unloaded.excess_minor
 
     def describe(duplicate: Duplicate) -> DoubleLoad:
         ticket = duplicate.load.body.ticket
@@ -104,7 +104,7 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
         imported_minor=sum(one.imported_minor for one in credits_),
         loaded_minor=sum(one.loaded_minor for one in credits_) - unlisted_minor + untied_minor,
         withdrawn_minor=sum(one.withdrawn_minor for one in credits_),
-        never_loaded_minor=unloaded_minor - untied_minor,
+        never_loaded_minor=unloaded.never_loaded_minor,
         unlisted_minor=unlisted_minor,
         unidentified_minor=_missing_top_ups_minor(holdings) if safety.gone else 0,
         duplicate_minor=sum(one.amount_minor for one in duplicates),

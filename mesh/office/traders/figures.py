@@ -127,6 +127,12 @@ def group_postings(postings: Tally, adjustments: Sequence[AppliedAdjustment] = (
     return Figures(sort_lines(line for line in lines if line.gross_minor or line.vat_minor), owed_minor)
 
 
+def without_adjustments(figures: Figures) -> Figures:
+    adjusted = {Item.ADJUSTED_SALES, Item.ADJUSTED_TOP_UPS, Item.ADJUSTED_PAYOUTS}
+    sales_minor = sum(line.gross_minor for line in figures.lines if line.item is Item.ADJUSTED_SALES)
+    return Figures(tuple(line for line in figures.lines if line.item not in adjusted), figures.owed_minor - sales_minor)
+
+
 def sort_lines(lines: Iterable[Line]) -> tuple[Line, ...]:
     """Sort by item, then by falling VAT rate, then by payment method."""
     items, methods = list(Item), list(PAYMENT_METHODS)

@@ -30,6 +30,8 @@ class DrawerShift(NamedTuple):
 
     drawer: Drawer
     nights: AbstractSet[int]
+    bar: str = ""
+    """Where it was counted."""
 
 
 def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightIndex) -> Iterator[DrawerShift]:
@@ -56,7 +58,7 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
                     expected_minor = signed_expected_minor
                 drawer = Drawer(name, serial, expected_minor, z, found_minor, found_minor - expected_minor)
                 if used_in or drawer.difference_minor or holdings.views.money_rules() < RULES_NIGHTS:
-                    yield DrawerShift(drawer, used_in or nights)
+                    yield DrawerShift(drawer, used_in or nights, holdings.views.venue.bars().stated(log.genesis))
             expected_minor, used_in = found_minor, set() if z else used_in | nights
     if used_in:
         yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in)
@@ -84,7 +86,7 @@ def adjust_drawers(
         if (at := open_at.setdefault(serial := str(body.serial), len(adjusted))) == len(adjusted):
             counts = [one.drawer.counted_minor or 0 for one in shifts if one.drawer.serial == serial]
             adjusted.append(DrawerShift(Drawer(part.device.name, serial, [0, *counts][-1], None, None, None), set()))
-        drawer, used_in = adjusted[at]
+        drawer, used_in, _ = adjusted[at]
         expected_minor = drawer.expected_minor + body.top_ups_minor
         adjusted[at] = DrawerShift(replace(drawer, expected_minor=expected_minor), used_in | {night})
     return adjusted
@@ -94,12 +96,12 @@ def _correct_counts(
     shifts: Sequence[DrawerShift], correction: ManagerAdjustment, night: int
 ) -> Iterator[tuple[int, int, DrawerShift]]:
     """Yield each of the till's counted shifts so far, corrected, after the growth of its difference and its age."""
-    for age, (drawer, used_in) in enumerate(reversed(shifts), 1):
+    for age, (drawer, used_in, bar) in enumerate(reversed(shifts), 1):
         if drawer.serial == str(correction.serial) and drawer.difference_minor is not None and min(used_in) <= night:
             expected_minor = drawer.expected_minor + correction.top_ups_minor
             difference_minor = drawer.difference_minor - correction.top_ups_minor
             corrected = replace(drawer, expected_minor=expected_minor, difference_minor=difference_minor)
-            yield abs(difference_minor) - abs(drawer.difference_minor), age, DrawerShift(corrected, used_in)
+            yield abs(difference_minor) - abs(drawer.difference_minor), age, DrawerShift(corrected, used_in, bar)
 
 
 def _has_earlier_logs(holdings: Holdings, log: MoneyLog) -> bool:
@@ -113,7 +115,7 @@ def _has_earlier_logs(holdings: Holdings, log: MoneyLog) -> bool:
 
 def drawers_of_night(shifts: Iterable[DrawerShift], night: int) -> list[Drawer]:
     """Select the shifts that were in use during a night, and the earlier ones that are still not counted."""
-    return [drawer for drawer, nights in shifts if min(nights) <= night and (drawer.z is None or night <= max(nights))]
+    return [one for one, nights, _ in shifts if min(nights) <= night and (one.z is None or night <= max(nights))]
 
 
 def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: Wording) -> Iterator[Problem]:

@@ -92,11 +92,11 @@ class EventMoney:
         missing = find_missing_money(holdings, reader, self.wristbands.with_gaps, logs)
         self._before_reissues = find_missing_before_reissues(holdings, reader, self.wristbands.replaced)
         stored = [part for log in logs.values() for part in log.nights]
-        self._adjustments = night_adjustments(holdings.views, nights)
-        stored += adjusted_takings(holdings, self._adjustments)
+        self.adjustments = night_adjustments(holdings.views, nights)
+        stored += adjusted_takings(holdings, self.adjustments)
         self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
         shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
-        self.shifts = adjust_drawers(shifts, self._adjustments, nights, holdings.views.money_rules())
+        self.shifts = adjust_drawers(shifts, self.adjustments, nights, holdings.views.money_rules())
         self._losses = list_losses(holdings, self.wristbands.losses)
         self._other_unposted_minor = self._untrusted_top_ups_minor = 0
         if holdings.views.money_rules() >= RULES_ADJUSTMENTS:
@@ -141,7 +141,7 @@ class EventMoney:
             ),
             doubted=doubted,
             nights=tuple(_night_figures(night, event.stored) for night in self._nights),
-            adjusted=sum_adjustments(self._adjustments, number if night_only else None),
+            adjusted=sum_adjustments(self.adjustments, number if night_only else None),
         )
 
     def _unposted_problems(self, doubted: Mapping[int, int]) -> Iterator[tuple[int, Problem]]:

@@ -5,7 +5,7 @@ They stay in effect until a manager acts. Until then the night report and the su
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -13,6 +13,7 @@ from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import BatchReader
 from mesh.payments.views.tickets.duplicates import holders_of
@@ -115,9 +116,19 @@ def stale_credit_minor(views: DeviceViews, card: bytes) -> int:
     return sum(max(0, one.wristband_minor) for one in _stale_corrections(views, card))
 
 
-def untied_credit_minor(views: DeviceViews, tickets: TicketsView) -> int:
-    """Sum the credit that managers have accepted as loaded from unknown tickets."""
-    return sum(tickets.untied_minor(one.body) for one in views.cards.adjustments(Reason.MISSING_TAPS))
+class UnloadedCredit(NamedTuple):
+    never_loaded_minor: int
+    untied_minor: int
+    """The credit that managers have accepted as loaded from unknown tickets."""
+    excess_minor: int
+    """The part of that which no ticket's remaining credit covers."""
+
+
+def unloaded_credit(views: DeviceViews, tickets: TicketsView, is_plain: Callable[[TicketLoad], bool]) -> UnloadedCredit:
+    """See :meth:`TicketsView.unloaded_minor` for `is_plain`."""
+    untied_minor = sum(tickets.untied_minor(one.body) for one in views.cards.adjustments(Reason.MISSING_TAPS))
+    unloaded_minor = tickets.unloaded_minor(is_plain) - untied_minor
+    return UnloadedCredit(max(0, unloaded_minor), untied_minor, max(0, -unloaded_minor))
 
 
 def _time_ms(batches: BatchReader, log_id: bytes, seq: int) -> int:

@@ -59,6 +59,7 @@ class Assertion(IntEnum):
     GUEST_SERVED = auto()
     FILES_RIGHT = auto()
     COMPLETE_IS_TRUE = auto()
+    JOURNAL_TRUE = auto()
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from tests.simulators.people import runner
-from tests.simulators.people.money import bars, checks, closing, coverage, cups  # noqa: F401  # Two register actions.
+from tests.simulators.people.money import bars, checks, closing, coverage, cups, journal  # noqa: F401  # Two register actions.
 from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
 from tests.simulators.people.money.table import AFTER, DURING, WORDS
@@ -92,7 +92,8 @@ def play(festival: Festival, history: History) -> Outcome:
         checks.check_wristbands(festival)
         checks.check_guest_page(festival)
         closing.settle(festival)
-        checks.check_books(festival, closing.trader_statements(festival))
+        checks.check_books(festival, statements := closing.trader_statements(festival))
+        journal.check_journal(festival, statements)
     unprovable = festival.unprovable(deal for guest in festival.truth.guests for deal in guest.deals)
     features = coverage.reached(festival.venue.office) | ({"unprovable taps"} if unprovable else set())
     return Outcome(festival.story, festival.violations, dict.fromkeys(features, 1))

@@ -67,7 +67,7 @@ def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatc
     with office_of(event) as browser:
         for night, sold, owed in (("", "21.70", "17.35"), ("1", "17.35", "13.00"), ("2", "4.35", "4.35")):
             page = browser.get(f"/sales?night={night}")
-            assert f"Sales less refunds EUR {sold}" in page.text and f"Owed to bars EUR {owed}" in page.text
+            assert f"Sales less refunds EUR {sold}" in page.text and f"Wristband {owed}" in page.text
             takings, products, balances = (tmp_path / f"{name}{night}.csv" for name in ("t", "p", "w"))
             options = ["--csv", takings, "--products", products, "--wristbands", balances, "--decimal-comma"]
             tapmesh("settlement", "takings", event.home / "manager", *options, *(["--night", night] if night else []))
@@ -89,10 +89,10 @@ def test_every_page_has_the_same_amount_owed_while_a_sale_is_missing(event):
     adjust(event.office, Reason.CORRECTION, card=event.guest.card, wristband_minor=-100, sales_minor=100)
     with office_of(event) as browser:
         closing, summary = browser.get("/closing"), browser.get("/summary")
-        assert "/summary" in closing.links and "(on wristbands) 155.30" in closing.text
+        assert "/summary" in closing.links and "Owed to guests" not in closing.text
         assert "Owed to guests EUR 155.30" in browser.get("/payouts").text
-        assert "Owed to guests 155.30" in summary.text and "Accounted for 200.00" in summary.text
-        assert "Wristband sales less refunds 22.70 Sales not synced 22.00" in summary.text
+        assert "Owed to guests 155.30" in summary.text and "Cash 204.35" in summary.text
+        assert "Own sales 1.00" in summary.text and "Taps not synced 22.00" in summary.text
         assert "Some money is not attributed" in summary.text
         assert "Missing sales and corrections 1.00" in browser.get("/sales").text
 

@@ -1,6 +1,7 @@
 """The Sales pages and the commands agree with figures that were worked out by hand."""
 
 import json
+import re
 from dataclasses import replace
 from hashlib import sha256
 from itertools import chain
@@ -117,8 +118,10 @@ def test_sales_by_payment_method_vat_rate_and_cashier(event, browser, night, met
     text = browser.get(f"/sales?night={night}").text
     assert all(f"{name} {euros(minor)}" in text for name, minor in methods.items())
     assert text.count(f"Total {euros(sum(methods.values()))}") == 2
-    for label, (gross, net) in zip(("No VAT stated", "7 %", "19 %"), rates, strict=True):
-        assert f"{label} {euros(gross)} {euros(net or gross)} {euros(gross - (net or gross))}" in text
+    untaxed = re.findall(r"no VAT stated (\S+) \1 0\.00", text)
+    assert sum(int(amount.replace(".", "")) for amount in untaxed) == rates[0][0]
+    for label, (gross, net) in zip(("7 %", "19 %"), rates[1:], strict=True):
+        assert f"{label} {euros(gross)} {euros(net)} {euros(gross - net)}" in text
     text = browser.get(f"/sales/cashiers?night={night}").text
     assert all(f"{bar} {receipts} {euros(minor)}" in text for bar, receipts, minor in cashiers)
 

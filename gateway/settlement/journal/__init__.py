@@ -1,0 +1,1 @@
+"""The organiser's double-entry journal and its balances (docs/spec/journal.md)."""
