@@ -77,6 +77,8 @@ def carry_over(balances: Counter[bytes], wristbands: Mapping[bytes, Wristband]) 
                 debts[new] -= amount
             elif not wristband.has_gap():
                 invalid = [tap for tap in wristband.reissues(wristband.stored) if tap not in wristband.valid]
+                decided = {one.subject for one in wristband.adjustments if one.reason == UNTRUSTED_TAP}
+                invalid = [tap for tap in invalid if name(tap.written) not in decided]
                 spent = -sum(min(0, own[other]) for other in {tap.written.wristband for tap in invalid} - {new})
                 in_doubt = sum(payout.amount for payout in wristband.payouts if payout.state == "in_doubt")
                 amount = max(0, balances[old] - spent - in_doubt)

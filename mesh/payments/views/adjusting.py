@@ -33,6 +33,7 @@ from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
 from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap, split_returns
 from mesh.payments.views.wristbands.losses import suspense_transactions
 from mesh.payments.views.wristbands.overview import scan_wristbands
+from mesh.payments.views.wristbands.replacements import replacements
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord, WriterProof
 
 
@@ -53,7 +54,7 @@ class Doubt(StrEnum):
 class Verdict(StrEnum):
     ACCEPT = "accept"
     SALES_ONLY = "sales-only"
-    """Accepts purchases and their voids. Rejects top-ups, refunds, payouts and reissues."""
+    """Accepts purchases, their voids, and as much of a reissue as was spent. Rejects top-ups, refunds and payouts."""
     REJECT = "reject"
 
 
@@ -385,9 +386,23 @@ class TapSearch:
             serial=serial,
             night=self._night_of(txn),
         )
-        purchases_minor = txn.delta_minor if txn.operation in {Operation.SALE, Operation.VOID} else 0
+        purchases_minor = _purchase_minor(txn)
+        if txn.operation in {Operation.REISSUE, MOVED_AWAY}:
+            (new,) = replacements(self._views.cards, card, [txn])
+            purchases_minor = min(txn.amount_minor, self._uncovered_minor(new)) * (1 if new == card else -1)
         device = None if serial is None else self._devices.get(serial)
         return UnpostedTaps(superseding(account, draft), device, Doubt.UNTRUSTED, purchases_minor)
+
+    def _uncovered_minor(self, card: bytes) -> int:
+        """Return a wristband's overdraft if only the purchases among its untrusted taps count."""
+        account = self._views.cards.own_account(card)
+        untrusted = suspense_transactions(account, set(filter(self._views.cards.is_aborted, account.uncounted)))
+        decided = (one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.UNTRUSTED_TAP)
+        return max(0, sum(decided) - account.balance_minor - sum(map(_purchase_minor, untrusted)))
+
+
+def _purchase_minor(txn: Transaction) -> int:
+    return txn.delta_minor if txn.operation in {Operation.SALE, Operation.VOID} else 0
 
 
 def _is_estimate(gap: HistoryGap) -> bool:

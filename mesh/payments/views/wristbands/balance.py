@@ -23,7 +23,7 @@ from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.wristbands.account import WristbandAccount
-from mesh.payments.views.wristbands.adjustments import credited_top_ups
+from mesh.payments.views.wristbands.adjustments import credited_top_ups, settled_records
 from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
 from mesh.payments.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
@@ -95,8 +95,10 @@ def direct_amounts(account: WristbandAccount) -> list[int]:
 
 
 def _spent_from_invalid_reissues(cards: Wristbands, card: bytes, but_for: bytes) -> int:
-    """Sum the overdrafts of the replacements whose reissue has become invalid, so that this account regained it."""
-    invalid = [txn for txn in cards.own_account(card).uncounted if txn.operation == MOVED_AWAY]
+    """Sum the overdrafts of the replacements whose reissue has become invalid, until a manager decides who pays."""
+    account = cards.own_account(card)
+    decided = settled_records(account) if cards.rules() >= RULES_GUEST_ACCOUNTS else ()
+    invalid = [txn for txn in account.uncounted if txn.operation == MOVED_AWAY and txn.written not in decided]
     others = (new for new in replacements(cards, card, invalid) if new != but_for)
     return sum(max(0, -cards.own_account(new).balance_minor) for new in others)
 

@@ -10,6 +10,8 @@ from gateway.settlement.journal.accounts import Account, number_of, read_numbers
 from gateway.settlement.journal.command import read_journal
 from gateway.settlement.journal.text import balance_tables, journal_verdict
 from mesh.core.kinds import Kind, Operation
+from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.payouts.planning import entry_reader
 from mesh.office.spreadsheets.grid import BadSheet
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.night_mark import NightEvent
@@ -17,8 +19,11 @@ from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.ticket import TicketList
 from mesh.payments.entries.till import TillAction
 from mesh.payments.service.night import open_holdings
+from mesh.payments.views.adjusting import Verdict
+from mesh.payments.views.payable import assess_payable
 from mesh.shell.storage.store import REPLICA_FILE
 from tests.support.devices.replicas import store_logs
+from tests.support.factory import Wristband
 from tests.support.histories.adjustments import adjust, settle
 from tests.support.histories.tickets import FIRST
 from tests.support.night.closing import tapmesh
@@ -158,6 +163,28 @@ def test_thief_at_a_traders_till_changes_neither_its_due_nor_the_cash(event):
     assert balances_of(event) == before
     event.guest.tap(truck.log, Operation.REFUND, 5_00)
     assert balances_of(event) == before | {Account.EXCLUDED: 5_00, Account.SUSPENSE: -5_00}
+
+
+@pytest.mark.parametrize(
+    ("verdict", "owed", "lost"),
+    [(Verdict.ACCEPT, 175_00, 0), (Verdict.SALES_ONLY, 175_00, 0), (Verdict.REJECT, 200_00, 25_00)],
+)
+def test_spending_of_a_revoked_tills_replacement_is_charged_or_lost(tmp_path, verdict, owed, lost):
+    event = TraderEvent(tmp_path)
+    (stolen, bar), new = event.bars, Wristband(event.venue, 2)
+    new.reissue(stolen.log, event.guest, 200_00)
+    new.sell(stolen.log, 5_00)
+    new.sell(bar.log, 20_00)
+    event.office.append(Kind.REVOCATION, event.venue.revocation(stolen.device))
+    event.upload()
+    with open_holdings(event.ledger) as holdings:
+        for entry in plan_missing_taps(holdings, verdict=verdict).entries:
+            event.office.append(*entry)
+    balances = journal_of(event).balances()
+    assert (-balances[Account.GUESTS], balances[Account.LOSSES], balances[Account.SUSPENSE]) == (owed, lost, 0)
+    with open_holdings(event.ledger) as holdings:
+        payable = [assess_payable(holdings.views, one.card, entry_reader(holdings)) for one in (event.guest, new)]
+    assert sum(one.amount_minor for one in payable if not one.holds) == owed
 
 
 @pytest.mark.full
