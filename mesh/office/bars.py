@@ -12,10 +12,9 @@ from mesh.core.device_name import check_device_name, plain_name, same_device_nam
 from mesh.core.kinds import SELLING, Role
 from mesh.errors import LocalError
 from mesh.limits import NAME_BYTES_MAX
-from mesh.office.manager import open_manager
+from mesh.office.manager import append_edit, open_manager
 from mesh.office.state import OfficeState
 from mesh.office.traders.book import TraderBook
-from mesh.office.venue import append_edit
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_BARS
 from mesh.payments.service.night import open_holdings

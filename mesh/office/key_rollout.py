@@ -19,9 +19,9 @@ from mesh.core.bundle_key import key_id
 from mesh.core.certificate import DeviceCertificate
 from mesh.errors import LocalError
 from mesh.office.chip_keys import derive_secrets, distribute_chip_keys, key_recipients
-from mesh.office.manager import open_manager
+from mesh.office.manager import append_edit, open_manager
 from mesh.office.state import OfficeState
-from mesh.office.venue import OlderDevices, append_edit
+from mesh.office.venue import OlderDevices
 from mesh.payments.entries import wristband_record
 from mesh.payments.entries.rules import RULES_CHIP_KEYS
 from mesh.payments.formats.chip_keys import ADMIN_KEY, LAST_GENERATION

@@ -15,6 +15,7 @@ from mesh.device.own_logs import EntryDraft
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX
 from mesh.payments.running.device import Device, open_device, require_edit_quota
 from mesh.payments.service.night import open_holdings
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.night.holdings import Holdings
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.storage.own_logs import LogWriter
@@ -66,3 +67,9 @@ def _batches(drafts: Iterable[EntryDraft]) -> Iterator[list[EntryDraft]]:
         size_bytes += entry_bytes
     if batch:
         yield batch
+
+
+async def append_edit(manager: Device, edit: ConfigEdit) -> None:
+    """Record an edit of the venue configuration in an open manager's log."""
+    log_id = await manager.open_lane(Lane.CONTROL)
+    await manager.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_change(manager.venue.changes(), log_id, edit))

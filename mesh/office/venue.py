@@ -26,7 +26,7 @@ from mesh.core.zone import plain_zone
 from mesh.errors import LocalError
 from mesh.office.chip_keys import distribute_chip_keys
 from mesh.office.join_codes import open_office, read_code_records
-from mesh.office.manager import open_manager
+from mesh.office.manager import append_edit, open_manager
 from mesh.office.sign_off import record_retirements
 from mesh.office.state import NoDocument
 from mesh.office.traders.succession import inherit_traders
@@ -44,7 +44,6 @@ from mesh.payments.views.config.automerge_document import (
     ConfigEdit,
     ConfigFields,
     check_fields,
-    make_change,
     make_initial_change,
 )
 from mesh.payments.views.config.document import VenueConfig
@@ -232,12 +231,6 @@ async def edit_document(venue: Path, edit: ConfigEdit) -> VenueConfig:
     if document is None:
         raise NoDocument(f"{venue} has no readable venue configuration: {device.venue.problem()}")
     return document
-
-
-async def append_edit(manager: Device, edit: ConfigEdit) -> None:
-    """Record an edit of the venue configuration in an open manager's log."""
-    log_id = await manager.open_lane(Lane.CONTROL)
-    await manager.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_change(manager.venue.changes(), log_id, edit))
 
 
 async def allow_small_chips(venue: Path) -> VenueConfig:

@@ -14,7 +14,7 @@ from mesh.payments.running.rules_version import announce_upgrade
 from mesh.payments.views.config.bars import bar_tag
 from mesh.payments.views.monitoring.shutdowns import StoppedReader
 from mesh.payments.views.night.record import DeviceRecord
-from mesh.payments.views.register.workplaces import bars_in_night
+from mesh.payments.views.workplaces import bars_in_night
 from mesh.shell.storage.own_logs import LogWriter
 from reader.orders.intent import OpenIntent
 

@@ -25,9 +25,9 @@ from mesh.payments.entries.till import NOT_COUNTED, TillAction, TillBody, decode
 from mesh.payments.running.device import Device
 from mesh.payments.views.register.day import BusinessDay, business_days, days_of_shifts
 from mesh.payments.views.register.replay import replay_days
-from mesh.payments.views.register.workplaces import stated_journal
 from mesh.payments.views.sales.journal import Journal, fields_of, post_shifts
 from mesh.payments.views.sales.log_order import RegisterLog
+from mesh.payments.views.workplaces import stated_journal
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.storage.store import BatchStore
 from reader.display.notices import CONFIRM_SERVED

@@ -20,8 +20,8 @@ from mesh.payments.running.device import Device
 from mesh.payments.service.status import StatusReporter
 from mesh.payments.views.lists.stock import StockPlaces, stock_levels_at
 from mesh.payments.views.register.sales import format_plain_amount
-from mesh.payments.views.register.workplaces import bars_with_sales
 from mesh.payments.views.sales.log_order import money_logs
+from mesh.payments.views.workplaces import bars_with_sales
 from mesh.replication.backlog import Backlog
 from reader.display.panel_parts import order_choices
 from reader.orders.item_list import AMOUNT

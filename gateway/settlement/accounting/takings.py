@@ -24,12 +24,12 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.shifts import RegisterShift
 from mesh.payments.views.register.day import AdjustmentGroup, BusinessDay, CashierTotal, sum_receipts
 from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, ProductNameLookup, product_label
-from mesh.payments.views.register.workplaces import adjusted_bar
 from mesh.payments.views.reports.labels import CREDITS_LABEL, UNPOSTED_LABEL, register_labels
 from mesh.payments.views.sales.journal import JournalRecord
 from mesh.payments.views.sales.postings import LINE_KINDS, Posting, Postings, SalesAccount
 from mesh.payments.views.sales.takings import Takings, sum_takings
 from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, merge_postings, tally
+from mesh.payments.views.workplaces import adjusted_bar
 
 _WITHOUT_LINES: Final = {
     SalesAccount.UNITEMISED: OPEN_AMOUNT_LABEL,

@@ -22,8 +22,8 @@ from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.night.stale_adjustments import is_stale_correction, repeats_recovered_tap
 from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
-from mesh.payments.views.register.workplaces import adjusted_bar, bars_in_night, bars_with_sales, with_bar
 from mesh.payments.views.tickets.duplicates import holders_of
+from mesh.payments.views.workplaces import adjusted_bar, bars_in_night, bars_with_sales, with_bar
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.remedies import Caution, SettleMissingTaps, ShowCase, option

@@ -21,8 +21,8 @@ from mesh.payments.views.adjusting import Doubt, TapSearch, Verdict
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.scope import select_night
-from mesh.payments.views.register.workplaces import bars_in_night
 from mesh.payments.views.unfinished_top_ups import listed_top_ups
+from mesh.payments.views.workplaces import bars_in_night
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.replacements import previous_wristbands

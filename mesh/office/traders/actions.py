@@ -10,11 +10,11 @@ from typing import Any, Final
 
 import trio
 
+from mesh.office.manager import append_edit
 from mesh.office.seller import ONE_COMPANY, changed_details, vat_number_warning
 from mesh.office.traders import drafts, text
 from mesh.office.traders.book import Trader, payment_id
 from mesh.office.traders.office import Issue, Presentation, TraderOffice, today
-from mesh.office.venue import append_edit
 from mesh.payments.entries.trader import Assignment
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import Bars, bar_serial

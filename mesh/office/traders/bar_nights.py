@@ -39,10 +39,10 @@ from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.shifts import journal_entries
 from mesh.payments.views.night.stale_adjustments import is_stale_correction
 from mesh.payments.views.night.wristbands import TapReader, WristbandFindings, examine_wristbands
-from mesh.payments.views.register.workplaces import adjusted_bar, bars_in_night
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.sales.log_order import money_logs_by_id
 from mesh.payments.views.sales.sale_reader import read_sale
+from mesh.payments.views.workplaces import adjusted_bar, bars_in_night
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 
 

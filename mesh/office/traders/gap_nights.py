@@ -10,7 +10,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.office.traders.book import TraderBook
 from mesh.payments.views.adjusting import Doubt, UnpostedTaps
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.register.workplaces import bars_in_night, with_bar
+from mesh.payments.views.workplaces import bars_in_night, with_bar
 
 
 def assign_nights(

@@ -31,7 +31,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.register.sales import format_plain_amount
-from mesh.payments.views.register.workplaces import bars_with_sales
+from mesh.payments.views.workplaces import bars_with_sales
 from mesh.remedies import Caution, SettleMissingTaps, advise
 from mesh.shell.system.output import Json
 

@@ -11,7 +11,7 @@ from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import NightAdjustment
 from mesh.payments.views.night.record import DeviceRecord
-from mesh.payments.views.register.workplaces import bars_in_night, with_bar
+from mesh.payments.views.workplaces import bars_in_night, with_bar
 from mesh.payments.views.wristbands.losses import suspense_transactions
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 

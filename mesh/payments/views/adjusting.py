@@ -24,8 +24,8 @@ from mesh.payments.views.missing_taps import ReadEntry, wristband_source
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.sign_off import lost_serials
-from mesh.payments.views.register.workplaces import with_bar
 from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, listed_top_ups, unfinished_top_ups
+from mesh.payments.views.workplaces import with_bar
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import superseding
 from mesh.payments.views.wristbands.balance import direct_amounts

@@ -31,11 +31,11 @@ from mesh.payments.views.register.night_days import part_in_night
 from mesh.payments.views.register.predecessors import PerpetualTotals, carried_totals, latest_totals, predecessor_logs
 from mesh.payments.views.register.replay import replay_days
 from mesh.payments.views.register.sales import ProductNameLookup, SalesGroup, group_postings, product_names
-from mesh.payments.views.register.workplaces import stated_journal
 from mesh.payments.views.register.z_report import ReportHeading
 from mesh.payments.views.sales.journal import Journal, fields_of
 from mesh.payments.views.sales.log_order import money_logs
 from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, tally
+from mesh.payments.views.workplaces import stated_journal
 from mesh.replication.trust import TrustView
 
 

@@ -9,10 +9,10 @@ from mesh.core.kinds import Role
 from mesh.office.chip_keys import office_keys
 from mesh.office.devices import retire
 from mesh.office.key_rollout import KeysRefused, read_key_status, rotate, turn_off, turn_on
-from mesh.office.manager import open_manager
+from mesh.office.manager import append_edit, open_manager
 from mesh.office.registry_recovery import recover_from_manager
 from mesh.office.revoke import revoke
-from mesh.office.venue import OlderDevices, append_edit, build_bootstrap, edit_document
+from mesh.office.venue import OlderDevices, build_bootstrap, edit_document
 from mesh.payments.doctor.checks import ExaminedDevice
 from mesh.payments.doctor.device import check_chip_keys
 from mesh.payments.formats.chip_keys import derive_secret
