@@ -35,6 +35,11 @@ UNCHANGING_ROUTES: Final = {
     *("/team/invite", "/team/cancel"),
 }
 """These forms do not change the event, so they hold up no other user, and are not in the list of changes."""
+_DESCRIBED_ROUTES: Final = (
+    *("/lists/", "/cases/", "/team/", "/devices/", "/closing/", "/adjustments/", "/traders/"),
+    *("/settings/limits", "/payouts/codes"),
+)
+"""Prefixes. Other changes are listed by title only, because their text may have a PIN or a guest's bank details."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,14 +147,13 @@ class Jobs:
 
 
 def _describe_change(job: Job, outcome: Outcome) -> Change:
-    """Describe a job by the preview that its owner confirmed, or else by its result. Its fields may hold secrets."""
-    title, details = job.action.label, list(outcome.lines) if isinstance(outcome, Done) else []
+    """Describe a job by the preview that its owner confirmed, or else by its result. Fields may hold secrets."""
+    title, details = job.action.label, list(outcome.lines) if isinstance(outcome, Done) else [job.data.text("name")]
     if job.confirmed is not None:
-        blocks = re.split(r"</(?:h\d|p|li|tr|dd)>", re.sub(r"</(?:td|th|dt)>", " ", job.confirmed.html))
+        facts = re.sub(r'<p class="(?:note|warning)">.*?</p>', "", job.confirmed.html)
+        blocks = re.split(r"</(?:h\d|p|li|tr|dd)>", re.sub(r"</(?:td|th|dt)>(?!\s*</tr>)", " | ", facts))
         title, *details = [text for block in blocks if (text := do_striptags(block))] or [title]
     if isinstance(outcome, Failed):
         title, details = f"Failed: {title}", [outcome.message]
-    if job.route.startswith("/payouts/"):
-        details = []  # Guests' names and accounts must remain erasable.
-    lines = [render(line, {}) for line in details]
+    lines = [render(line, {}) for line in details if line] if job.route.startswith(_DESCRIBED_ROUTES) else []
     return Change(unix_ms(), job.owner.name, job.owner.role.label, job.route, title.removesuffix("?"), lines)
