@@ -18,6 +18,7 @@ function signIn() {
   const form = element("sign-in");
   if (!form) return;
   form.elements.token.value = token;
+  element("unpaired")?.replaceChildren("Pairing…");
   form.submit();
 }
 

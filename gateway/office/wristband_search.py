@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 from gateway.office.replica import Replica
@@ -15,7 +15,7 @@ from mesh.office.payouts.printed_codes import wristbands_of
 from mesh.payments.formats.access_code import parse_credentials, printed_code_digest
 from mesh.payments.formats.ticket_code import ticket_id
 from mesh.payments.service.cases import stored_cases
-from mesh.payments.views.wristbands.cases import select_wristband
+from mesh.payments.views.wristbands.cases import CaseSource, NoSuchCase, select_wristband
 from mesh.payments.views.wristbands.number import DIGITS, wristband_number
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
@@ -31,16 +31,23 @@ def search_wristband(venue: Path, replica: Replica, text: str) -> Fields:
     elif printed := _find_printed_code(venue, replica, text):
         if not (cards := printed.intersection(source.wristbands())):
             raise LocalError("this printed code is known, but its wristband is unused, or its taps have not synced")
-    elif re.fullmatch(rf"(?i)(\W*[0-9a-f]){{{DIGITS},}}\W*", number := (parse_credentials(text) or [text])[0]):
-        cards = {select_wristband(source, number)}
     else:
-        raise LocalError(
-            f"no printed code or ticket matches, and a wristband number has {DIGITS} characters, such as 3f9a-77c2. "
-            "Only tickets with credit are known, and their codes are case-sensitive. Or search by a top-up"
-        )
+        cards = {_find_number(source, text)}
     if len(cards) == 1:
         return found | {"history": history_document(source, cards.pop())}
     return found | {"matches": {card.hex(): wristband_number(card) for card in sorted(cards)}}
+
+
+def _find_number(source: CaseSource, text: str) -> bytes:
+    """Accept a number or a case's id, or a number with its access code, as in a receipt's QR code."""
+    number = (parse_credentials(text) or [text])[0]
+    if re.fullmatch(rf"(?i)(\W*[0-9a-f]){{{DIGITS},{2 * DIGITS}}}\W*", number):
+        with nullcontext() if number == text else suppress(NoSuchCase):  # Other codes can look like the latter.
+            return select_wristband(source, number)
+    raise LocalError(
+        f"no printed code or ticket matches, and a wristband number has {DIGITS} characters, such as 3f9a-77c2. "
+        "Only tickets with credit are known, and their codes are case-sensitive. Or search by a top-up"
+    )
 
 
 def _find_printed_code(venue: Path, replica: Replica, code: str) -> set[bytes]:

@@ -20,7 +20,7 @@ TICKET, UNUSED_TICKET, HOLDER = "k3Xw9-ticket-of-the-guest", "ticket-never-scann
 
 
 class TeamEvent(GuestEvent):
-    """The guest has loaded 30.00 from `TICKET`, bought two beers, and claimed the rest. Another wristband is cloned."""
+    """The guest has loaded 30.00 from `TICKET`, bought two beers, and claimed the rest. Others are cloned or lost."""
 
     def __init__(self, directory):
         super().__init__(directory, create_office(directory / "event"))
@@ -41,6 +41,12 @@ class TeamEvent(GuestEvent):
         TicketScene.commit(load)
         self.order(self.band, (BEER, 2))
 
+        lost, replacement = self.issue(3, 2000), Wristband(self.venue, 4)
+        replacement.reissue(self.till, lost, lost.balance)
+        self.lost_number, self.replacement_number = wristband_number(lost.card), wristband_number(replacement.card)
+
         store_logs(self.office / "manager", *self.logs)
         import_codes(self.office, supplier_list(codes), print, lambda listed: True)
-        Desk(self).import_rows(f"{HOLDER},{IBAN}")
+        rows = (f"{number},{HOLDER},{IBAN}" for number in (self.number, self.lost_number, self.cloned_number))
+        (claims := directory / "claims.csv").write_text("\n".join(["wristband,name,iban", *rows]), "utf-8")
+        Desk(self).run("import", claims)

@@ -22,8 +22,10 @@ from mesh.errors import LocalError, TapmeshError
 from mesh.messages import message_of
 from mesh.office.cases import RecordedDecision, record_charge, record_decision
 from mesh.office.payouts.claims import open_claims
+from mesh.office.payouts.planning import entry_reader
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.service.cases import stored_cases
+from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
 from mesh.payments.views.wristbands.cases import (
     CaseSource,
@@ -35,7 +37,9 @@ from mesh.payments.views.wristbands.cases import (
     select_wristband,
 )
 from mesh.payments.views.wristbands.charges import ChargeDraft
+from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
@@ -52,6 +56,8 @@ def wristbands(visit: Visit) -> Page:
         tills = sorted({device.name for device in replica.holdings.views.devices.all() if Role.TILL in device.roles})
         try:
             found |= _search(visit.venue, replica, **query)
+            if found["history"]:
+                found |= _read_state(replica, bytes.fromhex(found["history"]["card"]))
         except LocalError as error:
             found["problem"] = message_of(error)
     if found["history"]:
@@ -59,6 +65,12 @@ def wristbands(visit: Visit) -> Page:
             found["claims"] = _read_claims(visit, bytes.fromhex(found["history"]["card"]))
     context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES}
     return Page("wristbands.html", **context, **found, **_WORDING)
+
+
+def _read_state(replica: Replica, card: bytes) -> Fields:
+    cards = replica.holdings.views.cards
+    previous = {old.hex(): wristband_number(old) for old in previous_wristbands(cards, card)}
+    return {"previous": previous, "is_blocked": bool(blocking_conflicts(cards.account(card)))}
 
 
 def _read_claims(visit: Visit, card: bytes) -> list[tuple[int, str]]:
@@ -69,7 +81,9 @@ def _read_claims(visit: Visit, card: bytes) -> list[tuple[int, str]]:
         return []
     with visit.replica() as replica:
         documents = claim_documents(replica.holdings.views, stored, show_accounts=False)
-        return [(one["time_ms"], one["status"]) for one in documents]
+        payable = assess_payable(replica.holdings.views, card, entry_reader(replica.holdings))
+        unpaid = "reissued" if payable.is_replaced else "held" if payable.holds else "open"
+        return [(one["time_ms"], unpaid if one["status"] == "open" else one["status"]) for one in documents]
 
 
 def _search(venue: Path, replica: Replica, *, number: str, till: str, amount: str, at: str) -> Fields:

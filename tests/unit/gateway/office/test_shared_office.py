@@ -18,7 +18,7 @@ from mesh.errors import LocalError
 from mesh.web.tls import server_context
 from tests.support.backends.webhook import write_certificate
 from tests.support.deadline import DEADLINE_S
-from tests.support.guest_page import IBAN, create_office
+from tests.support.guest_page import IBAN, OTHER_IBAN, create_office
 from tests.support.office import OfficeBrowser, running_office
 from tests.support.team_event import HOLDER, TICKET, UNUSED_TICKET, TeamEvent
 
@@ -141,10 +141,14 @@ def test_help_desk_finds_a_wristband_by_number_printed_code_or_ticket(event, tea
     for text in map(find, (event.number.upper(), event.printed_code.lower(), TICKET)):
         assert f"Wristband {event.number} Balance EUR 21.00" in text and "2 × Beer 0.4" in text
         assert "received, and not paid yet" in text and "Reimburse" not in text
-    assert "Claim: none" in find(event.cloned_number)
+    assert re.search("is blocked.* on hold", find(event.cloned_number)) and "is blocked" not in find(event.number)
+    lost, replacement = find(event.lost_number), find(event.replacement_number)
+    assert f"replaced by {event.replacement_number}" in lost and "must claim with the new one" in lost
+    assert f"It replaces {event.lost_number}" in replacement and "Claim: none" in replacement
     assert "A till can load EUR 15.00" in find(UNUSED_TICKET)
     assert "its wristband is unused" in find(event.unused_code)
-    assert "No printed code or ticket matches" in find(TICKET.upper())
+    for unknown in (TICKET.upper(), "1001-4569-3807-1243-9006"):
+        assert "No printed code or ticket matches" in find(unknown)
 
 
 def test_only_its_owner_sees_or_confirms_a_job_and_the_change_names_them(laptop, team):
@@ -159,6 +163,31 @@ def test_only_its_owner_sees_or_confirms_a_job_and_the_change_names_them(laptop,
         changes = laptop.get("/changes?search=mia").text
         assert re.search("<b>Mia Manager Publish the staff list .*Zoe.* <b>Mia is paired", changes)
         assert "86420975" not in changes and "is paired" not in mia.get("/changes").text
+
+
+def test_list_of_changes_keeps_no_pin_or_bank_details(event, laptop):
+    pin = re.search(r"code: (\d+)", laptop.submit(laptop.get("/settings"), "/settings/reissue", on="on").text)[1]
+    rows = f"wristband,name,iban\n{event.cloned_number},{HOLDER},{OTHER_IBAN}".encode()
+    laptop.confirm(laptop.submit(laptop.get("/payouts"), "/payouts/import", list=rows))
+    stored = (event.office / "changes.jsonl").read_text("utf-8")
+    assert "/settings/reissue" in stored and "/payouts/import" in stored and "New bar" in stored
+    assert pin not in stored and HOLDER not in stored
+
+
+def test_manager_is_told_that_another_has_decided_the_case_meanwhile(tmp_path):
+    with (
+        TeamEvent(tmp_path) as event,
+        running_office(event.office, shared=True) as laptop,
+        laptop.paired("Mia", "manager") as mia,
+    ):
+        address = f"/cases/show?case={event.cloned_number}"
+        first, second = re.findall(r"Branch (\w+):", mia.get(address).text)
+        preview = mia.submit(mia.get(address), "/cases/resolve", keep=first)
+        laptop.confirm(laptop.submit(laptop.get(address), "/cases/resolve", keep=second))
+        assert "already been decided" not in preview.text and "already been decided" in mia.confirm(preview).text
+        changes = mia.get(f"/changes?search={event.cloned_number}").text
+        assert "Office computer Organiser Unblock" in changes and "wristband | blocked | can pay" in changes
+        assert "is blocked" not in laptop.get(f"/wristbands?number={event.cloned_number}").text
 
 
 @contextmanager
