@@ -76,7 +76,7 @@ class Register:
         self, device: Device, drawer: Drawer, currency: Callable[[], Currency], print_queue: PrintQueue | None
     ) -> None:
         self._device, self.drawer, self.currency, self._print_queue = device, drawer, currency, print_queue
-        self._issuer = ReceiptIssuer(device, currency, print_queue)
+        self.issuer = ReceiptIssuer(device, currency, print_queue)
         self._reports = RegisterReports(device, drawer, currency, print_queue)
         self._translator = ENGLISH
         self._top_ups = TopUpReceipts(device, currency, print_queue)
@@ -224,11 +224,11 @@ class Register:
         return int(match["number"])
 
     async def _receipt(self, number: int, screen: str, *, prints: bool) -> RegisterReply:
-        recorded = await self._issuer.find_sale(number)
-        english, translated = await self._issuer.build(recorded, str, await self.receipt_language())
+        recorded = await self.issuer.find_sale(number)
+        english, translated = await self.issuer.build(recorded, str, await self.receipt_language())
         status = ""
         if prints:
-            copy = self._issuer.print(recorded, translated, self.cashiers.at(screen))
+            copy = self.issuer.print(recorded, translated, self.cashiers.at(screen))
             english, translated, status = english.as_copy(copy), translated.as_copy(copy), _("Printing.")
         receipt_id, code = self._device.certificate.receipt_id(english.number), qr_svg(translated.qr_text(), error="l")
         title = _("RECEIPT {number}").format(number=receipt_id)
@@ -243,8 +243,8 @@ class Register:
 
     async def _refund(self, number: int, selection: str, cashier: int) -> RefundOrder:
         version = self._device.history.version
-        sale, runtime = (await self._issuer.find_refundable(number)).sale, self._device.surroundings
+        sale, runtime = (await self.issuer.find_refundable(number)).sale, self._device.surroundings
         history = await scan_own_entries(self._device, partial(read_history, sale))
         receipt_id, nonce = self._device.certificate.receipt_id(sale.number), runtime.random_bytes(NONCE_BYTES)
         request = RefundRequest(receipt_id, selection, nonce, cashier, runtime.unix_ms(), self.currency())
-        return RefundOrder(build_refund(history, request, partial(self._issuer.product_name, sale)), version)
+        return RefundOrder(build_refund(history, request, partial(self.issuer.product_name, sale)), version)

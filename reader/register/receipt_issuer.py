@@ -16,7 +16,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag, has_flag, stated_night
 from mesh.messages import _
 from mesh.payments.entries.receipt_print import COPY_MAX, PrintBody
-from mesh.payments.entries.sale import OrderLine, SaleBody
+from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.automerge_document import FiscalCountry
@@ -73,7 +73,24 @@ class ReceiptIssuer:
                 "are gone for good, use Cash out, or Credit without receipt at a till. Nothing was changed"
             )
             raise RegisterError(text.format(number=receipt_id))
+        await self.require_own_sale(recorded.sale.nonce)
         return recorded
+
+    async def require_own_sale(self, nonce: bytes) -> None:
+        """Refuse a refund or void that would cost another bar's seller than the one who has the sale."""
+        device = self._device
+        if device.night and device.venue.bars().history(device.certificate.name):
+            number = await scan_own_entries(device, partial(find_receipt_number, nonce))
+            (night, bar), here = self._place(await self.find_sale(number)), device.bar or ""
+            if bar != here and trader_at(device, night, bar) != trader_at(device, device.night.number, here):
+                text = _(
+                    "this was sold at {bar}, for another seller. To refund it, have the office move this register back"
+                )
+                raise RegisterError(text.format(bar=bar or device.certificate.name))
+
+    def _place(self, recorded: RecordedSale) -> tuple[int, str]:
+        genesis = self._device.node.frontier.logs[recorded.entry.log_id].genesis
+        return stated_night(genesis) or 1, self._device.venue.bars().stated(genesis)
 
     async def _find_sales(self, number: int) -> list[RecordedSale]:
         is_ascending = not self._device.history.recovered.money_entries
@@ -115,12 +132,13 @@ class ReceiptIssuer:
 
     def _heading(self, recorded: RecordedSale, translate: Translate) -> ReceiptHeading:
         config, certificate = self._device.venue.document(), self._device.certificate
-        genesis = self._device.node.frontier.logs[recorded.entry.log_id].genesis
-        place = stated_night(genesis) or 1, self._device.venue.bars().stated(genesis)
+        place, kinds = self._place(recorded), {line.kind for line in recorded.sale.order.lines}
         venue, *seller_details = letterhead(self._device, translate, [place])
+        if kinds & {LineKind.CUP_OUT, LineKind.CUP_BACK} and trader_at(self._device, *place):
+            seller_details.append(translate(_("Deposits and their VAT are the organiser's.")))
         return ReceiptHeading(
             venue,
-            certificate.name,
+            ", ".join(dict.fromkeys(filter(None, (certificate.name, place[1])))),
             format_local_time(recorded.entry.time_ms),
             recorded.entry.id,
             copy=None if recorded.prints else 0,

@@ -229,6 +229,8 @@ class StaffInput:
                 self._require_within_limits(command)
             if isinstance(command, VoidLastSale) and await self._is_about_top_up():
                 return await self._correct_top_up(0)
+            if isinstance(command, VoidLastSale) and (sale := self._live.machine.last_sale):
+                await self._register.issuer.require_own_sale(sale.nonce)
         except PinNeeded:
             raise
         except LocalError as error:

@@ -167,3 +167,21 @@ def test_a_fiscal_register_takes_no_order_for_a_trader(festival):
     trio.run(edit_document, festival.office, ConfigEdit(fiscal=FiscalCountry.FR.value))  # As another office might.
     register = festival.add("One", "--kind=bar", "--bar=Truck")
     assert "a trader cannot sell here" in register.request("order taco")["reason"]
+
+
+def test_a_trader_neither_refunds_another_bars_sale_nor_claims_the_deposits(festival):
+    def note(number):
+        return "Deposits and their VAT" in json.dumps(register.request(f"receipt {number}", "receipt"))
+
+    publish_list(festival.office, CATALOGUE, "product;price;deposit\nBeer;5;Cup\nCup;2;\n")
+    register = festival.add("One", "--kind=bar", "--bar=Main")
+    sell(register, "beer")
+    festival.run("venue", "bars", "set", "Truck", "One")
+    register.program.until("bar")
+    for command in ("void", "back 1"):
+        assert "sold at Main, for another seller" in register.request(command)["reason"]
+    sell(register, "beer")
+    assert note(2) and not note(1)
+    festival.run("venue", "bars", "set", "Beach", "One")
+    register.program.until("bar")
+    register.request("back 1", "amber")
