@@ -118,8 +118,12 @@ class BarEdit:
         revision = max((one.revision for one in self.bars.placements), default=0) + 1
         self.placements[register] = Placement(revision, register, bar)
         where = f"in {bar}" if self.bars.group(register, bar) else "on its own"
-        seller = self._book.bar_holder(bar, current_night(find_nights(self._views)).number) or "the organiser"
+        night = current_night(find_nights(self._views)).number
+        seller = self._book.bar_holder(bar, night) or "the organiser"
         self.lines.append(f"Once it has synced, {register} is {where}, and sells for {seller}.")
+        earlier = self._book.bar_holder(self.bars.group_of(register) or register, night) or "the organiser"
+        if earlier != seller and register in self.registers:
+            self.lines.append(f"If its drawer is open, count it now: that cash belongs to {earlier}.")
 
     def describe_tills(self, bar: Bar) -> Iterator[str]:
         members = {*self.bars.registers(bar.name, self.registers), *self.placements}

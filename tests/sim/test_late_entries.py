@@ -10,11 +10,13 @@ from gateway.guest_page.holds import find_holds
 from gateway.guest_page.statement import GuestLedger
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.summary_text import verdict
+from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_expiry
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.payouts.planning import ClaimHold, plan_run
 from mesh.office.traders.book import TraderBook
+from mesh.office.traders.drafts import draft_assignment, name_trader
 from mesh.office.traders.text import Overview
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.views.adjusting import Verdict
@@ -216,3 +218,14 @@ def test_amounts_due_include_recovered_returns_and_the_office_warns_of_lost_depo
         play(event, "write_off")
         adjustments.decide_missing_taps(event)
         assert Overview(event.office, TraderBook.read(event.office)).fields()["owed_to_bars_minor"] == 650 - 200 + 1000
+
+
+@pytest.mark.parametrize(("between", "borne"), [("", 800), ("lose_wristband ask_at_till", 0)])
+def test_the_next_trader_is_warned_only_of_a_refund_that_it_has_paid(between, borne):
+    with after(f"top_up=50 buy@C=8 next_night {between} void_sale@C") as event:
+        book = TraderBook.read(event.office)
+        assignment = draft_assignment(book, name_trader(book, "Ben"), [event.devices[2].certificate], range(2, 3))
+        event.venue.publish(Kind.TRADER, assignment.encode())
+        overview = Overview(event.office, TraderBook.read(event.office)).fields()
+        assert (overview["owed_to_bars_minor"], overview["traders"][0]["due_minor"]) == (0, -borne)
+        assert len(overview["warnings"]) == bool(borne)

@@ -21,6 +21,7 @@ from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.night import CloseBody
 from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.entries.sale import LineKind, decode_sale
+from mesh.payments.entries.tap_body import peek_tap
 from mesh.payments.entries.trader import Commission
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.views.night.adjustments import NightAdjustment, night_adjustments
@@ -102,12 +103,16 @@ def count_missing(close: CloseBody, night: int, geneses: Mapping[bytes, Genesis]
 
 def _inherited_refunds(entries: Iterable[Fields], sellers: Mapping[bytes, str], seller: str) -> int:
     """Sum the goods and tips that were refunded from other sellers' sales. `sellers` is by nonce."""
-    refunded = 0
+    refunded, tap_ids = 0, set[bytes]()
     for fields in entries if set(sellers.values()) - {seller} else ():
+        if fields[KIND] == Kind.TAP:
+            tap_ids.add(peek_tap(fields[BODY])[0])
         is_refund = fields[KIND] == Kind.SALE and read_sale(fields[BODY])[3]
         if is_refund and sellers.get((refund := decode_sale(fields[BODY])).about, seller) != seller:
             lines = (line for line in refund.order.lines if line.kind in {LineKind.GOODS, LineKind.TIP})
-            refunded -= sum(line.gross_minor for line in lines)
+            # A refund to a replaced wristband aborts the sale's own tap, so its seller has paid that part already.
+            aborted = sum(minor for tap_id, minor in read_sale(fields[BODY])[4] if tap_id not in tap_ids)
+            refunded += max(0, aborted - sum(line.gross_minor for line in lines))
     return refunded
 
 

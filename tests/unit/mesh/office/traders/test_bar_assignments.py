@@ -30,7 +30,7 @@ def event(tmp_path):
 def test_a_move_divides_the_night_where_the_register_heard_of_it(event):
     register = event.bars[0]
     register.order(event.guest, BEER)
-    set_bar(event, "Truck", "Bar A")
+    assert "cash belongs to Anna" in set_bar(event, "Truck", "Bar A")
     register.order(event.guest, BEER)
     for one in (register, Stall(event, "Bar A")):
         one.work_for("Truck")
