@@ -313,7 +313,7 @@ def check_journal(event, lost):
         "Cash": event.sales[event.till] - event.bars[event.till],
         "Ticket shop": sum(CREDIT.values()) - CREDIT["CANCL"],
         "Bank": -event.guests.total(),
-        "Own sales": -event.sales[event.till],
+        "Own sales:no VAT stated": -event.sales[event.till],
         "Lost, including reimbursements": lost,
         "Ticket credit never loaded": -CREDIT["UNUSD"],
         **{f"Due to traders:{name}": -event.bars[bar] for name, bar in event.traders.items()},

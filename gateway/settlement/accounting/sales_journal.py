@@ -44,10 +44,10 @@ class SalesJournalReader:
         for log in self._logs.by_id.values():
             if log.lane is Lane.MONEY and log.certificate.roles & SELLING:
                 registers[log.certificate.name, log.certificate.serial].append(log)
-        bars = self._logs.document.bars()
+        bars, rules = self._logs.document.bars(), self._logs.rules_version()
         for _, logs in sorted(registers.items()):
             pages = (page for log in money_logs(logs) for page in self._entries(log, unposted[log.number]))
-            yield from register_shifts(logs[0].certificate, logs, chain.from_iterable(pages), scope, bars)
+            yield from register_shifts(logs[0].certificate, logs, chain.from_iterable(pages), scope, bars, rules)
 
     def _unposted_taps(self) -> defaultdict[int, set[bytes]]:
         """Return the id prefixes of the aborted, repeated and unfounded taps, by log number."""

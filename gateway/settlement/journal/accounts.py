@@ -90,4 +90,6 @@ def read_numbers(data: bytes, note: Note = ignore_note) -> dict[str, str]:
 
 
 def _key(name: str) -> str:
-    return "".join(name.casefold().replace(",", ".").replace("\N{RIGHT SINGLE QUOTATION MARK}", "'").split())
+    """Ignore the differences that come from typing a name into a spreadsheet."""
+    key = "".join(name.casefold().split())
+    return key.replace(",", ".").replace("\N{RIGHT SINGLE QUOTATION MARK}", "'").replace("%vat", "%")

@@ -119,6 +119,8 @@ def _due_to(trader: str) -> str:
 
 
 def _by_rate(account: Account, rate: int | None) -> str:
+    if account in {Account.SALES, Account.DEPOSITS, Account.COMMISSION}:
+        return f"{account}:no VAT stated" if rate is None else f"{account}:{rate_title(rate)} VAT"
     return account if rate is None else f"{account}:{rate_title(rate)}"
 
 
@@ -126,7 +128,8 @@ class _Builder:
     def __init__(self, holdings: Holdings, money: EventMoney, takings: TakingsReport, sellers: Sellers) -> None:
         self._holdings, self._money, self._takings, self._sellers = holdings, money, takings, sellers
         self._views, self.amounts = holdings.views, Counter[tuple[Heading, str, str]]()
-        self._last_days = dict(sorted((key.night, key.day) for days in takings.days.values() for key in days))
+        keys = (key for days in takings.days.values() for key in days if not key.is_detached)
+        self._last_days = dict(sorted((key.night, key.day) for key in keys))
         self._last_day = max(self._last_days.values(), default=local_date(max(holdings.last_ms.values())))
         self._figures = defaultdict[tuple[str, int], list[Figures]](list)
         """What commission is charged on, by seller and night."""

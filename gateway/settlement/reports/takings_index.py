@@ -178,7 +178,7 @@ class _Reader:
 
     def __init__(self, holdings: Holdings, unposted: _Unposted, nights: NightIndex) -> None:
         self._holdings, self._unposted, self._nights = holdings, unposted, nights
-        self._bars = holdings.views.venue.bars()
+        self._bars, self._rules = holdings.views.venue.bars(), holdings.views.money_rules()
 
     def is_current(self, logs: Sequence[bytes], known: _Totals) -> bool:
         return known.last_seq == self._holdings.held_seq(logs[-1]) and known.basis == self.basis(logs, known.last_seq)
@@ -196,7 +196,7 @@ class _Reader:
 
     def basis(self, logs: Sequence[bytes], last_seq: int) -> bytes:
         """Return a digest of everything that decides how the entries up to `last_seq` of the newest log count."""
-        facts: list[object] = [_FORMAT, time.tzname, time.timezone, self._stated_bars(logs)]
+        facts: list[object] = [_FORMAT, self._rules, time.tzname, time.timezone, self._stated_bars(logs)]
         for log_id in logs:
             end = last_seq if log_id == logs[-1] else self._holdings.held_seq(log_id)
             irregular = self._irregular_ids(log_id)
@@ -223,7 +223,9 @@ class _Reader:
 
     def _add(self, logs: Sequence[bytes], known: _Totals, entries: Sequence[Fields]) -> _Totals:
         bars = self._stated_bars(logs)
-        journal = Journal(deduplicate=True, night_of=self._nights.night_of, signed_in=known.signed_in, bars=bars)
+        journal = Journal(
+            deduplicate=True, night_of=self._nights.night_of, signed_in=known.signed_in, bars=bars, rules=self._rules
+        )
         continued, *later = post_shifts(entries, journal)
         records = chain(continued, *later, journal.unposted())
         trusted_to = {log_id: self._trusted_to(log_id) for log_id in logs}

@@ -31,7 +31,7 @@ class DrawerShift(NamedTuple):
     drawer: Drawer
     nights: AbstractSet[int]
     bar: str = ""
-    """Where it was counted."""
+    """Where it was last used."""
 
 
 def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightIndex) -> Iterator[DrawerShift]:
@@ -41,12 +41,15 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
     without any cash has no drawer.
     """
     name, serial = logs[0].genesis.certificate.name, str(logs[0].genesis.certificate.serial)
-    expected_minor, used_in, is_whole = 0, set[int](), True
+    expected_minor, used_in, is_whole, bar = 0, set[int](), True, ""
     for log in logs:
         is_whole = is_whole and _has_earlier_logs(holdings, log)
+        stated = holdings.views.venue.bars().stated(log.genesis)
         for _, last_seq, totals, _, cash_count in log.runs:
             # An archive of 73e99c44 has a revoked device's untrusted logs in no night, and their drawers in every one.
             nights = {index.night_of(log.log_id, last_seq)} if log.log_id in index else {1, index.newest}
+            if not used_in or (totals and totals.cash_postings):
+                bar = stated
             if totals and totals.cash_postings:
                 expected_minor += totals.cash_minor
                 used_in |= nights
@@ -58,7 +61,7 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
                     expected_minor = signed_expected_minor
                 drawer = Drawer(name, serial, expected_minor, z, found_minor, found_minor - expected_minor)
                 if used_in or drawer.difference_minor or holdings.views.money_rules() < RULES_NIGHTS:
-                    yield DrawerShift(drawer, used_in or nights, holdings.views.venue.bars().stated(log.genesis))
+                    yield DrawerShift(drawer, used_in or nights, bar)
             expected_minor, used_in = found_minor, set() if z else used_in | nights
     if used_in:
         yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in)

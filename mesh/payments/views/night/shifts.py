@@ -39,11 +39,18 @@ class RegisterShift(NamedTuple):
 
 
 def register_shifts(
-    register: DeviceCertificate, logs: Sequence[RegisterLog], entries: Iterable[Fields], scope: Scope, bars: Bars
+    register: DeviceCertificate,
+    logs: Sequence[RegisterLog],
+    entries: Iterable[Fields],
+    scope: Scope,
+    bars: Bars,
+    rules: int,
 ) -> Iterator[RegisterShift]:
     """Post a register's entries, and yield the shifts that have records within `scope`."""
     stated = {log.log_id: bars.stated(log.genesis) for log in logs}
-    journal = Journal(register.name, register.serial, deduplicate=True, night_of=scope.night_of, bars=stated)
+    journal = Journal(
+        register.name, register.serial, deduplicate=True, night_of=scope.night_of, bars=stated, rules=rules
+    )
     for day, signed, all_records in replay_days(logs, entries, journal):
         part, records = part_in_night(day, all_records, scope.night)
         unposted = (
@@ -56,6 +63,7 @@ def register_shifts(
 def stored_shifts(holdings: Holdings, scope: Scope) -> Iterator[RegisterShift]:
     """Yield the shifts that the ledger would have with the logs of a device or an archive."""
     unposted = examine_wristbands(holdings, TapReader(holdings)).unposted
+    bars, rules = holdings.views.venue.bars(), holdings.views.money_rules()
 
     def entries(log_id: bytes) -> Iterator[Fields]:
         batches = holdings.batches(log_id, 1, ENTRY_SEQ_MAX)
@@ -65,7 +73,7 @@ def stored_shifts(holdings: Holdings, scope: Scope) -> Iterator[RegisterShift]:
         if device.roles & SELLING:
             logs = money_logs_by_id(holdings.views.closes.money_logs(device.serial), holdings.geneses)
             posted = chain.from_iterable(entries(log.log_id) for log in logs)
-            yield from register_shifts(device, logs, posted, scope, holdings.views.venue.bars())
+            yield from register_shifts(device, logs, posted, scope, bars, rules)
 
 
 def journal_entries(

@@ -17,6 +17,7 @@ from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.adjustment import Adjustment, decode_adjustment
 from mesh.payments.entries.card_refund import CardRefund, decode_card_refund
 from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS, RULES_INITIAL
 from mesh.payments.entries.supplement import SUPPLEMENT_KINDS, Supplement, decode_supplement
 from mesh.payments.entries.tap_body import decode_abort, peek_tap
 from mesh.payments.entries.till import TillAction, TillBody, decode_till
@@ -89,7 +90,9 @@ class Journal:
         night_of: Callable[[bytes, int], int] | None = None,
         signed_in: int | None = None,
         bars: Mapping[bytes, str] | None = None,
+        rules: int = RULES_INITIAL,
     ) -> None:
+        self._rules = rules
         self._shift = Shift(bar, register, 1)
         self._night_of, self._bars = night_of, bars or {}
         self._place: _Place = 0, ""
@@ -188,6 +191,10 @@ class Journal:
         place = self._place
         if taps and (first_tap := self._unmatched.get(taps[0][0])) is not None:
             place = first_tap[-1]  # A restart may have come between the tap and its receipt.
+        elif (
+            taps and taps[0][1] == total_minor and taps[0][0] in self._unposted and self._rules >= RULES_GUEST_ACCOUNTS
+        ):
+            place = self._unposted[taps[0][0]][-1]  # This refund aborted the sale's tap, so that night lost the money.
         is_detached = place != self._place
         for tap_id, amount_minor in taps:
             is_detached |= tap_id not in self._unmatched

@@ -92,7 +92,7 @@ def test_every_page_has_the_same_amount_owed_while_a_sale_is_missing(event):
         assert "/summary" in closing.links and "Owed to guests" not in closing.text
         assert "Owed to guests EUR 155.30" in browser.get("/payouts").text
         assert "Owed to guests 155.30" in summary.text and "Cash 204.35" in summary.text
-        assert "Own sales 1.00" in summary.text and "Taps not synced 22.00" in summary.text
+        assert "Own sales: no VAT stated 1.00" in summary.text and "Taps not synced 22.00" in summary.text
         assert "Some money is not attributed" in summary.text
         assert "Missing sales and corrections 1.00" in browser.get("/sales").text
 

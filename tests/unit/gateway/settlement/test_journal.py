@@ -28,7 +28,7 @@ from tests.support.histories.adjustments import adjust, settle
 from tests.support.histories.tickets import FIRST
 from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
-from tests.support.register.money_log import RegisterLog, by_tap
+from tests.support.register.money_log import RegisterLog, by_tap, line
 from tests.support.settlement.hledger import hledger_balances
 from tests.support.settlement.trader_event import BEER, CARD, CASH, CUP, CUP_BACK, FRIES, TIP, VOUCHER, TraderEvent
 from tests.support.workbooks import with_rows
@@ -40,16 +40,16 @@ BOOKS = {
     "Cash taken out of drawers": 50_00,
     "Card payments": 4_35,
     "Owed to guests": -(200_00 - 9_50 + 30_00 - 7_35),
-    "Own sales:19 %": -2 * 5_46,
-    "Own sales:7 %": -4_07,
-    "Deposits kept:19 %": -1_68,
+    "Own sales:19 % VAT": -2 * 5_46,
+    "Own sales:7 % VAT": -4_07,
+    "Deposits kept:19 % VAT": -1_68,
     "Own VAT:19 %": -(2 * 1_04 + 32 + 25),
     "Own VAT:7 %": -28,
     "Tips for own staff": -1_00,
     "Own credits without receipt": 30_00,
     "Vouchers and gifts": 4_35,
     "Drawer differences": 2_00,
-    "Commission earned:19 %": -1_31,
+    "Commission earned:19 % VAT": -1_31,
     DUE: -(4_35 + 1_00 + 4_35 + 2_00 - 1_31 - 25),
 }
 
@@ -148,7 +148,7 @@ def test_sales_and_vat_follow_a_change_of_hands(event, tmp_path):
     assert "Seller: Organiser" in printed and "By VAT rate" not in printed
     tapmesh("settlement", "journal", event.ledger, "--night", "2", "--csv", tmp_path / "2.csv")
     rows = [(row["night"], row["credit"], row["amount"]) for row in rows_of(tmp_path / "2.csv")]
-    assert rows == [("2", "Own VAT:7 %", "0.28"), ("2", "Own sales:7 %", "4.07")]
+    assert rows == [("2", "Own VAT:7 %", "0.28"), ("2", "Own sales:7 % VAT", "4.07")]
 
 
 def test_thief_at_a_traders_till_changes_neither_its_due_nor_the_cash(event):
@@ -185,6 +185,38 @@ def test_spending_of_a_revoked_tills_replacement_is_charged_or_lost(tmp_path, ve
     with open_holdings(event.ledger) as holdings:
         payable = [assess_payable(holdings.views, one.card, entry_reader(holdings)) for one in (event.guest, new)]
     assert sum(one.amount_minor for one in payable if not one.holds) == owed
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("rules", "sold"), [(RULES_ADJUSTMENTS, [6_50, -6_50]), (RULES_LATEST, [0, 0])])
+def test_refund_that_aborts_its_tap_cancels_the_sale_in_its_own_night(tmp_path, rules, sold):
+    event = TraderEvent(tmp_path, rules=rules)
+    event.run("assign", "Anna", "Bar A", "--from-night", "2")
+    register = register_of(bar := event.bars[0])
+    sale = register.sell([BEER], by_tap(tap := event.guest.sell(bar.log, 6_50)))
+    bar.next_night()
+    register.log = bar.log
+    bar.log.abort(tap.tap_id, tap.written)
+    register.sell([line(-6_50, 1900)], by_tap(tap, -1), refunds=sale)
+    balances = balances_of(event)
+    assert "Due to traders:Anna" not in balances and event.due() == {"Anna": 0}
+    nights = (json.loads(tapmesh("settlement", "takings", event.ledger, "--json", "--night", one)) for one in "12")
+    assert [one["total"]["owed_minor"] for one in nights] == sold
+    if rules == RULES_LATEST:
+        assert balances == {"Cash": 200_00, "Owed to guests": -200_00}
+
+
+@pytest.mark.full
+def test_drawer_that_is_counted_after_a_move_stays_the_traders(event):
+    truck, _ = event.bars
+    register_of(truck).till(TillAction.FLOAT, 20_00)
+    truck.order(CASH, BEER)
+    tapmesh("venue", "bars", "set", "Main", "Bar A", "--venue", event.home, "--no-mdns")
+    truck.work_for("Main")
+    truck.order(event.guest, BEER)
+    register_of(truck).count(23_50)
+    balances = balances_of(event)
+    assert (balances["Cash"], balances["Own VAT:19 %"]) == (200_00, -1_04 - 12)
 
 
 @pytest.mark.full
@@ -230,7 +262,7 @@ def test_office_shows_and_exports_what_the_command_does(busy, tmp_path):
     (accounts := tmp_path / "accounts.csv").write_bytes(b"account,number\nCash,0100\nOwn sales,=1+1\n")
     options = "--csv", (file := tmp_path / "journal.csv"), "--accounts", accounts, "--decimal-comma"
     assert "have no number" in tapmesh("settlement", "journal", busy.home / "manager", *options)
-    assert "Cash;Own sales:19 %;5,46;EUR;19;0100;'=1+1" in file.read_text("utf-8")
+    assert "Cash;Own sales:19 % VAT;5,46;EUR;19;0100;'=1+1" in file.read_text("utf-8")
     with running_office(busy.home) as browser:
         page = browser.get("/summary")
         assert f"Due to traders: {TRADER} 10.14" in page.text and "Drawer differences 2.00" in page.text
@@ -246,15 +278,19 @@ def test_office_shows_and_exports_what_the_command_does(busy, tmp_path):
 @pytest.mark.parametrize(
     "data",
     [
-        b"account,account code\nOwn sales,8200\nOwn sales:5.5 %,8300\nCash,\n",
+        b"account,account code\nOwn sales,8200\nOwn sales:5.5 % VAT,8300\nCash,\n",
         "Kontenplan für 2031\nKonto;Kontonummer;Notiz\nown sales;8200;\nOwn sales: 5,5%;8300;x\n".encode("cp1252"),
-        with_rows(["Number", "Account name"], [8200, "Own sales"], [8300, "Own sales:5.5 %"]),
+        with_rows(["Number", "Account name"], [8200, "Own sales"], [8300, "Own sales:5.5 % VAT"]),
     ],
     ids=["plain", "German", "workbook"],
 )
 def test_subaccount_has_its_own_number_or_its_accounts(data):
     numbers = read_numbers(data)
-    assert [number_of(name, numbers) for name in ("Own sales:5.5 %", "Own sales:19 %", "Cash")] == ["8300", "8200", ""]
+    assert [number_of(name, numbers) for name in ("Own sales:5.5 % VAT", "Own sales:19 % VAT", "Cash")] == [
+        "8300",
+        "8200",
+        "",
+    ]
 
 
 @pytest.mark.parametrize(
