@@ -1,6 +1,5 @@
 // Signs in with the token in the address, keeps the page's age true, and refreshes the parts marked `data-live`.
 
-const REFRESH_MS = 3000;
 const TIMEOUT_MS = 8000;
 const OLD_S = 60;
 const CONFIRMATION_POLL_MS = 1000;
@@ -105,11 +104,13 @@ async function refresh() {
 
 async function refreshForever() {
   for (;;) {
-    await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
+    await new Promise((resolve) => setTimeout(resolve, 1000 * element("sync").dataset.refresh));
     if (document.hidden) continue;
     try {
       await refresh();
+      element("sync-state").classList.remove("offline");
     } catch {
+      element("sync-state").classList.add("offline");
       element("sync-state").textContent = IS_PAIRED
         ? "No connection to the office"
         : "No connection: is 'tapmesh office' running?";

@@ -37,6 +37,7 @@ WAIT_S: Final = 0.5
 """How long a page waits for a newer snapshot, if one can be ready by then."""
 AGE_S_MAX: Final = 5.0
 """Reports also change with time, such as when a bar falls silent."""
+REFRESH_S_MIN: Final = 3
 IDLE_RELOAD_S: Final = 60.0
 WAL_GROWTH_BYTES_MAX: Final = 64 * 2**20
 _LOADING: Final = "Reading the event"
@@ -93,6 +94,11 @@ class Loader:
         self._due_at = self._rested_at = self._load_cpu_s = 0.0
         self._is_stopped = self._is_released = False
         self._wal_bytes_max = WAL_GROWTH_BYTES_MAX
+
+    @property
+    def refresh_s(self) -> int:
+        """The interval at which open pages update. A large event's snapshots are rare, and its pages expensive."""
+        return max(REFRESH_S_MIN, round(self._load_cpu_s))
 
     @contextmanager
     def read(self, not_before: float) -> Iterator[Replica]:

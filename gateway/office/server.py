@@ -95,9 +95,11 @@ class OfficeServer:
 
     def _authorise(self, request: Request) -> User | Response:
         """Return the user if their role has the route, or else a refusal."""
-        user = self._access.identify(request)
-        if user is None or "pair" in request.query:  # A paired browser may scan a new QR code.
+        if (user := self._access.identify(request)) is None:
             return self._sign_in_page(request, self._access.signed_out if request.method == "POST" else "")
+        if "pair" in request.query:
+            reason = f"this browser is already paired as {user.name}. The organiser must remove that pairing first"
+            return self._refuse(HTTPStatus.CONFLICT, reason)
         if user.may(request.method, request.path):
             return user
         if request.path == "/":
@@ -119,11 +121,11 @@ class OfficeServer:
 
     def _sign_in(self, request: Request) -> Response:
         """Accept a token, or the address that ends with it."""
+        if self._access.identify(request):
+            return _redirect("/")
         typed = parse_form(request.headers.get("content-type", ""), request.body).text("token")
         if cookie := self._access.sign_in(typed.rpartition("#")[2]):
             return replace(_redirect("/"), headers={**_redirect("/").headers, "set-cookie": cookie})
-        if self._access.identify(request):
-            return _redirect("/")  # People keep the pairing address as their way in.
         return self._sign_in_page(request, self._access.wrong_token)
 
     async def _route(self, request: Request) -> Response:
@@ -214,6 +216,7 @@ class OfficeServer:
             "has_navigation": self._detour("/") is None,
             "duration": format_duration,
             "sync_state": office.sync.state,
+            "refresh_s": office.loader.refresh_s,
             "silent_bars": office.silent_bars,
             "is_restored": office.is_open and office.is_restored,
             "age_s": None if synced_at is None else max(0, int(time.time() - synced_at)),

@@ -51,8 +51,6 @@ _PAGES: Final = (
 )
 _TRAFFIC: Final = Phase(sales_per_s=10, seconds=30)
 _TEAM_PAGES: Final = (*("/", "/sales", "/wristbands?amount=70") * 2, "/sales/cashiers", "/lists", "/devices", "/cases")
-_REFRESH_S: Final = 3.0
-"""As in office.js."""
 _THINK_S: Final = 0.3
 _PROGRESS_PAGE: Final = 'id="working"'
 
@@ -86,7 +84,7 @@ async def _measure(directory: FestivalDirectory, size: FestivalSize, report: Rep
             nursery.start_soon(live.receive, live.traffic.phases[0])
             for browser, page in zip(team, _TEAM_PAGES, strict=True):
                 nursery.start_soon(browser.keep_open, page, until_s, team_ms)
-                await trio.sleep(_REFRESH_S / len(team))
+                await trio.sleep(_THINK_S)
             phases["with sales arriving"] = await office.visit_pages(until_s)
         phases["with sales arriving"]["slowest_ms"] |= {f"{page} (paired)": ms for page, ms in team_ms.items()}
         await office.require_total(directory.device(DeviceName.BAR))
@@ -135,14 +133,15 @@ class _Office:
 
     async def keep_open(self, page: str, until_s: float, slowest_ms: dict[str, int]) -> None:
         while trio.current_time() < until_s:
-            await self._time_page(page, slowest_ms)
-            await trio.sleep(_REFRESH_S)
+            html = await self._time_page(page, slowest_ms)
+            await trio.sleep(int(re.findall(r'data-refresh="(\d+)"', html)[0]))
 
-    async def _time_page(self, page: str, slowest_ms: dict[str, int], **fields: str) -> None:
+    async def _time_page(self, page: str, slowest_ms: dict[str, int], **fields: str) -> str:
         began = time.perf_counter()
-        if _PROGRESS_PAGE in await self.fetch(page.format(**fields)):
+        if _PROGRESS_PAGE in (html := await self.fetch(page.format(**fields))):
             raise InvalidMeasurement(f"{page} showed its progress instead of its figures")
         slowest_ms[page] = max(slowest_ms.get(page, 0), round(1000 * (time.perf_counter() - began)))
+        return html
 
     async def fetch(self, path: str, form: bytes | None = None, expected: int = HTTPStatus.OK) -> str:
         def fetch() -> str:
