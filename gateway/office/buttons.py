@@ -82,7 +82,7 @@ def page_text(message: str, user: User) -> str:
 def _render_button(remedy: remedies.Remedy, user: User) -> Markup:
     label, address, subject_page, form = BUTTONS[type(remedy)]
     if not (user.may("POST", form) if form else user.may("GET", address)):
-        return tag("small", "Ask the organiser.")
+        return tag("small", "(Ask the organiser.)")
     if subject_page and len(remedy.subjects) == 1:
         address = subject_page + quote_plus(remedy.subjects[0])
     if remedy.night is not None:

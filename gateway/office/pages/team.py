@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import socket
+from contextlib import suppress
+from urllib.parse import urlsplit
+
 from gateway.office.change_log import read_changes
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from mesh.core.device_name import matches_search
@@ -14,7 +18,16 @@ routes = Routes()
 @routes.page("/team")
 def team_page(visit: Visit) -> Page:
     addresses = [own.ip for own in own_addresses() if own.ip.version == 4]
-    return Page("team.html", team=visit.office.team, qr_svg=qr_svg, addresses=addresses)
+    return Page("team.html", team=visit.office.team, qr_svg=qr_svg, addresses=addresses, is_own_address=_is_own_address)
+
+
+def _is_own_address(url: str) -> bool:
+    with suppress(OSError):
+        for family, kind, _, _, address in socket.getaddrinfo(urlsplit(url).hostname, 0, type=socket.SOCK_STREAM):
+            with suppress(OSError), socket.socket(family, kind) as probe:
+                probe.bind(address)
+                return True
+    return False
 
 
 @routes.action("/team/invite", "Creating the QR code")

@@ -132,7 +132,7 @@ class EndpointType(click.ParamType[Endpoint]):
         host, _, port = str(value).rpartition(":")
         if host.startswith("[") and host.endswith("]"):
             host = host[1:-1]
-        if not host or not port.isdecimal() or int(port) > 65_535:
+        if not host or "/" in host or not port.isdecimal() or int(port) > 65_535:
             self.fail(
                 f"invalid address {value!r}: expected a form such as 192.0.2.7:7400 or [2001:db8::7]:7400", param, ctx
             )

@@ -8,12 +8,14 @@ from contextlib import ExitStack, closing, contextmanager
 from urllib.parse import urlsplit
 
 import pytest
+from click.testing import CliRunner
 
 from gateway.office.access import FormTokens
 from gateway.office.form_data import TEXT_BYTES_MAX
 from gateway.office.handlers import Action, Done
 from gateway.office.pages import ROUTES
 from gateway.office.roles import ORGANISER
+from mesh.cli import main
 from mesh.errors import LocalError
 from mesh.web.tls import server_context
 from tests.support.backends.webhook import write_certificate
@@ -111,6 +113,27 @@ def test_neither_listener_accepts_the_others_secrets(laptop, team):
     assert send(team["manager"], "POST", "/sign-in", {"token": laptop.token}, cookie="").status_code == 403
     assert send(team["manager"], "POST", "/lists/stock", form_of(laptop, "")).status_code == 403
     assert send(team["manager"], "GET", "/sales", host="office.example").status_code == 421
+
+
+def test_paired_browser_that_scans_another_code_keeps_its_pairing(laptop, team):
+    address, viewer = laptop.invite("Someone else", "manager"), team["viewer"]
+    assert "already paired as viewer" in viewer.get(address).text
+    assert "viewer (Viewer)" in viewer.post("/sign-in", {"token": address}).text
+    assert address in laptop.get("/team").text
+    laptop.post("/team/cancel", form_of(laptop, ""))
+
+
+def test_team_page_warns_of_an_address_that_this_computer_lacks(laptop, monkeypatch):
+    monkeypatch.setattr(laptop.office.team, "url", "https://203.0.113.10:7471/")
+    assert "Nobody can reach" in laptop.get("/team").text
+
+
+@pytest.mark.parametrize(
+    ("option", "error"), [("--share=https://127.0.0.1:7471", "invalid address"), ("--tls-cert=a.pem", "needs --share")]
+)
+def test_wrong_options_are_usage_errors(option, error):
+    result = CliRunner().invoke(main, ["office", "--interface=127.0.0.1", option])
+    assert result.exit_code == 2 and error in result.output
 
 
 def test_upload_without_the_role_is_refused_unread(team):
