@@ -118,7 +118,7 @@ def test_the_ledger_and_a_replica_have_the_same_summary(sqlite_ledgers, seed):
         report, wristbands = night_report(holdings, 0), examine_wristbands(holdings, TapReader(holdings))
         summary = replica_summary(holdings, ledger.document(), report, wristbands, takings)
         journal = read_journal(holdings).balances()
-        stated = -journal[Account.GUESTS], journal[Account.LOSSES], journal[Account.SUSPENSE]
+        stated = -journal[Account.GUESTS], journal[Account.LOSSES] + journal[Account.GAINS], journal[Account.SUSPENSE]
         assert stated == (expected.owed_to_guests_minor, expected.lost_minor, expected.suspense_minor)
         balances = ledger.reports.wristband_balances(), ledger.reports.unposted_changes()
         assert stored_balances(holdings) == balances

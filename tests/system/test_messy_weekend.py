@@ -314,7 +314,7 @@ def check_journal(event, lost):
         "Ticket shop": sum(CREDIT.values()) - CREDIT["CANCL"],
         "Bank": -event.guests.total(),
         "Own sales:no VAT stated": -event.sales[event.till],
-        "Lost, including reimbursements": lost,
+        "Losses and reimbursements": lost,
         "Ticket credit never loaded": -CREDIT["UNUSD"],
         **{f"Due to traders:{name}": -event.bars[bar] for name, bar in event.traders.items()},
     }

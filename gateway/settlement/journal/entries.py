@@ -34,7 +34,7 @@ from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.reports.labels import rate_title
 from mesh.payments.views.sales.postings import PAYMENT_ACCOUNTS, Posting, SalesAccount
 from mesh.payments.views.sales.totals import merge_postings
-from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount
+from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, LossReason, WristbandLoss
 from mesh.payments.views.wristbands.payouts import PayoutState
 
 _TENDERS: Final = {
@@ -122,6 +122,14 @@ def _by_rate(account: Account, rate: int | None) -> str:
     if account in {Account.SALES, Account.DEPOSITS, Account.COMMISSION}:
         return f"{account}:no VAT stated" if rate is None else f"{account}:{rate_title(rate)} VAT"
     return account if rate is None else f"{account}:{rate_title(rate)}"
+
+
+def _loss_account(loss: WristbandLoss) -> Account:
+    if loss.reason in TOP_UP_REASONS:
+        return Account.CASH
+    if loss.reason is LossReason.CORRECTION and loss.amount_minor < 0:
+        return Account.GAINS
+    return Account.SUSPENSE if loss.account is LossAccount.SUSPENSE else Account.LOSSES
 
 
 class _Builder:
@@ -261,9 +269,7 @@ class _Builder:
     def post_closing(self, summary: ClosingSummary) -> None:
         """Post what follows from the whole history of wristbands and tickets."""
         for _, loss, _ in self._money.wristbands.losses:
-            account = Account.SUSPENSE if loss.account is LossAccount.SUSPENSE else Account.LOSSES
-            account = Account.CASH if loss.reason in TOP_UP_REASONS else account
-            self._post(self._at_end(capitalise(loss.text)), account, Account.GUESTS, loss.amount_minor)
+            self._post(self._at_end(capitalise(loss.text)), _loss_account(loss), Account.GUESTS, loss.amount_minor)
         for description, debit, credit, amount_minor in (
             ("Top-ups after a revoked till's cutoff", Account.SUSPENSE, Account.CASH, summary.untrusted_top_ups_minor),
             ("Sales not synced", Account.GUESTS, Account.UNSYNCED, summary.missing_sales_minor),

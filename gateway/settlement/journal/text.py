@@ -64,7 +64,7 @@ def journal_verdict(journal: EventJournal) -> str:
     open_debts = {parent_of(account) for account, minor in balances.items() if minor}
     steps = {
         "end the event": journal.last_night is None,
-        "let every bar close and settle": summary.finality.is_provisional,
+        "wait until the ledger has every bar's close and every decision": summary.finality.is_provisional,
         "export the signed payouts": summary.pending_minor,
         "resolve the open cases": summary.at_risk_minor,
         "decide the payouts in doubt": summary.in_doubt_minor,

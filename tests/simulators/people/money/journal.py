@@ -31,7 +31,7 @@ def check_journal(festival: Festival, statements: Sequence[Contents]) -> None:
         expect([f"{Account.TRADERS}:{statement.trader}"], -amount_due(statement.amounts))
     for account in (Account.GUESTS, Account.PENDING, Account.SUSPENSE, Account.UNSYNCED):
         expect([account], 0)
-    expect([Account.LOSSES], journal.summary.lost_minor)
+    expect([Account.LOSSES, Account.GAINS], journal.summary.lost_minor)
     expect([Account.EXPIRED], -journal.summary.expired_minor)
     expect([Account.BANK], total(of(Flow.BANK)) - truth.paid_to_traders.total())
     expect([Account.BY_HAND], total(of(Flow.BY_HAND)))

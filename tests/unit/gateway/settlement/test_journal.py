@@ -113,6 +113,13 @@ def test_journal_has_only_the_organisers_sales_vat_and_cash(busy):
     assert (earned, lost, held - owed) == (17_98, 36_35, 17_98 - 36_35)
 
 
+def test_gain_from_a_correction_hides_no_loss(event):
+    adjust(event.office, Reason.CORRECTION, card=event.guest.card, wristband_minor=5_00)
+    adjust(event.office, Reason.CORRECTION, trader=TRADER, trader_minor=-80_00)
+    balances = balances_of(event)
+    assert (balances[Account.LOSSES], balances[Account.GAINS], balances[DUE]) == (5_00, -80_00, 80_00)
+
+
 def test_missing_entry_is_reported_and_not_absorbed(busy):
     journal = journal_of(busy)
     entries = [one for one in journal.entries if one.debit != Account.CREDITS]
@@ -298,7 +305,7 @@ def test_subaccount_has_its_own_number_or_its_accounts(data):
     [
         ("Own sale,1", "line 2: .* .did you mean 'Own sales'"),
         ("Cash,1\ncash,2", "line 3: .* already has another number"),
-        ("Lost, including reimbursements,1", "line 2: expected 2 cells"),
+        ("Own sales:5,5 %,1", "line 2: expected 2 cells"),
     ],
 )
 def test_bad_list_of_accounts_names_its_line(rows, problem):
