@@ -112,8 +112,12 @@ def _credit(holdings: Holdings, draft: ManagerAdjustment, party: Party, amount_m
 
 
 def _find_register(holdings: Holdings, text: str) -> tuple[DeviceCertificate, str | None]:
-    """Parse `REGISTER` or `REGISTER (BAR)`."""
+    """Parse `REGISTER`, `REGISTER (BAR)`, or `BAR` for the first of its registers that has sold there."""
     known = [one for one in holdings.views.devices.all() if one.roles & SELLING]
+    if group := holdings.views.venue.bars().get(text):
+        if sellers := [one for one in known if group.name in bars_with_sales(holdings.views, one)]:
+            return sellers[0], group.name
+        raise CannotAdjust(f"{group.name} has no sales yet, so give the fingerprint of one of its registers")
     name, bar = text, None
     for one in (_NO_BAR, *(record.name for record in holdings.views.venue.bars().records)):
         if text.endswith(f" ({one})") and not any(same_device_name(device.name, text) for device in known):

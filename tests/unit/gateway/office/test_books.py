@@ -201,7 +201,7 @@ def test_trader_gets_a_statement_that_verifies(event, tmp_path):
         page = browser.submit(browser.get("/traders"), "/traders/pay", amount="2")
         assert "Already recorded" in page.text
         assert command_json(event, "traders", "list")["total"]["due_minor"] == 1300 - 130 - 200
-        assert f"{MARKUP} 13.00 1.30 2.00 9.70 Provisional" in browser.submit(page, "/traders/due").text
+        assert f"{MARKUP} 13.00 0.00 1.30 2.00 9.70 Provisional" in browser.submit(page, "/traders/due").text
         page = browser.confirm(browser.submit(page, "/traders/cancel-payment"))
         page = browser.submit(page, "/traders/statements", language="fr")
         for suffix in ("html", "csv", "zip"):

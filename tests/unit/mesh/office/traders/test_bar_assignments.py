@@ -63,16 +63,17 @@ def test_a_register_cannot_claim_a_bar_at_which_it_was_never_placed(event):
 
 def test_a_correction_stays_at_its_bar_and_asks_for_one_after_a_move(event):
     def correct(amount, party, code=0):
-        store_logs(event.home / "manager", register.log)
         parties = "--from=venue", f"--to=bar:{party}", "--note=spilled", "--yes"
         return tapmesh("adjust", "correct", amount, *parties, "--venue", event.home, "--no-mdns", code=code)
 
     register = event.bars[0]
     register.order(event.guest, BEER)
+    store_logs(event.home / "manager", register.log)
     correct("1", "Bar A")
     set_bar(event, "Truck", "Bar A")
     register.work_for("Truck")
+    store_logs(event.home / "manager", register.log)
     assert "'Bar A (Main)' or 'Bar A (Truck)'" in correct("2", "Bar A", code=2)
-    register.work_for("Truck")
     correct("2", "Bar A (Truck)")
-    assert event.due() == {"Anna": 585 + 90, "Ben": 200}
+    correct("3", "main")
+    assert event.due() == {"Anna": 585 + 90 + 270, "Ben": 200}
