@@ -148,7 +148,10 @@ class _Office:
             request = Request(self.origin + path, form, {"origin": self.origin})  # Always loopback.
             try:
                 with self.browser.open(request, timeout=TIMEOUT_S) as response:
-                    return str(response.read().decode())
+                    page = str(response.read().decode())
+                while form and _PROGRESS_PAGE in page:
+                    with self.browser.open(response.url, timeout=TIMEOUT_S) as response:
+                        page = response.read().decode()
             except HTTPError as error:
                 message = re.sub(r"(?s).*<main[^>]*>|<[^>]*>", "", error.read().decode())
                 if error.code == expected:
@@ -156,6 +159,7 @@ class _Office:
                 raise InvalidMeasurement(f"the office failed to serve {path}: {message}") from error
             except OSError as error:
                 raise InvalidMeasurement(f"the office failed to serve {path}: {error}") from error
+            return page
 
         return await trio.to_thread.run_sync(fetch)
 
