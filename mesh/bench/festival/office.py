@@ -122,7 +122,7 @@ class _Office:
 
     async def pair(self, name: str, tls: ssl.SSLContext) -> _Office:
         """Return the office as a help desk's browser sees it."""
-        form = "_token=" + re.findall(r'"_token" value="(.*?)"', await self.fetch("/team"))[0]
+        form = "_page=/team&_token=" + re.findall(r'"_token" value="(.*?)"', await self.fetch("/team"))[0]
         page = await self.fetch("/team/invite", f"{form}&name={name}&role=help_desk".encode())
         origin, secret = re.findall(r"(https://\S+)/\?pair#([\w-]+)", page)[0]
         browser = build_opener(ProxyHandler({}), HTTPSHandler(context=tls), HTTPCookieProcessor(CookieJar()))
