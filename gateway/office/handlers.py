@@ -66,9 +66,9 @@ class Visit:
         return self.office.venue
 
     @contextmanager
-    def replica(self) -> Iterator[Replica]:
+    def replica(self, *, with_stores: bool = True) -> Iterator[Replica]:
         """Borrow the latest snapshot. If there is none yet, the visitor gets a progress page instead."""
-        with self.office.loader.read(self.office.changed_at.get(self.user, 0)) as replica:
+        with self.office.loader.read(self.office.changed_at.get(self.user, 0), with_stores=with_stores) as replica:
             self.shown = replica
             yield replica
 

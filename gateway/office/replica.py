@@ -11,7 +11,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -101,8 +101,11 @@ class Loader:
         return max(REFRESH_S_MIN, round(self._load_cpu_s))
 
     @contextmanager
-    def read(self, not_before: float) -> Iterator[Replica]:
-        """Lend the snapshot to one thread at a time. Raises :class:`StillLoading` if it predates `not_before`."""
+    def read(self, not_before: float, *, with_stores: bool = True) -> Iterator[Replica]:
+        """Lend the snapshot to one thread at a time. Raises :class:`StillLoading` if it predates `not_before`.
+
+        A caller that uses only the report and the sales needs no stores, and so waits for no other page.
+        """
         now = time.monotonic()
         with self._changed:
             if self._attempted_at < not_before or not self._is_current(now):
@@ -114,8 +117,8 @@ class Loader:
                 raise StillLoading(Progress(_LOADING))
             if self._error is not None:
                 raise LocalError(self._error)
-        with self._in_use:
-            if self.latest is None or self._is_released:
+        with self._in_use if with_stores else nullcontext():
+            if self.latest is None or (with_stores and self._is_released):
                 raise StillLoading(Progress(_LOADING))
             yield self.latest
 

@@ -97,7 +97,7 @@ def _search(venue: Path, replica: Replica, *, number: str, till: str, amount: st
 
 @routes.page("/cases")
 def cases(visit: Visit) -> Page:
-    with visit.replica() as replica:
+    with visit.replica(with_stores=False) as replica:
         charges = [problem for problem in replica.report.problems if problem.code == "undecided_charge"]
         return Page("cases.html", cases=replica.report.cases, charges=charges)
 

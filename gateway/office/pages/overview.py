@@ -18,7 +18,7 @@ routes = Routes()
 
 @routes.page("/")
 def overview(visit: Visit) -> Page:
-    with visit.replica() as replica:
+    with visit.replica(with_stores=False) as replica:
         report = replica.report
     problems = tuple(replace(problem, text=page_text(problem.text, visit.user)) for problem in report.problems)
     report = replace(report, problems=problems, observer=replace(report.observer, is_running=True))

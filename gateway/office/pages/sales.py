@@ -37,7 +37,7 @@ routes = Routes()
 
 
 def _read_sales(visit: Visit) -> Sales:
-    with visit.replica() as replica:
+    with visit.replica(with_stores=False) as replica:
         if isinstance(replica.sales, Progress):
             raise StillLoading(replica.sales)
         return replica.sales

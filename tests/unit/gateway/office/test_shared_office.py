@@ -231,6 +231,12 @@ def long_job(laptop, monkeypatch, route):
         release.set()
 
 
+def test_slow_page_holds_up_none_that_needs_only_the_report(laptop, team):
+    team["help_desk"].get("/sales")
+    with laptop.office.loader.read(0):
+        assert [team["help_desk"].get(path).status for path in ("/", "/sales", "/cases")] == [200] * 3
+
+
 def test_backup_does_not_hold_up_a_manager(laptop, team, monkeypatch):
     manager = team["manager"]
     with long_job(laptop, monkeypatch, "/backup/full"):
