@@ -13,12 +13,14 @@ from mesh.limits import ENTRY_SEQ_MAX, TIME_MS_MAX, VENUE_NAME_CHARS_MAX
 from mesh.payments.archive.container import BadArchive
 from mesh.payments.formats.currency import CURRENCY_EXPONENT_MAX, Currency
 from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.views.config.bars import decode_bars
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.presence import LiveStatus
 
 _Value = TypeVar("_Value")
 EARLIER_GAPS_MAX: Final = 1000
 _OPTIONAL_AMOUNTS: Final = ("giveaway_limit_minor", "deposit_limit_minor")
+_HEX: Final = re.compile("(?:[0-9a-f]{2})+")
 _SERIAL: Final = re.compile(r"[0-9]{1,50}")
 
 
@@ -90,6 +92,7 @@ def encode_manifest(manifest: Manifest, root: VenueRoot) -> bytes:
             "rules": config.rules,
             "per_tap_cap_minor": config.per_tap_cap_minor,
             **{key: minor for key in _OPTIONAL_AMOUNTS if (minor := getattr(config, key)) is not None},
+            "bars": [value for _, value in config.bars.encode()],
             "limits": {name: value for name, value in asdict(config.stated).items() if value is not None},
         },
         "peers": None if manifest.peers is None else [asdict(peer) for peer in manifest.peers],
@@ -129,6 +132,9 @@ def _decode_settings(settings: dict[str, Any]) -> VenueConfig:
     stated = {limit.name: _number(limits, limit.name) for limit in fields(ConfiguredLimits) if limit.name in limits}
     couriers = _field(settings, "courier_zones", dict) if "courier_zones" in settings else {}
     amounts: dict[str, Any] = {key: _number(settings, key) for key in _OPTIONAL_AMOUNTS if key in settings}
+    bars = _field(settings, "bars", list) if "bars" in settings else []
+    if not all(isinstance(one, str) and _HEX.fullmatch(one) for one in bars):
+        raise _invalid("bars")
     return VenueConfig(
         name=_name(settings.get("name"), "name"),
         currency=Currency(
@@ -142,6 +148,7 @@ def _decode_settings(settings: dict[str, Any]) -> VenueConfig:
         stated=ConfiguredLimits(**stated),
         rules=_number(settings, "rules"),
         courier_zones=tuple((_name(zone, "courier_zones"), _number(couriers, zone, 1)) for zone in couriers),
+        bars=decode_bars(map(bytes.fromhex, bars)),
         **amounts,
     )
 
