@@ -11,7 +11,14 @@ from gateway.office.pages.sales import csv_download
 from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
 from gateway.settlement.journal import text
-from gateway.settlement.journal.accounts import NUMBER_COLUMNS, NUMBERS_CSV_BYTES_MAX, Account, number_of, read_numbers
+from gateway.settlement.journal.accounts import (
+    NUMBER_COLUMNS,
+    NUMBERS_CSV_BYTES_MAX,
+    Account,
+    AccountNumbers,
+    number_of,
+    read_numbers,
+)
 from gateway.settlement.journal.entries import EventJournal, build_journal
 from mesh.office.payouts.directory import prepare_directory
 from mesh.payments.formats.csv_export import escape_formula
@@ -23,7 +30,7 @@ _NUMBERS_FILE: Final = Path(EXPORTS_DIRECTORY, "account-numbers")
 routes = Routes()
 
 
-def _read(visit: Visit) -> tuple[EventJournal, dict[str, str]]:
+def _read(visit: Visit) -> tuple[EventJournal, AccountNumbers]:
     with visit.replica() as replica:
         if isinstance(sales := replica.sales, Progress):
             raise StillLoading(sales)
@@ -37,8 +44,10 @@ def _read(visit: Visit) -> tuple[EventJournal, dict[str, str]]:
 def summary_page(visit: Visit) -> Page:
     journal, numbers = _read(visit)
     verdict, warnings = text.journal_verdict(journal), text.number_warnings(journal, numbers)
-    status = {"verdict": verdict, "is_finished": verdict == text.FINISHED, "finality": journal.summary.finality}
-    return Page("summary.html", tables=text.balance_tables(journal), number_warnings=warnings, **status)
+    status = {"is_finished": verdict.startswith(text.FINISHED), "finality": journal.summary.finality}
+    return Page(
+        "summary.html", verdict=verdict, tables=text.balance_tables(journal), number_warnings=warnings, **status
+    )
 
 
 @routes.page("/summary/csv")

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from typing import Final
+from typing import Final, TypeAlias
 
 from mesh.office.spreadsheets.grid import BadSheet, Note, ignore_note, quoted
 from mesh.office.spreadsheets.sheet import format_problems, read_sheet, suggestion
 
 NUMBERS_CSV_BYTES_MAX: Final = 64 * 1024
 NUMBER_COLUMNS: Final = ("account", "account code")
+
+AccountNumbers: TypeAlias = Mapping[str, tuple[str, str]]
+"""The name as it was typed and the number of each listed account, by its normalised name."""
 
 
 class Account(StrEnum):
@@ -46,7 +49,7 @@ class Account(StrEnum):
 
 
 DEBTS: Final = {
-    Account.GUESTS: "pay the guests, or let their balances expire",
+    Account.GUESTS: "pay the guests, or reject their claims and let the balances expire",
     Account.CARD_REFUNDS: "refund the voided card top-ups at their tills",
     Account.UNLOADED: "refund the unused ticket credit in the shop, and import its list again",
     Account.TRADERS: "settle with the traders, and record those payments",
@@ -65,15 +68,20 @@ def parent_of(account: str) -> str:
     return account.partition(":")[0]
 
 
-def number_of(account: str, numbers: Mapping[str, str]) -> str:
+def number_of(account: str, numbers: AccountNumbers) -> str:
     """Return a subaccount's own number, or else that of its account, or else nothing."""
-    return numbers.get(_key(account)) or numbers.get(_key(parent_of(account)), "")
+    return next((numbers[key][1] for key in map(_key, (account, parent_of(account))) if key in numbers), "")
 
 
-def read_numbers(data: bytes, note: Note = ignore_note) -> dict[str, str]:
+def unused_subaccounts(accounts: Iterable[str], numbers: AccountNumbers) -> list[str]:
+    return [numbers[key][0] for key in numbers.keys() - map(_key, accounts) if ":" in key]
+
+
+def read_numbers(data: bytes, note: Note = ignore_note) -> AccountNumbers:
     """Parse a list of accounts for :func:`number_of`, or raise `BadSheet`. Rows without a number are skipped."""
     sheet = read_sheet(data, NUMBER_COLUMNS, NUMBER_COLUMNS, note=note)
-    numbers, problems, known = dict[str, str](), list(sheet.unusable_cells(()).values()), set(map(_key, Account))
+    numbers: dict[str, tuple[str, str]] = {}
+    problems, known = list(sheet.unusable_cells(()).values()), set(map(_key, Account))
     for line, cells in sheet.rows:
         name, number = (sheet.texts(cells)[column] for column in NUMBER_COLUMNS)
         if not number:
@@ -83,7 +91,7 @@ def read_numbers(data: bytes, note: Note = ignore_note) -> dict[str, str]:
         elif _key(parent_of(name)) not in known:
             hint = suggestion(parent_of(name), map(str, Account))
             problems.append(f"{sheet.place(line)}: {quoted(name)} is not an account of the journal{hint}")
-        elif numbers.setdefault(_key(name), number) != number:
+        elif numbers.setdefault(_key(name), (name, number))[1] != number:
             problems.append(f"{sheet.place(line)}: {quoted(name)} already has another number")
     if problems:
         raise BadSheet(f"{format_problems(problems)}. Correct the list of accounts and try again")

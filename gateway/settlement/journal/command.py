@@ -10,7 +10,7 @@ import click
 
 from gateway.settlement.checkpoint import ServiceHoldings
 from gateway.settlement.journal import text
-from gateway.settlement.journal.accounts import NUMBERS_CSV_BYTES_MAX, read_numbers
+from gateway.settlement.journal.accounts import NUMBERS_CSV_BYTES_MAX, AccountNumbers, read_numbers
 from gateway.settlement.journal.entries import EventJournal, build_journal
 from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.takings_command import stored_takings
@@ -55,7 +55,8 @@ def show_journal(
     check_csv_outputs(to_csv, decimal_comma=decimal_comma)
     if to_csv is None and (accounts or request.night):
         raise click.UsageError("--accounts and --night apply only to the CSV file: name one with --csv.")
-    numbers, note = {}, partial(click.echo, err=True)
+    numbers: AccountNumbers = {}
+    note = partial(click.echo, err=True)
     if accounts is not None:
         data = read_list_file(accounts, csv_bytes_max=NUMBERS_CSV_BYTES_MAX, meaning="the list of accounts")
         numbers = read_numbers(data, note)
@@ -69,7 +70,11 @@ def show_journal(
     for warning in text.number_warnings(journal, numbers):
         note(warning)
     if as_json:
-        fields = {"balances_minor": journal.balances(), "finished": verdict == text.FINISHED, "verdict": verdict}
+        fields = {
+            "balances_minor": journal.balances(),
+            "finished": verdict.startswith(text.FINISHED),
+            "verdict": verdict,
+        }
         echo(json.dumps({"currency": currency.code, "exponent": currency.exponent, **fields, **finality.fields()}))
         return
     sections = (

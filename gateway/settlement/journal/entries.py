@@ -88,6 +88,8 @@ class EventJournal:
     summary: ClosingSummary
     last_night: int | None
     """None until the event has ended."""
+    withdrawn_minor: int
+    """The ticket credit that imports have cancelled. Only the shop knows whether it has been refunded."""
 
     def balances(self) -> Counter[str]:
         """Return the debits less the credits of each account."""
@@ -111,7 +113,8 @@ def build_journal(
     builder.post_closing(summary)
     entries = [JournalEntry(*key, amount_minor) for key, amount_minor in builder.amounts.items()]
     entries.sort(key=lambda one: (one.heading[:-1], one.heading.rate or 0, one[1:]))
-    return EventJournal(entries, summary, holdings.views.closes.last_night())
+    withdrawn_minor = sum(one.withdrawn_minor for one in holdings.views.tickets.imported())
+    return EventJournal(entries, summary, holdings.views.closes.last_night(), withdrawn_minor)
 
 
 def _due_to(trader: str) -> str:

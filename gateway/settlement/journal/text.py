@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from gateway.settlement.journal.accounts import DEBTS, SECTIONS, Account, number_of, parent_of
+from gateway.settlement.journal.accounts import (
+    DEBTS,
+    SECTIONS,
+    Account,
+    AccountNumbers,
+    number_of,
+    parent_of,
+    unused_subaccounts,
+)
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.reports.sellers import rate_cell, seller_label
 from gateway.settlement.reports.summary_text import information_rows, open_problem
@@ -15,13 +23,13 @@ from mesh.payments.formats.csv_export import NameCell, escape_formula
 from mesh.payments.views.night.scope import CORRECTIONS
 from mesh.payments.views.register.sales import format_plain_amount
 
-FINISHED: Final = "Finished: no guest, trader or shop is owed anything."
+FINISHED: Final = "Finished"
 _COLUMNS: Final = ("date", "night", "seller", "description", "debit", "credit", "amount", "currency", "VAT rate")
 _NAMES_MAX: Final = 8
 
 
 def journal_rows(
-    journal: EventJournal, numbers: Mapping[str, str], night: int | None = None
+    journal: EventJournal, numbers: AccountNumbers, night: int | None = None
 ) -> Iterator[Sequence[str | int]]:
     """Yield a CSV header and the entries of a night, or all. Account numbers keep their leading zeros for imports."""
     yield *_COLUMNS, "debit number", "credit number"
@@ -34,9 +42,14 @@ def journal_rows(
             yield day, period, NameCell(seller_label(seller)), description, debit, credit, *amount, *codes
 
 
-def number_warnings(journal: EventJournal, numbers: Mapping[str, str]) -> Iterator[str]:
-    if numbers and (missing := [f'"{one}"' for one in sorted(journal.balances()) if not number_of(one, numbers)]):
-        yield f"These accounts have no number: {format_list(missing, _NAMES_MAX)}."
+def number_warnings(journal: EventJournal, numbers: AccountNumbers) -> Iterator[str]:
+    accounts = journal.balances()
+    for problem, names in (
+        ("have no number", [one for one in accounts if numbers and not number_of(one, numbers)]),
+        ("are listed, but not in the journal. Check their spelling", unused_subaccounts(accounts, numbers)),
+    ):
+        if names:
+            yield f"These accounts {problem}: {format_list([*map(repr, sorted(names))], _NAMES_MAX)}."
 
 
 def balance_tables(journal: EventJournal) -> dict[str, dict[str, int]]:
@@ -54,7 +67,7 @@ def balance_tables(journal: EventJournal) -> dict[str, dict[str, int]]:
 
 
 def journal_verdict(journal: EventJournal) -> str:
-    """Return `FINISHED`, or what stands in the way."""
+    """Return a sentence that begins with `FINISHED`, or what stands in the way."""
     summary, balances = journal.summary, journal.balances()
     if difference_minor := balances[Account.GUESTS] + summary.owed_to_guests_minor:
         difference = summary.currency.format(abs(difference_minor))
@@ -70,5 +83,9 @@ def journal_verdict(journal: EventJournal) -> str:
         "decide the payouts in doubt": summary.in_doubt_minor,
         **{step: account in open_debts for account, step in DEBTS.items()},
     }
-    remaining = "; ".join(step for step, is_open in steps.items() if is_open)
-    return f"Still to do: {remaining}." if remaining else FINISHED
+    if remaining := "; ".join(step for step, is_open in steps.items() if is_open):
+        return f"Still to do: {remaining}."
+    if journal.withdrawn_minor:
+        amount = summary.currency.format(journal.withdrawn_minor)
+        return f"{FINISHED}, if the shop owes none of the {amount} of cancelled ticket credit. Check its refunds there."
+    return f"{FINISHED}: no guest, trader or shop is owed anything."

@@ -53,4 +53,4 @@ def check_journal(festival: Festival, statements: Sequence[Contents]) -> None:
 
     is_settled = not any(amount_due(one.amounts) for one in statements) and not journal.summary.unloaded_credit_minor
     verdict = journal_verdict(journal)
-    festival.require((verdict == FINISHED) == is_settled, Assertion.JOURNAL_TRUE, f"the summary says: {verdict}")
+    festival.require(verdict.startswith(FINISHED) == is_settled, Assertion.JOURNAL_TRUE, f"the summary says: {verdict}")

@@ -8,7 +8,7 @@ import pytest
 
 from gateway.settlement.journal.accounts import Account, number_of, read_numbers
 from gateway.settlement.journal.command import read_journal
-from gateway.settlement.journal.text import balance_tables, journal_verdict
+from gateway.settlement.journal.text import balance_tables, journal_verdict, number_warnings
 from mesh.core.kinds import Kind, Operation
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.payouts.planning import entry_reader
@@ -118,6 +118,26 @@ def test_gain_from_a_correction_hides_no_loss(event):
     adjust(event.office, Reason.CORRECTION, trader=TRADER, trader_minor=-80_00)
     balances = balances_of(event)
     assert (balances[Account.LOSSES], balances[Account.GAINS], balances[DUE]) == (5_00, -80_00, 80_00)
+
+
+def test_mistyped_subaccount_is_reported(busy):
+    numbers = read_numbers(b"account,number\nOwn sales,1\nOwn sales:19,2\nOwn sales:7%,3\nDonated,4")
+    assert [*number_warnings(journal_of(busy), numbers)][-1].endswith("spelling: 'Own sales:19'.")
+
+
+@pytest.mark.full
+def test_archive_has_the_ledgers_journal(busy, tmp_path):
+    tapmesh("venue", "bars", "set", "Main", "Bar B", "--venue", busy.home, "--no-mdns")
+    busy.run("assign", "Ben", "Main")
+    busy.bars[1].work_for("Main")
+    busy.bars[1].order(busy.guest, BEER)
+    busy.office.append(Kind.TICKET_LIST, TicketList(1, False, {FIRST: 25_00}).encode())
+    end(busy)
+    assert balances_of(busy)["Due to traders:Ben"] == -6_50
+    tapmesh("night", "close", busy.ledger, "--out", archive := tmp_path / "night.zip")
+    for source in (busy.ledger, archive):
+        tapmesh("settlement", "journal", source, "--csv", source.with_suffix(".csv"))
+    assert rows_of(archive.with_suffix(".csv")) == rows_of(busy.ledger.with_suffix(".csv"))
 
 
 def test_missing_entry_is_reported_and_not_absorbed(busy):
@@ -259,6 +279,7 @@ def test_event_is_finished_only_when_nobody_is_owed_anything(tmp_path, rules):
     assert verdict().startswith("Still to do: settle with the traders")
     event.run("pay", "Ben", "6.50", "--received")
     assert balances_of(event) == {"Cash": 200_00, "Expired": -200_00}
+    assert verdict().startswith("Finished, if the shop owes none of the EUR 25.00")
     assert json.loads(tapmesh("settlement", "journal", event.ledger, "--json"))["finished"]
 
 
