@@ -5,7 +5,9 @@ import { TEXTS } from "./texts.js";
 
 export function drawStatus(about) {
   const [name, clock, test, alone, here] = [".status b", ".clock", ".test", ".alone", ".here"].map(query);
-  setText(name, about.cashier || about.name); // Staff know their bar, but may forget who is signed in.
+  // Staff know their register, but may forget who is signed in, and the office may move it to another bar.
+  const bar = about.bar && about.bar !== about.name ? ` · ${about.bar}` : "";
+  setText(name, (about.cashier || about.name) + bar);
   setText(clock, [Math.floor(about.minute / 60), about.minute % 60].map((part) => String(part).padStart(2, "0")).join(":"));
   setText(test, TEXTS.isTest);
   test.hidden = !about.is_test;
