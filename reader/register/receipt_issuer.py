@@ -16,6 +16,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import LogFlag, has_flag, stated_night
 from mesh.messages import _
 from mesh.payments.entries.receipt_print import COPY_MAX, PrintBody
+from mesh.payments.entries.rules import RULES_BARS
 from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import Device
@@ -77,15 +78,13 @@ class ReceiptIssuer:
         return recorded
 
     async def require_own_sale(self, nonce: bytes) -> None:
-        """Refuse a refund or void that would cost another bar's seller than the one who has the sale."""
+        """Refuse a refund or void that would count, with its VAT, for another seller than the one who has the sale."""
         device = self._device
-        if device.night and device.venue.bars().history(device.certificate.name):
+        if device.night and device.views.money_rules() >= RULES_BARS and device.views.assignments.trusted():
             number = await scan_own_entries(device, partial(find_receipt_number, nonce))
-            (night, bar), here = self._place(await self.find_sale(number)), device.bar or ""
-            if bar != here and trader_at(device, night, bar) != trader_at(device, device.night.number, here):
-                text = _(
-                    "this was sold at {bar}, for another seller. To refund it, have the office move this register back"
-                )
+            night, bar = self._place(await self.find_sale(number))
+            if trader_at(device, night, bar) != trader_at(device, device.night.number, device.bar or ""):
+                text = _("this was sold at {bar}, for another seller. Send the guest to the office for the refund")
                 raise RegisterError(text.format(bar=bar or device.certificate.name))
 
     def _place(self, recorded: RecordedSale) -> tuple[int, str]:

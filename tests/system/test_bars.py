@@ -119,6 +119,7 @@ def test_pages_follow_the_bar_and_a_desk_stays_on_top_ups(festival, require_prog
         festival.run("venue", "bars", "set", "Truck", "One")
         staff.reads("Taco")
         staff.reads("4 left")
+        staff.reads("One · Truck")
         assert "Cola3.50" in staff.text(".keys") and "Beer" not in staff.text(".keys")
 
         staff = Fingers(browser.open(desk.program.first("screen")["address"], 800, 480))
@@ -156,9 +157,8 @@ def test_receipts_and_z_reports_follow_a_move_and_a_change_of_hands(festival):
     sell(register, "taco")
     register.request("close", "closed")
     register.request("open", "opened")
-    register.request("back 2", "amber")
-    register.request("card", "amber")
-    register.request("charged", "paid")
+    assert "sold at Truck, for another seller" in register.request("back 2")["reason"]
+    sell(register, "taco")
     assert list(map(sellers, (1, 2, 3))) == [["Club", "DE136695976"], ["Marie", "1 Quay", "ATU13585627"], ["Ben"]]
     assert "Night 1, Main\nNight 1, Truck\n" in run_ok(TAPMESH, "report", register.directory, "--z=1")
 
