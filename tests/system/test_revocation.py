@@ -90,7 +90,8 @@ def test_revoked_reader_is_disconnected_at_once_and_its_sales_settle(tmp_path: P
         office = stack.enter_context(night.office())
         heard = b.until("revoked")
         assert (heard["device"], heard["number"], heard["own"]) == ("bar A", 1, False)
-        parted = b.until("parted")
+        while (parted := b.until("parted"))["peer"] == "office":
+            pass  # The restarted office may lose a link first, as when both sides have dialled.
         assert (parted["peer"], "revoked" in parted["reason"]) == ("bar A", True)
         while "was revoked" not in str(a.until("parted", "note")):
             pass
