@@ -21,7 +21,7 @@ from tests.support.processes.manual import ADDRESSES, DOCS, POSTGRESQL_PAGE, Mac
 
 PREPARE = "event limits prices permissions stock vouchers enrolment".split()
 FIRST_NIGHT = "boards office top-ups selling monitoring".split()
-AFTERWARDS = "revoke closing reports audit".split()
+AFTERWARDS = "revoke closing reports journal audit".split()
 
 
 @contextmanager

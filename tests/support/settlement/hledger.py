@@ -12,7 +12,7 @@ MANUAL = Path(__file__).parents[3] / "docs/operating/journal.md"
 
 def hledger_balances(journal, *query):
     """Return the accounts that are not zero, in cents. hledger fails on a transaction that does not balance."""
-    (rules,) = re.findall(r"```text\n(.*?)```", MANUAL.read_text("utf-8"), re.DOTALL)
+    (rules,) = re.findall(r"```\n(skip .*?)```", MANUAL.read_text("utf-8"), re.DOTALL)
     journal.with_suffix(".csv.rules").write_text(rules, "utf-8")
     command = ["hledger", "-f", journal, "balance", "--no-total", "-O", "csv", *query]
     printed = subprocess.check_output(command, encoding="utf-8", env=os.environ | {"LC_ALL": "C.UTF-8"})
