@@ -20,6 +20,8 @@ def operation_label(operation: Operation, *, is_void: bool = False) -> str:
     """Name an operation. `is_void` is True for a payout that voids a top-up."""
     if is_void:
         return "top-up void"
+    if operation is Operation.DEPOSIT_RETURN:
+        return "deposit return"
     return "first top-up" if operation is Operation.ISSUE else operation.name.lower().replace("_", "-")
 
 

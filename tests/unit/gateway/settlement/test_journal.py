@@ -289,7 +289,7 @@ def test_office_shows_and_exports_what_the_command_does(busy, tmp_path):
     store_logs(busy.home / "manager", *busy.logs)
     (accounts := tmp_path / "accounts.csv").write_bytes(b"account,number\nCash,0100\nOwn sales,=1+1\n")
     options = "--csv", (file := tmp_path / "journal.csv"), "--accounts", accounts, "--decimal-comma"
-    assert "have no number" in tapmesh("settlement", "journal", busy.home / "manager", *options)
+    assert "no number: 'Card payments'" in tapmesh("settlement", "journal", busy.home / "manager", *options)
     assert "Cash;Own sales:19 % VAT;5,46;EUR;19;0100;'=1+1" in file.read_text("utf-8")
     with running_office(busy.home) as browser:
         page = browser.get("/summary")
