@@ -21,6 +21,7 @@ from mesh.payments.entries.till import TillAction
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.adjusting import Verdict
 from mesh.payments.views.payable import assess_payable
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import Wristband
@@ -118,6 +119,21 @@ def test_gain_from_a_correction_hides_no_loss(event):
     adjust(event.office, Reason.CORRECTION, trader=TRADER, trader_minor=-80_00)
     balances = balances_of(event)
     assert (balances[Account.LOSSES], balances[Account.GAINS], balances[DUE]) == (5_00, -80_00, 80_00)
+
+
+@pytest.mark.full
+def test_office_refunds_the_previous_traders_sale_with_its_commission(event):
+    truck, _ = event.bars
+    truck.order(event.guest, BEER, CUP)
+    truck.next_night()
+    event.run("assign", "Ben", "Bar A", "--from-night", "2")
+    assert event.due() == {TRADER: 6_50 - 65 - 12, "Ben": 0}
+    (event.home / "manager" / REPLICA_FILE).unlink()
+    store_logs(event.home / "manager", *event.logs)
+    parties = "--from=bar:Bar A", f"--to=wristband:{wristband_number(event.guest.card)}"
+    tapmesh("adjust", "correct", "6.50", *parties, "--night=1", "--note=refund", "--venue", event.home, "--no-mdns")
+    assert event.due() == {TRADER: 0, "Ben": 0}
+    assert balances_of(event)[Account.GUESTS] == -198_00
 
 
 def test_mistyped_subaccount_is_reported(busy):
