@@ -106,6 +106,7 @@ EPISODES = {
     "lost_tills_returns_cost_the_trader_nothing": "top_up partition@B return_cups@B lose@B buy write_off",
     "lost_returns_are_no_top_up": "top_up partition@C return_cups@C return_cups@C lose@C buy write_off",
     "interrupted_return_costs_the_trader_nothing": "top_up return_cups@C!bc",
+    "tills_interrupted_return_costs_the_trader_nothing": "top_up return_cups!dcr",
     "lost_void_is_no_return": "top_up=50 buy_cups buy@C=5 partition@C void_sale@C lose@C buy write_off",
     "found_returns_count_once": "top_up=50 partition@C buy@C=5 return_cups@C#30 lose@C buy end_event find",
     # Bars

@@ -359,7 +359,10 @@ class TapSearch:
 
     def _of_unfinished(self, top_up: UnfinishedTopUp) -> UnpostedTaps:
         till, tap, money, _ = top_up
-        is_deposit = tap.operation is Operation.REFUND and Role.TILL not in till.roles  # The organiser bears those.
+        # The organiser bears returned deposits. They are listed as refunds, of which only a till has other kinds.
+        is_refund, is_till = tap.operation is Operation.REFUND, Role.TILL in till.roles
+        is_ambiguous = is_refund and is_till and bool(self._deposits_minor)
+        is_deposit = self._count_as is CountAs.DEPOSITS if is_ambiguous else is_refund and not is_till
         draft = ManagerAdjustment(
             reason=Reason.MISSING_TAPS,
             subject=tap.tap_id,
@@ -374,7 +377,9 @@ class TapSearch:
         if draft.serial and money and (genesis := self._views.closes.geneses.get(money.log_id)):
             draft = with_bar(self._views, till, draft, self._views.venue.bars().stated(genesis))
         draft = superseding(self._views.cards.account(tap.card), draft)
-        return UnpostedTaps(draft, till, Doubt.UNFINISHED, tap.amount_minor if tap.operation is Operation.VOID else 0)
+        voided_minor = tap.amount_minor if tap.operation is Operation.VOID else 0
+        is_guess = is_ambiguous and self._count_as is None
+        return UnpostedTaps(draft, till, Doubt.UNFINISHED, voided_minor, is_split_guessed=is_guess)
 
     def _of_untrusted(self, card: bytes, account: WristbandAccount, txn: Transaction) -> UnpostedTaps:
         serial = self._views.trust.author(self._log_ids[txn.log])
