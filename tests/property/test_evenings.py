@@ -67,10 +67,11 @@ def test_cash_receipts_and_reports_agree(postgresql_ledgers, tmp_path, seed):
 @pytest.mark.full
 @pytest.mark.proves("S3.12")
 def test_they_agree_in_every_situation(sqlite_ledgers, tmp_path):
-    seeds = (0, 2, 9)  # With an evening of corrections, they reach even the rarest situations.
+    seeds = (0, 2, 9)  # With two evenings of corrections, they reach even the rarest situations.
     seen = sum((check_evening(sqlite_ledgers, seed, tmp_path, steps=90) for seed in seeds), Counter())
     seen += check_evening(sqlite_ledgers, 20, tmp_path, steps=30, corrections=1000)
-    assert not SITUATIONS - seen.keys()
+    seen += check_evening(sqlite_ledgers, 21, tmp_path, steps=8, late_voids=1000)
+    assert sorted(SITUATIONS - seen.keys()) == []
 
 
 @pytest.mark.soak

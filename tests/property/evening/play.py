@@ -42,12 +42,13 @@ class Evening:
     def tally(self):
         return Tally(record for station in self.stations for record in station.tally.records)
 
-    async def play(self, steps, corrections):
+    async def play(self, steps, corrections, late_voids):
         weights = {
             self.order: 30,
             self.refund: 20,
             self.top_up: 6,
             self.correct_top_up: corrections,
+            self.void_too_late: late_voids,
             self.pay_out: 2,
             self.credit: 2,
             self.change_shift: 5,
@@ -174,6 +175,15 @@ class Evening:
             lower = self._rng.randint(100, top_up.amount - 100) if top_up.amount > 200 else 0
             await self._correct(station, top_up, self._rng.choice([0, 0, lower, lower, top_up.amount + 1003]))
 
+    async def void_too_late(self, station):
+        """Try to void a top-up after a payout, and then after a count. The other steps seldom line up like this."""
+        await self.top_up(station)
+        if top_up := station.last_top_up:
+            await self._serve_at_till(station, "payout", "payouts", top_up.wristband)
+            await self._correct(station, station.last_top_up, 0)
+            await station.count()
+            await self._correct(station, station.last_top_up, 0)
+
     async def _correct(self, station, top_up, amount):
         band, change = top_up.wristband, amount - top_up.amount
         obstacles = {
@@ -292,15 +302,15 @@ def check_refunds(sale, refunds, *, is_whole):
         assert vat[rate, sign] == amount - net, (sale, refunds)
 
 
-def play_evening(seed, directory, steps, corrections=7):
+def play_evening(seed, directory, steps, corrections=7, late_voids=0):
     """Play an evening, leave the devices' stores in `directory`, and return it.
 
-    `corrections` is the weight of correcting a top-up, against 74 for all other steps.
+    `corrections` and `late_voids` are the weights of those steps, against 74 for all other steps.
     """
     with ExitStack() as resources:
         evening = Evening(seed, Venue(seed, directory, resources))
         try:
-            run_deterministically(partial(evening.play, steps, corrections), seed=seed)
+            run_deterministically(partial(evening.play, steps, corrections, late_voids), seed=seed)
         except Exception as error:
             error.add_note("\n".join(["The last screens:", *evening.venue.transcript[-40:]]))
             raise
