@@ -23,6 +23,7 @@ from mesh.commands.report_source import ReportRequest, open_source, source_optio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
+from mesh.payments.entries.rules import RULES_BARS
 from mesh.payments.formats.csv_export import encode_csv
 from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.formatting.sales_table import format_sales
@@ -116,9 +117,10 @@ def show_takings(
             tables = takings_report.takings_fields(report, source.cashiers) | {"sellers": seller_fields(sales)}
             echo(json.dumps(context | tables | finality.fields()))
         else:
-            echo_lines(
-                join_sections(_text_lines(report, sales, source.config, source.cashiers, scope), finality.lines())
-            )
+            # Events on earlier rules print what their release printed.
+            shown = sales if source.logs.views.money_rules() >= RULES_BARS else {}
+            lines = _text_lines(report, shown, source.config, source.cashiers, scope)
+            echo_lines(join_sections(lines, finality.lines()))
         encode = partial(encode_csv, decimal_comma=decimal_comma)
         for file, rows in (
             (to_products, takings_report.product_rows(report.products, currency)),

@@ -94,7 +94,7 @@ def cashier_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[int,
                 "Payouts": total.paid_out_minor,
                 "Credits without receipt": total.credits_minor,
                 "Refunds": total.refunds_minor,
-                "Total of receipts": total.minor,
+                "Sales less refunds": total.minor,
             },
         )
         for label, total in _cashiers_by_label(report, names)
@@ -140,7 +140,7 @@ def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[i
     table = partial(format_amounts, money=money, counts=["Number"])
     due_rows = [(labels[serial], {"Amount": minor}) for serial, minor in report.card_refunds_due().items()]
     adjusted = [
-        (name, {"Adjusted sales": one.owed_minor, "Top-ups": one.topped_up_minor, "Payouts": one.paid_out_minor})
+        (name, {"Sales less refunds": one.owed_minor, "Top-ups": one.topped_up_minor, "Payouts": one.paid_out_minor})
         for name, _, one in _adjusted(report)
     ]
     return join_sections(
