@@ -11,6 +11,7 @@ from tests.support.browser.touch_screen import Fingers
 from tests.support.register.price_lists import products
 
 KEY_CODES = {"Enter": 13, "Tab": 9, " ": 32}
+BAR = RegisterInfo("Bar", 22 * 60 + 47, False, 0, "", False, ("sale",), ("cash", "card"), has_open_drawer=True)
 
 
 @pytest.fixture(scope="module")
@@ -85,10 +86,9 @@ def test_keyboard_alone_operates_the_page(browser):
 
 @pytest.mark.full
 def test_numeric_keypad_types_digits_without_num_lock(browser):
-    with still_page(browser) as still:
+    with still_page(browser, about=BAR) as still:
         for code, key in (("Numpad1", "End"), ("Numpad2", "ArrowDown"), ("NumpadDecimal", "Delete"), ("Numpad5", "5")):
             still.page.call("Input.dispatchKeyEvent", type="keyDown", code=code, key=key)
-        tab_to(still.page, "Sale")
         press(still.page, "Enter")
         assert still.said == ["sale 12.50"]
 
@@ -125,8 +125,7 @@ def test_foreign_barcode_neither_reaches_a_keypad_nor_pays(browser, many):
 
 @pytest.mark.full
 def test_person_types_amounts_and_numbers_and_corrects_a_slip(browser):
-    bar = RegisterInfo("Bar", 22 * 60 + 47, False, 0, "", False, ("sale",), ("cash", "card"), has_open_drawer=True)
-    with still_page(browser, about=bar) as still:
+    with still_page(browser, about=BAR) as still:
         page, staff = still.page, Fingers(still.page)
         type_keys(page, [*"12,5", "Enter"])
         assert still.said == ["sale 12.50"]
