@@ -94,7 +94,8 @@ class Overview:
         ]
         self._own_minor = sum(bar.figures.owed_minor for bar in accounts.own_bars)
         if config.rules >= RULES_DEPOSIT_RETURNS:  # Recovered returns name no register.
-            self._own_minor += sum(one.body.sales_minor for one in reader.adjustments if one.body.serial is None)
+            unnamed = (one.body for one in reader.adjustments if one.body.serial is None)
+            self._own_minor += sum(min(0, one.sales_minor) for one in unnamed if one.posts_taps)
         bars = (*accounts.own_bars, *(bar for account, _ in self._rows for bar in account.bars))
         self._excluded_minor = sum(bar.excluded_owed_minor for bar in bars)
         self._total = sum_amounts(contents.amounts for _, contents in self._rows)
