@@ -13,13 +13,14 @@ from mesh.core.chain import EntryBatch, Fields, Genesis
 from mesh.core.kinds import SELLING, Kind
 from mesh.core.log_flags import stated_bar_tag, stated_night
 from mesh.office.traders.cutoff import unfounded_entries
-from mesh.office.traders.figures import AppliedAdjustment, Figures, amount_due, compute_figures, night_amounts
+from mesh.office.traders.figures import AppliedAdjustment, Figures, Item, amount_due, compute_figures, night_amounts
 from mesh.office.traders.statement import BarNight, CloseReference, LogRange
 from mesh.office.traders.top_up_credits import credit_adjustments
 from mesh.payments.entries.fields import BODY, KIND, SEQ, TIME_MS
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.night import CloseBody
 from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.sale import LineKind, decode_sale
 from mesh.payments.entries.tap_body import peek_tap
 from mesh.payments.entries.trader import Commission
@@ -116,6 +117,17 @@ def _inherited_refunds(entries: Iterable[Fields], sellers: Mapping[bytes, str], 
     return refunded
 
 
+def _cancelled_receipts(parts: Iterable[Sequence[Fields]]) -> Iterator[bytes]:
+    """Yield the nonces of each sale and the refund in a later part that undid it by aborting its only tap."""
+    first: dict[bytes, tuple[Sequence[Fields], Fields]] = {}
+    for part, receipt in ((entries, one) for entries in parts for one in entries if one[KIND] == Kind.SALE):
+        _, nonce, _, _, taps, _, total_minor = read_sale(receipt[BODY])
+        if [minor for _, minor in taps] == [total_minor]:
+            sold_in, sale = first.setdefault(taps[0][0], (part, receipt))
+            if sold_in is not part and not any(night_amounts([compute_figures([sale, receipt])], Commission())):
+                yield from (read_sale(sale[BODY])[1], nonce)
+
+
 class BarNightReader:
     """Reads the registers of a device, a ledger or an archive. `day_of` formats Unix milliseconds as a local date."""
 
@@ -161,7 +173,17 @@ class BarNightReader:
         """Yield a register's part of each night and bar after that bar, oldest first. `holder` names their trader."""
         if self._on_progress is not None:
             self._on_progress(self.registers.index(register), len(self.registers))
-        sellers: dict[bytes, str] = {}
+        parts = list(self._read_nights(register, holder, {}))
+        has_unposted = any(line.item is Item.UNPOSTED for _, one, _ in parts for line in one.figures.lines)
+        if has_unposted and self.holdings.views.money_rules() >= RULES_GUEST_ACCOUNTS:
+            cancelled = _cancelled_receipts(entries for _, _, entries in parts)
+            parts = list(self._read_nights(register, holder, dict.fromkeys(cancelled, "")))
+        yield from ((bar, one) for bar, one, _ in parts)
+
+    def _read_nights(
+        self, register: DeviceCertificate, holder: Callable[[int, str], str | None], sellers: dict[bytes, str]
+    ) -> Iterator[tuple[str, BarNight, list[Fields]]]:
+        """Also yield each part's entries. A receipt is excluded if `sellers` already has its nonce."""
         serial, with_gaps = register.serial, self._nights_with_gaps(register.serial)
         unlisted = DeviceProgress(DeviceNight(register, {}, {}), DeviceState.CLOSED, 0, 0)
         for night in (night.number for night in self.nights):
@@ -175,7 +197,8 @@ class BarNightReader:
                 for bar, one, entries in parts:
                     inherited = _inherited_refunds(entries, sellers, holder(night, bar) or "")
                     close = one.close if one.logs or len(parts) == 1 else None  # Its logs would all seem missing.
-                    yield bar, replace(one, close=close, unposted_minor=unposted, inherited_refunds_minor=inherited)
+                    whole = replace(one, close=close, unposted_minor=unposted, inherited_refunds_minor=inherited)
+                    yield bar, whole, entries
 
     def _divide(self, progress: DeviceProgress, night: int) -> dict[str, _Part]:
         """Group a register's night by bar. Its last bar has a part while further entries may arrive."""

@@ -52,7 +52,7 @@ def audit_traders(root_pem, entries, withheld=(), rules=5):
     takings, adjustments = defaultdict(Counter), [one for own in ledger.adjustments.values() for one in own]
     accepted = {one.subject for one in adjustments if one.reason == UNTRUSTED_TAP and one.balance}
     parts, names = (
-        list(_read_money_logs(logs, ledger.posted_taps, cut_off, accepted)),
+        list(_read_money_logs(logs, ledger.posted_taps, cut_off, accepted, rules)),
         {x[1].casefold(): x[1] for x in assignments},
     )
     every_mark = [
@@ -156,9 +156,9 @@ def _open_nights(till, logs, trusted, root_key):
                 yield mark[1] + (mark[0] == CLOSED), log.device.serial
 
 
-def _read_money_logs(logs, posted, cut_off, accepted):
+def _read_money_logs(logs, posted, cut_off, accepted, rules):
     """Yield each money log's serial, night, bar tag and sums. `held` is the cash and card money that it took."""
-    nonces = set()
+    nonces, sums_by_tap = set(), {}
     for log in AUDITOR.oldest_first(logs):
         if log.lane != MONEY:
             continue
@@ -183,7 +183,10 @@ def _read_money_logs(logs, posted, cut_off, accepted):
                     if since_cutoff[VOUCHER] + by_voucher < 0 or not (by_voucher or is_by_taps):
                         continue
                     since_cutoff[VOUCHER] += by_voucher
-                _add_receipt(sums, sale[3][4], sale[4])
+                # A refund that names the sale's own tap undoes that sale where it was made.
+                is_one_tap = rules >= 6 and [method for method, _, _ in sale[4]] == [WRISTBAND]
+                target = sums_by_tap.setdefault((log.device.serial, sale[4][0][2]), sums) if is_one_tap else sums
+                _add_receipt(target, sale[3][4], sale[4])
         nonce = cbor2.loads(entries[0].body)[1]
         yield log.device.serial, int.from_bytes(nonce[6:8]), nonce[8:11] if nonce[5] & 128 else b"", sums
 

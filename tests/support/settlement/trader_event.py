@@ -73,6 +73,7 @@ class TraderEvent(Event):
 
     def __init__(self, directory, bars="AB", rules=RULES_LATEST):
         super().__init__(step_ms=60_000)
+        self.rules = rules
         self.directory, self.out, self.late = directory, directory / "statements", set()
         config = ConfigFields("Field", "EUR", 2, ("main",), 5000, self.venue.root.venue_id[:4], bytes(16), rules=rules)
         self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, config))
@@ -118,7 +119,7 @@ class TraderEvent(Event):
 
     def due(self):
         """Return what is due to each trader, after comparing it with the independent audit and with the ledger."""
-        overview, audit = self.overview(), audit_traders(self.root.read_bytes(), self.upload())
+        overview, audit = self.overview(), audit_traders(self.root.read_bytes(), self.upload(), rules=self.rules)
         due = {one["name"]: one["due_minor"] for one in overview["traders"]}
         assert {name: audit.get(name, {"due": 0})["due"] for name in {*due, *audit}} == due
         ledger = json.loads(tapmesh("settlement", "show", "--dir", self.ledger, "--json"))

@@ -5,11 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.night_mark import NightEvent
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind, Order, SaleBody, Tender
 from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.tap_body import decode_tap
 from tests.support.factory import Wristband
 from tests.support.register.money_log import line
 from tests.support.settlement.trader_event import BEER, CARD, CASH, CUP, CUP_BACK, FRIES, TIP, VOUCHER, TraderEvent
@@ -208,3 +210,23 @@ def test_statement_waits_for_a_sale_that_a_wristband_shows_and_says_when_it_was_
     assert "Any sales that it never synced are missing" in Path(issued["evidence"]).with_suffix(".html").read_text(
         "utf-8"
     )
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("rules", "due"), [(5, {"Anna": 435 - 200, "Ben": 200}), (6, {"Anna": 435, "Ben": 0})])
+def test_a_refund_that_aborts_the_tap_of_an_earlier_night_cancels_its_deposit_too(tmp_path, rules, due):
+    event = TraderEvent(tmp_path, "A", rules)
+    (bar,) = event.bars
+    bar.order(event.guest, FRIES)
+    bar.order(event.guest, BEER, CUP)
+    tap = decode_tap(decode_entry(bar.log.entries[-2]).body)
+    bar.next_night()
+    bar.log.abort(tap.tap_id, tap.written)
+    order = Order(b"", 0, 0, 0, (line(-650, 1900), line(-200, 1900, LineKind.CUP_OUT)))
+    tender = Tender(PaymentMethod.WRISTBAND, -850, tap.tap_id)
+    bar.log.append(Kind.SALE, SaleBody(3, bytes(16), order, (tender,), (2).to_bytes(16)).encode())
+    event.run("assign", "Anna", "Bar A")
+    event.run("assign", "Ben", "Bar A", "--from-night", "2")
+    assert event.due() == due
+    for statement in event.issue().values():
+        event.verify(statement["evidence"])
