@@ -8,6 +8,7 @@ import pytest
 from gateway.guest_page.claims import WristbandClaims
 from gateway.guest_page.holds import find_holds
 from gateway.guest_page.statement import GuestLedger
+from gateway.settlement.journal.accounts import Account
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.summary_text import verdict
 from mesh.core.kinds import Kind
@@ -26,6 +27,7 @@ from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.gap_split import CountAs
 from tests.simulators.people.money import adjustments, closing
 from tests.simulators.people.money.festival import Festival
+from tests.simulators.people.money.journal import read_journal
 from tests.simulators.people.money.search import parse_history
 from tests.simulators.people.runner import open_devices
 from tests.simulators.people.venue import Venue
@@ -211,13 +213,19 @@ def test_a_correction_that_may_count_twice_is_not_written_to_a_wristband(visit, 
         assert on_wristband(event) == event.payable(bands[-1]).amount_minor == owed_minor
 
 
-def test_amounts_due_include_recovered_returns_and_the_office_warns_of_lost_deposits():
+def test_amounts_due_list_recovered_returns_apart_and_the_office_warns_of_lost_deposits():
     with after("top_up=50 Bob.top_up partition@C buy_cups@C Bob.return_cups@C lose@C buy=5 Bob.buy=5") as event:
         plan = plan_missing_taps(event.office, [event.devices[2].certificate], Verdict.ACCEPT)
         assert any("include any deposits" in note for note in plan.notes)
         play(event, "write_off")
         adjustments.decide_missing_taps(event)
-        assert Overview(event.office, TraderBook.read(event.office)).fields()["owed_to_bars_minor"] == 650 - 200 + 1000
+        adjustments.assign_traders(event)
+        event.venue.sync()
+        overview = Overview(event.office, TraderBook.read(event.office))
+        sold_minor = sum(bar.owed_minor for bar in event.venue.ledger.reports.sold_by_device())
+        assert overview.fields()["owed_to_bars_minor"] == sold_minor == 650 + 1000
+        assert overview.fields()["recovered_returns_minor"] == 200
+        assert "-2.00 Total, as in 'tapmesh settlement show' 14.50" in " ".join(" ".join(overview.lines()).split())
 
 
 @pytest.mark.parametrize(("between", "borne"), [("", 800), ("lose_wristband ask_at_till", 0)])
@@ -229,3 +237,11 @@ def test_the_next_trader_is_warned_only_of_a_refund_that_it_has_paid(between, bo
         overview = Overview(event.office, TraderBook.read(event.office)).fields()
         assert (overview["owed_to_bars_minor"], overview["traders"][0]["due_minor"]) == (0, -borne)
         assert len(overview["warnings"]) == bool(borne)
+
+
+def test_a_refund_to_a_replaced_wristband_on_the_next_night_leaves_no_offsetting_rows():
+    with after("top_up=50 buy@C=8 buy_cups@C next_night lose_wristband ask_at_till void_sale@C") as event:
+        bars = [bar for statement in closing.trader_statements(event) for bar in statement.bars]
+        lines = [(bar.night, one.item, one.gross_minor) for bar in bars for one in bar.figures.lines]
+        assert [one for one in lines if one[1] != "top_ups"] == [(1, "sales", 800)]
+        assert Account.EXCLUDED not in read_journal(event.office).balances()

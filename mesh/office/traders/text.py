@@ -93,9 +93,10 @@ class Overview:
             if self._bars(account.trader) or account.payments or account.corrections or book.statements(account.trader)
         ]
         self._own_minor = sum(bar.figures.owed_minor for bar in accounts.own_bars)
+        self._returns_minor = 0
         if config.rules >= RULES_DEPOSIT_RETURNS:  # Recovered returns name no register.
             unnamed = (one.body for one in reader.adjustments if one.body.serial is None)
-            self._own_minor += sum(min(0, one.sales_minor) for one in unnamed if one.posts_taps)
+            self._returns_minor = sum(max(0, -one.sales_minor) for one in unnamed if one.posts_taps)
         bars = (*accounts.own_bars, *(bar for account, _ in self._rows for bar in account.bars))
         self._excluded_minor = sum(bar.excluded_owed_minor for bar in bars)
         self._total = sum_amounts(contents.amounts for _, contents in self._rows)
@@ -119,6 +120,7 @@ class Overview:
             "own_bars_owed_minor": self._own_minor,
             "excluded_owed_minor": self._excluded_minor,
             "owed_to_bars_minor": self._total.owed + self._own_minor + self._excluded_minor,
+            "recovered_returns_minor": self._returns_minor,
             "warnings": list(self._warnings()),
         }
 
@@ -150,8 +152,9 @@ class Overview:
             "Traders' bars": self._total.owed,
             "The organiser's own bars": self._own_minor,
             **({"Refunds after a cutoff, left out": self._excluded_minor} if self._excluded_minor else {}),
-            "Total, as in 'tapmesh settlement show'": self._total.owed + self._own_minor + self._excluded_minor,
+            **({"Recovered deposit returns": -self._returns_minor} if self._returns_minor else {}),
         }
+        owed["Total, as in 'tapmesh settlement show'"] = sum(owed.values())
         return join_sections(
             [f"Traders at {self._config.name}, whole event, amounts in {self._config.currency.code}"],
             format_section("Due to each trader", self._due_lines()),
