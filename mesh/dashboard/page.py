@@ -105,7 +105,7 @@ def _tonight(report: NightReport) -> Markup | None:
     night = next((one for one in report.nights if one.night == report.night), None)
     if night is None:
         return None
-    figures = {"sales less refunds": night.sales_minor, "top-ups less payouts": night.top_ups_minor}
+    figures = {"sales, deposits and tips": night.sales_minor, "top-ups less payouts": night.top_ups_minor}
     items = (tag("li", tag("b", amount(report, minor)), " ", label) for label, minor in figures.items())
     behind = sum(bar.shown_state in {DeviceState.SILENT, BY_COURIER} for bar in report.devices)
     note = tag("li", f"Updates from {format_count(behind, 'bar')} are still to come.") if behind else None

@@ -98,7 +98,7 @@ def sell(event):
     user.go("Sales")
     pay(a, "topup 40.00")
     pay(a, "order 2 beer")
-    user.see("Sales less refunds EUR 13.00")
+    user.see("Sales, deposits and tips EUR 13.00")
     event.publish_prices("7.00")
     user.see("2 of 2 up to date")
     pay(a, "order beer")
@@ -108,7 +108,7 @@ def sell(event):
 def find_wristband(event):
     user = event.user
     user.go("Sales")
-    user.see("Sales less refunds EUR 20.00")
+    user.see("Sales, deposits and tips EUR 20.00")
     user.go("Wristbands")
     user.type("Amount", "40")
     user.go("Search")
@@ -184,7 +184,7 @@ def check_figures(event):
     user.go("Overview")
     assert "13.00 on wristbands" in user.see(f"{money['in_ledger_minor'] / 100:.2f} in the ledger")
     user.go("Sales")
-    user.see("Sales less refunds EUR 31.00")
+    user.see("Sales, deposits and tips EUR 31.00")
     user.go("Z reports", "Open")
     user.see("RECEIPTS 27.00 3")
     event.look("x-report")

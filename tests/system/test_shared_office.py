@@ -31,7 +31,7 @@ class Phone(Visitor):
     def pair(self, laptop, name, role):
         self.visit(laptop.invite(name, role), "Confirmation code")
         laptop.confirm_pairing(self.page.run("document.body.innerText"))
-        self.sees("Sales less refunds" if role == "viewer" else "Double spends")
+        self.sees("Sales, deposits and tips" if role == "viewer" else "Double spends")
 
     def inspect(self, picture):
         """Return what is wrong with the page, and keep a screenshot. A phone zooms out of a page that is too wide."""

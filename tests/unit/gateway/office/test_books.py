@@ -27,7 +27,7 @@ from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
 from tests.support.payout_desk import Desk
-from tests.support.settlement.trader_event import BEER, CASH, FRIES, Stall, TraderEvent
+from tests.support.settlement.trader_event import BEER, CASH, CUP, FRIES, TIP, Stall, TraderEvent
 
 MARKUP = "=<b>Bar & 'C'"
 
@@ -67,7 +67,7 @@ def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatc
     with office_of(event) as browser:
         for night, sold, owed in (("", "21.70", "17.35"), ("1", "17.35", "13.00"), ("2", "4.35", "4.35")):
             page = browser.get(f"/sales?night={night}")
-            assert f"Sales less refunds EUR {sold}" in page.text and f"Wristband {owed}" in page.text
+            assert f"Sales, deposits and tips EUR {sold}" in page.text and f"Wristband {owed}" in page.text
             takings, products, balances = (tmp_path / f"{name}{night}.csv" for name in ("t", "p", "w"))
             options = ["--csv", takings, "--products", products, "--wristbands", balances, "--decimal-comma"]
             tapmesh("settlement", "takings", event.home / "manager", *options, *(["--night", night] if night else []))
@@ -80,6 +80,18 @@ def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatc
         assert "By minute" in page.text
         assert b"'=<b>" in browser.get("/sales/csv").body
         assert "has not begun" in browser.get("/sales?night=9").text
+
+
+@pytest.mark.full
+def test_sales_with_deposits_and_tips_have_another_label_than_a_statements_sales(tmp_path):
+    event = TraderEvent(tmp_path, "A")
+    event.bars[0].order(event.guest, BEER, CUP, TIP)
+    event.run("assign", "Anna", "Bar A")
+    assert re.search(r"Sales less refunds +6\.50", event.verify(event.issue()["Anna"]["evidence"]))
+    with office_of(event) as browser:
+        assert "Sales, deposits and tips EUR 9.50" in browser.get("/sales").text
+        for path in ("/", "/sales", "/sales/cashiers", "/closing"):
+            assert "sales less refunds" not in browser.get(path).html.lower()
 
 
 def test_every_page_has_the_same_amount_owed_while_a_sale_is_missing(event):
