@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
+from functools import cache, partial
+from itertools import product
 from pathlib import Path
 from typing import Final
 
@@ -17,12 +19,14 @@ from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.running.device import Device
-from mesh.payments.views.adjusting import Doubt, TapSearch, Verdict
+from mesh.payments.views.adjusting import Doubt, TapSearch, UnpostedTaps, Verdict
+from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.unfinished_top_ups import listed_top_ups
 from mesh.payments.views.workplaces import bars_in_night
+from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.replacements import previous_wristbands
@@ -38,7 +42,7 @@ _MAY_BE_REPLACEMENTS: Final = advise(
 _ONLY_UNPOSTED: Final = (
     "Taps that are already posted stay where they are. To move one, give its wristband and a decision."
 )
-_REPLACES: Final = "This replaces your earlier decision about the wristband, including its bar and how amounts count."
+_REPLACES: Final = "This replaces your earlier decision. Its bar and how amounts count stay, unless you chose others."
 _NO_DEVICE: Final = advise(
     "Amounts without a device count for the organiser, as returned deposits should. If a trader took others, "
     "name its device",
@@ -75,7 +79,9 @@ def plan_missing_taps(
     cards = [find_wristband(wristband, views.cards.known_cards() | unfinished)] if wristband else None
     is_revision = cards is not None and verdict is not None
     drafts, undecided, guessed = [], [], set()
-    taps = TapSearch(views, entry_reader(holdings), devices, bar, count_as).find(cards, with_posted=is_revision)
+    search = partial(TapSearch, views, entry_reader(holdings), devices)
+    find = cache(lambda *choices: search(*choices).find(cards, with_posted=is_revision))
+    taps = _with_earlier_choices(views, find, bar, count_as) if is_revision else find(bar, count_as)
     for found in assign_nights(holdings, taps, night, is_forced=cards is not None):
         if serials and found.device is not None and found.device.serial not in serials:
             continue
@@ -109,6 +115,27 @@ def plan_missing_taps(
             f"For the taps of a previous wristband, give its number: {', '.join(map(wristband_number, previous))}."
         )
     return make_plan(views, (replace(draft, note=note) for draft in drafts), undecided, notes)
+
+
+def _with_earlier_choices(
+    views: DeviceViews, find: Callable[..., list[UnpostedTaps]], bar: DeviceCertificate | None, count_as: CountAs | None
+) -> Iterator[UnpostedTaps]:
+    """Yield `find(bar, count_as)`, where a choice that is None defaults to the earlier one for each gap.
+
+    Entries do not state the choices, so take the first that reproduce them. A rejection has no amounts to tell
+    choices apart, so the entries that it superseded break the tie.
+    """
+    for card, gap in dict.fromkeys((one.draft.card, one.draft.gap) for one in find(bar, count_as)):
+        earlier = [one.body for one in signed_adjustments(views.cards.account(card).claims) if one.body.gap == gap]
+        earlier.sort(key=lambda one: -one.number)
+        named = (device for device in views.devices.all() if any(one.serial == device.serial for one in earlier))
+        matches = {}
+        for choices in product((None, *named), (None, *CountAs)):
+            drafts = (one.under(verdict) for one in find(*choices) for verdict in Verdict)
+            possible = {(one.subject, one.serial, one.amounts) for one in drafts}
+            matches[choices] = [(one.subject, one.serial, one.amounts) in possible for one in earlier]
+        kept_bar, kept_count_as = max(matches, key=matches.__getitem__)
+        yield from (one for one in find(bar or kept_bar, count_as or kept_count_as) if one.draft.gap == gap)
 
 
 def _guess_note(cards: Collection[bytes]) -> str:

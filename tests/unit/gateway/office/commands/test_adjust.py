@@ -191,10 +191,41 @@ def test_manager_tells_a_small_top_up_from_a_void(event):
     assert event.due() == {"Tacos": -20_00, "Crepes": 28_00}
     event.run("assign", "Kiosk", "Bar B")
     event.command("night", "write-off", "Bar B")
-    revision = "adjust", "missing-taps", "--decide=accept", "--count-as=cash", "--wristband", event.number
-    assert "count for the organiser" in event.command(*revision)
-    event.command(*revision, "--bar=Bar B")
+    revision = "adjust", "missing-taps", "--wristband", event.number
+    event.command(*revision, "--decide=accept")
+    assert event.due() == {"Tacos": -20_00, "Kiosk": 0, "Crepes": 28_00}
+    event.command(*revision, "--decide=accept", "--bar=Bar B")
     assert event.due() == {"Tacos": 0, "Kiosk": -20_00, "Crepes": 28_00}
+    for verdict in ("sales-only", "reject", "accept"):
+        event.command(*revision, "--decide", verdict)
+    assert event.due() == {"Tacos": 0, "Kiosk": -20_00, "Crepes": 28_00}
+
+
+@pytest.mark.full
+def test_a_top_up_of_either_of_two_lost_tills_counts_for_the_organiser(event):
+    reader = Stall(event, "Cart", event.venue.device("Cart", Role.READER))
+    event.guest.top_up(event.dead.log, 20_00)
+    event.guest.sell(LogWriter(reader.device, Lane.MONEY), 25_00)
+    event.guest.sell(event.till.log, 100)
+    for name in ("Cart", "Bar A", "Bar B"):
+        event.command("night", "write-off", name)
+    assert "count for the organiser" in event.command("adjust", "missing-taps", "--decide=accept", "--count-as=cash")
+
+
+@pytest.mark.full
+def test_an_earlier_choice_stays_with_its_own_gap_until_it_is_replaced(event):
+    def accept(*options):
+        event.command("adjust", "missing-taps", "--decide=accept", "--wristband", event.number, *options)
+        return {(one["sales_minor"], one["top_ups_minor"]) for one in event.listed()}
+
+    event.guest.sell(event.dead.log, 200_00)
+    event.guest.top_up(event.till.log, 5_00)
+    event.command("night", "write-off", "Bar A")
+    assert accept("--count-as=sales") == {(200_00, 0)}
+    event.guest.tap(event.dead.log, Operation.PAYOUT, 5_00)
+    event.guest.top_up(event.till.log, 100)
+    assert accept() == {(200_00, 0), (0, -5_00)}
+    assert accept("--count-as=cash") == accept() == {(0, -200_00), (0, -5_00)}
 
 
 @pytest.mark.full
