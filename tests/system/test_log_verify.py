@@ -12,6 +12,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import BATCH_ENTRIES_MAX
+from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.service.status_socket import SOCKET_FILE
 from mesh.shell.storage.store import BatchStore, Durability
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
@@ -320,3 +321,13 @@ def test_entries_after_a_revocation_cutoff_are_reported(tmp_path: Path) -> None:
     assert code == 3
     named = {(line["log"], line["seq"]) for line in lines[:-1] if "REVOKED" in line["text"]}
     assert named == {(sales.log_id.hex(), 7), (other.log_id.hex(), 0)}
+
+
+def test_heartbeat_after_a_revocation_cutoff_is_not_a_fault(tmp_path: Path) -> None:
+    venue = own_venue()
+    bar, control = _bar(venue), LogWriter(venue.device("manager", Role.MANAGER), Lane.CONTROL)
+    telemetry = LogWriter(bar, Lane.TELEMETRY)
+    telemetry.append(Kind.HEARTBEAT, Heartbeat(10, "main").encode())
+    control.append(Kind.REVOCATION, venue.revocation(bar, (telemetry, 0)))
+    code, lines, _ = _verify(_replica(tmp_path / "copy", telemetry, control), _root(venue, tmp_path))
+    assert (code, lines[:-1]) == (0, [])

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis
 from mesh.core.entry import Entry
-from mesh.core.kinds import Kind
+from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import parse_revocation
 from mesh.errors import PeerError
 from mesh.replication.trust import TrustView
@@ -52,7 +52,8 @@ class CutoffChecker:
 
     def add_entries(self, file: str, genesis: Genesis, entries: list[tuple[Entry, bool]]) -> None:
         """Record entries of one log, each paired with True if it links to the previous entry."""
-        if not entries:
+        # An honest device sends heartbeats until its revocation reaches it, and they move no money.
+        if not entries or genesis.lane is Lane.TELEMETRY:
             return
         log_id = entries[0][0].log_id
         self._trust.open_log(log_id, genesis.certificate.serial)
