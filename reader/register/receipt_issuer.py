@@ -74,15 +74,17 @@ class ReceiptIssuer:
                 "are gone for good, use Cash out, or Credit without receipt at a till. Nothing was changed"
             )
             raise RegisterError(text.format(number=receipt_id))
-        await self.require_own_sale(recorded.sale.nonce)
+        await self.require_own_sale(recorded.sale.nonce, recorded)
         return recorded
 
-    async def require_own_sale(self, nonce: bytes) -> None:
+    async def require_own_sale(self, nonce: bytes, recorded: RecordedSale | None = None) -> None:
         """Refuse a refund or void that would count, with its VAT, for another seller than the one who has the sale."""
         device = self._device
         if device.night and device.views.money_rules() >= RULES_BARS and device.views.assignments.trusted():
-            number = await scan_own_entries(device, partial(find_receipt_number, nonce))
-            night, bar = self._place(await self.find_sale(number))
+            recorded = recorded or await self.find_sale(
+                await scan_own_entries(device, partial(find_receipt_number, nonce))
+            )
+            night, bar = self._place(recorded)
             if trader_at(device, night, bar) != trader_at(device, device.night.number, device.bar or ""):
                 text = _("this was sold at {bar}, for another seller. Send the guest to the office for the refund")
                 raise RegisterError(text.format(bar=bar or device.certificate.name))

@@ -7,6 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from itertools import count
 from typing import Final, TypeAlias
 
@@ -86,11 +87,11 @@ class TraderBook:
         devices = (device for source in sources for device in source.views.devices.all())
         return cls(records, ignored.values(), sources[0].views.venue.bars(), devices)
 
-    @classmethod
-    def of(cls, views: DeviceViews) -> TraderBook:
+    @staticmethod
+    def of(views: DeviceViews) -> TraderBook:
         """Return a book with only the assignments, without reading any log."""
         records = views.assignments.trusted() if views.money_rules() >= RULES_TRADERS else []
-        return cls(records, (), views.venue.bars(), views.devices.all() if records else ())
+        return _cached_book(tuple(records), (), views.venue.bars(), tuple(views.devices.all() if records else ()))
 
     def holders(self) -> list[str]:
         """Return the names of the traders that have a bar in any night."""
@@ -174,6 +175,9 @@ class TraderBook:
 
     def _records_of(self, trader: Trader) -> Iterator[Record]:
         return (record for record in self._records if same_device_name(record.trader, trader.name))
+
+
+_cached_book: Final = lru_cache(maxsize=1)(TraderBook)  # A register needs the same book for every receipt.
 
 
 def payment_id(payment: Payment) -> str:
