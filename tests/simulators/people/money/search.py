@@ -12,7 +12,7 @@ from tests.simulators.people import runner
 from tests.simulators.people.money import bars, checks, closing, coverage, cups, journal  # noqa: F401  # Two register actions.
 from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
-from tests.simulators.people.money.table import AFTER, DURING, WORDS
+from tests.simulators.people.money.table import AFTER, DURING, RARE, RARE_PERIOD, WORDS
 from tests.simulators.people.runner import Outcome, noting_story, open_devices
 from tests.simulators.people.venue import TILL_CAP, Layout, Venue
 
@@ -41,6 +41,7 @@ def draw_history(seed: int, themes: Sequence[str] = ()) -> History:
     rng = random.Random(f"money {seed}")
     tills, readers = rng.choice(((1, 1), (2, 0), (2, 1), (2, 1), (1, 2), (3, 0)))
     layout = Layout(tills, readers, rng.choice((50_00, 150_00, TILL_CAP)), rng.choice((30_00, 150_00)))
+    ending = "" if themes else RARE.get(seed % RARE_PERIOD, "")
     themes = themes or [name for name in DURING if rng.random() < 0.5] or ["guests"]
     draw = partial(_draw_steps, rng, layout, rng.choice((0.0, 0.1, 0.3)))
 
@@ -61,7 +62,7 @@ def draw_history(seed: int, themes: Sequence[str] = ()) -> History:
     if rng.random() < 0.4:
         after = (rng.choice(AFTER) if rng.random() < 0.75 else episode() for _ in range(rng.randint(1, 2)))
         steps += (step for one in ("end_event claim Bob.claim", *after) for step in draw(one))
-    return History(tuple(steps), layout)
+    return History((*steps, *draw(ending)), layout)
 
 
 def _draw_steps(rng: random.Random, layout: Layout, mishaps: float, episode: str) -> Iterator[Step]:

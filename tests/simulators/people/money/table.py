@@ -134,6 +134,16 @@ AFTER: Final = (
 )
 """Episodes that need the event to have ended. The others follow the end too."""
 
+RARE: Final = {
+    14: "top_up@A#1 void_top_up@A",
+    27: "connect_all top_up Bob.top_up end_event claim#0 Bob.claim#0 sign@A export@A misstate_transfer",
+}
+"""Ways to move money that only 1 % of seeds reach by chance: a card refund, and the correction of a payout.
+
+Each ends the seeds that have its remainder modulo `RARE_PERIOD`. No other seed's history depends on this table.
+"""
+RARE_PERIOD: Final = 30
+
 WORDS: Final = sorted(
     {
         word.partition("@")[0].partition("!")[0]
