@@ -16,7 +16,7 @@ from gateway.forwarding.plan import LOOPBACK, GatewayPlan
 from gateway.settlement.api.app import ServiceEvents, ServiceOptions, serve_ledger
 from gateway.settlement.api.metrics import SettlementMetrics
 from gateway.settlement.api.server import AddressTaken, listen
-from gateway.settlement.api.shop import shop_listener
+from gateway.settlement.api.shop import listen_for_shop
 from gateway.settlement.api.status import describe_process
 from gateway.settlement.opening import locate_ledger
 from gateway.upstreams.settlement import SettlementAddress
@@ -53,9 +53,10 @@ async def run_own_ledger(
     events = ServiceEvents(partial(_note, program), on_active=on_active, on_standby=on_standby)
     program.device.settlement = partial(describe_process, events.state, identity.certificate)
     metrics = SettlementMetrics(program.monitor, events.state, identity.certificate, store.kind, in_gateway=True)
+    shop = None if shop_port is None else partial(listen_for_shop, shop_port, identity.directory, program.output)
     options = ServiceOptions(
         new_epoch=new_epoch,
-        shop=shop_listener(shop_port, identity.directory, program.output),
+        listen_for_shop=shop,
         mdns=program.options.mdns and program.options.network,
         interface=program.options.interface,
     )

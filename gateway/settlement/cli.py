@@ -12,7 +12,7 @@ import trio
 
 from gateway.settlement.api.app import ServiceEvents, ServiceOptions, run_settlement
 from gateway.settlement.api.service import UploadSummary
-from gateway.settlement.api.shop import shop_listener
+from gateway.settlement.api.shop import listen_for_shop
 from gateway.settlement.audit import audit
 from gateway.settlement.file_store import MIGRATED_FILE
 from gateway.settlement.journal.command import show_journal
@@ -124,7 +124,8 @@ def run(
 
     async def main() -> None:
         events = ServiceEvents(note, on_upload, on_active, on_standby)
-        options = ServiceOptions(after_restore, shop_listener(shop_port, directory, output), mdns, interface)
+        shop = None if shop_port is None else partial(listen_for_shop, shop_port, directory, output)
+        options = ServiceOptions(after_restore, shop, mdns, interface)
         with receive_signals() as signals:
             async with (
                 open_monitor(metrics, "settlement", directory, output) as monitor,

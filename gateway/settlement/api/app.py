@@ -7,7 +7,7 @@ connection at once. A process that loses its lease or the database drops its mem
 from __future__ import annotations
 
 import gc
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -20,7 +20,7 @@ from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.metrics import SettlementMetrics
 from gateway.settlement.api.server import listen, require_settlement, serve
 from gateway.settlement.api.service import SettlementService, UploadSummary
-from gateway.settlement.api.shop import ShopApi, ShopListener, read_shop_secrets
+from gateway.settlement.api.shop import ShopApi, read_shop_secrets
 from gateway.settlement.api.status import ActiveService, ServiceState, serve_status
 from gateway.settlement.checkpoint import keep_checkpoint
 from gateway.settlement.fiscal_marks import FiscalAckStore
@@ -53,7 +53,7 @@ class ServiceEvents:
 @dataclass(frozen=True, slots=True)
 class ServiceOptions:
     new_epoch: bool = False
-    shop: ShopListener | None = None
+    listen_for_shop: Callable[[], Awaitable[list[trio.SocketListener]]] | None = None
     mdns: bool = False
     """Announce the service, on `interface` or wherever it listens."""
     interface: str | None = None
@@ -84,10 +84,10 @@ async def serve_ledger(
     options: ServiceOptions,
 ) -> None:
     """Serve until cancelled, then close `listeners`. The caller must hold the directory lock."""
-    shop, shop_listeners = options.shop, list[trio.SocketListener]()
+    shop_secrets, shop_listeners = list[bytes](), list[trio.SocketListener]()
     try:
-        shop_secrets = [] if shop is None else read_shop_secrets(identity.directory)
-        shop_listeners = [] if shop is None else await shop.listen()
+        if options.listen_for_shop is not None:
+            shop_secrets, shop_listeners = read_shop_secrets(identity.directory), await options.listen_for_shop()
         process = _Process(identity, store, events, metrics, listeners, shop_listeners, shop_secrets)
         async with trio.open_nursery() as nursery:
             bound = [listener.socket.getsockname()[:2] for listener in listeners if options.mdns]

@@ -31,7 +31,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
 from types import MappingProxyType
-from typing import Final, TypeVar
+from typing import TypeVar
 
 import trio
 
@@ -58,16 +58,6 @@ from mesh.payments.formats.online_check import CheckResponse, sign_check_respons
 from mesh.payments.formats.succession import sign_succession
 from mesh.ports import StatementSigner
 from mesh.web.http import CBOR, JSON, Request, Response
-
-_GET_PATHS: Final = frozenset(
-    f"/v1/{name}"
-    for name in ("changes", "wait", "heads", "manager-heads", "receipts", "checks", "marks", "ledger", "status")
-)
-_POST_PATHS: Final = frozenset(
-    {"/v1/runs", "/v1/succession", "/v1/acknowledgements", "/v1/log-receipts", "/v1/entries"}
-)
-
-BAD_SINCE: Final = "since must be 0 or the cursor from an earlier response"
 
 _Result = TypeVar("_Result")
 
@@ -105,8 +95,6 @@ class SettlementService:
         `ledger_report` returns the body of ``GET /v1/ledger``, without using `ledger`.
         """
         self._check_lease = check_lease
-        self._fiscal_acks = marks
-        self._ledger_report = ledger_report
         self._ledger = ledger
         self._certificate = certificate
         self._signer = signer
@@ -121,31 +109,36 @@ class SettlementService:
         """The serial numbers of the devices known to be revoked."""
         self.on_revoked: Callable[[frozenset[int]], None] = lambda serials: None
         """Called with newly revoked serial numbers, so that the server can close their connections."""
+        self._routes: dict[str, tuple[str, Callable[[Request, DeviceCertificate], Awaitable[Response]]]] = {
+            "/v1/runs": ("POST", self._post_upload),
+            "/v1/succession": ("POST", self._post_succession),
+            "/v1/acknowledgements": ("POST", self._post_batch_request),
+            "/v1/log-receipts": ("POST", self._post_ack_request),
+            "/v1/entries": ("POST", self._post_download_request),
+            "/v1/changes": ("GET", self._get_changes),
+            "/v1/wait": ("GET", self._wait),
+            "/v1/heads": ("GET", self._get_heads),
+            "/v1/manager-heads": ("GET", self._get_heads),
+            "/v1/receipts": ("GET", self._get_acks),
+            "/v1/checks": ("GET", self._get_checks),
+            "/v1/status": ("GET", self._get_status),
+        }
+        if marks is not None:
+            self._routes["/v1/marks"] = "GET", partial(self._get_fiscal_acks, marks)
+        if ledger_report is not None:
+            self._routes["/v1/ledger"] = "GET", partial(self._get_report, ledger_report)
 
     async def handle(self, request: Request, peer: DeviceCertificate) -> Response:
-        """Respond to a request from an authenticated device of this venue."""
+        """Respond to a request from an authenticated device of this venue. A malformed one may raise `PeerError`."""
         if peer.serial in self.revoked:
             revocation = await self.read(lambda ledger: ledger.replica.revocation_of(peer.serial))
             return json_response(HTTPStatus.FORBIDDEN, {"error": revoked_message(peer), "revocation": revocation.hex()})
-        match request.method, request.path:
-            case "POST", path if path in _POST_PATHS:
-                return await self._post(request, peer)
-            case "GET", "/v1/changes" | "/v1/wait":
-                return await (self._wait if request.path == "/v1/wait" else self._get_changes)(request, peer)
-            case "GET", "/v1/heads" | "/v1/manager-heads":
-                return await self._get_heads(request)
-            case "GET", "/v1/receipts":
-                return await self._get_acks(request)
-            case "GET", "/v1/checks":
-                return await self._get_checks(request)
-            case "GET", "/v1/marks" if self._fiscal_acks is not None:
-                return await self._get_fiscal_acks(request, self._fiscal_acks)
-            case "GET", "/v1/ledger" | "/v1/status":
-                return await self._report(request.path)
-            case _, path if path in _GET_PATHS | _POST_PATHS:
-                return method_not_allowed(request, "POST" if path in _POST_PATHS else "GET, HEAD")
-            case _:
-                return error_response(HTTPStatus.NOT_FOUND, f"unknown path {request.path}")
+        if request.path not in self._routes:
+            return error_response(HTTPStatus.NOT_FOUND, f"unknown path {request.path}")
+        method, handler = self._routes[request.path]
+        if request.method != method:
+            return method_not_allowed(request, "POST" if method == "POST" else "GET, HEAD")
+        return await handler(request, peer)
 
     async def verify_signatures(self) -> None:
         """Verify the signatures of stored entries until cancelled."""
@@ -179,18 +172,13 @@ class SettlementService:
         self._changed.set()
         self._changed = trio.Event()
 
-    async def _post(self, request: Request, peer: DeviceCertificate) -> Response:
-        if request.path == "/v1/succession":
-            return await self._post_succession(request)
-        if request.path == "/v1/acknowledgements":
-            return await self._post_batch_request(request)
-        if request.path == "/v1/log-receipts":
-            log_ids = api.decode_batch_request(request.body)
-            return await self._ack_page(lambda ledger: ledger.first_head_states(log_ids, ACKS_PER_RESPONSE_MAX))
-        if request.path == "/v1/entries":
-            wanted = download_api.decode_download_request(request.body)
-            return await self.read(lambda ledger: _download(ledger, wanted, peer))
-        return await self._post_upload(request, peer)
+    async def _post_ack_request(self, request: Request, peer: DeviceCertificate) -> Response:
+        log_ids = api.decode_batch_request(request.body)
+        return await self._ack_page(lambda ledger: ledger.first_head_states(log_ids, ACKS_PER_RESPONSE_MAX))
+
+    async def _post_download_request(self, request: Request, peer: DeviceCertificate) -> Response:
+        wanted = download_api.decode_download_request(request.body)
+        return await self.read(lambda ledger: _download(ledger, wanted, peer))
 
     async def _post_upload(self, request: Request, peer: DeviceCertificate) -> Response:
         try:
@@ -211,11 +199,8 @@ class SettlementService:
         ]
         states = await self._in_thread(lambda: self._ledger.head_states(accepted[:ACKS_PER_RESPONSE_MAX]))
         acks = self._sign(states[:ACKS_PER_RESPONSE_MAX])
-        return Response(
-            HTTPStatus.OK,
-            CBOR,
-            api.encode_upload_response(api.UploadResponse(self._ledger.epoch, tuple(results), acks)),
-        )
+        response = api.UploadResponse(self._ledger.epoch, tuple(results), acks)
+        return Response(HTTPStatus.OK, CBOR, api.encode_upload_response(response))
 
     def _accept(self, batches: Sequence[api.OfferedBatch]) -> tuple[list[api.BatchResult], frozenset[int], float]:
         """Post the batches. Return their results, the revoked serial numbers, and the seconds taken."""
@@ -223,7 +208,7 @@ class SettlementService:
         results = self._ledger.accept(batches)
         return results, self._ledger.revoked_serials(), time.perf_counter() - began
 
-    async def _post_succession(self, request: Request) -> Response:
+    async def _post_succession(self, request: Request, peer: DeviceCertificate) -> Response:
         try:
             succession_request = api.decode_succession_request(request.body)
         except PeerError as error:
@@ -235,7 +220,7 @@ class SettlementService:
         signed = sign_succession(self._signer.sign, epoch, superseded, self._certificate.der)
         return Response(HTTPStatus.OK, "application/octet-stream", signed)
 
-    async def _post_batch_request(self, request: Request) -> Response:
+    async def _post_batch_request(self, request: Request, peer: DeviceCertificate) -> Response:
         try:
             log_ids = api.decode_batch_request(request.body)
         except PeerError as error:
@@ -243,22 +228,18 @@ class SettlementService:
         batch = await self.read(lambda ledger: build_batch(ledger, log_ids, self._certificate.der))
         return Response(HTTPStatus.OK, "application/octet-stream", sign_acknowledgement_batch(self._signer.sign, batch))
 
-    async def _get_heads(self, request: Request) -> Response:
+    async def _get_heads(self, request: Request, peer: DeviceCertificate) -> Response:
         heads = await self._in_thread(self._ledger.heads if request.path == "/v1/heads" else self._ledger.manager_heads)
         return Response(HTTPStatus.OK, CBOR, api.encode_heads(api.HeadsResponse(self._ledger.epoch, tuple(heads))))
 
     async def _get_changes(self, request: Request, peer: DeviceCertificate) -> Response:
         since = _parse_since(request)
-        if since is None:
-            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
         cursor = since if request.query.get("instance") == self._instance.hex() else 0
         page = await self.read(lambda ledger: ledger.replica.changes(self._instance, cursor, peer.serial))
         return Response(HTTPStatus.OK, CBOR, download_api.encode_changes(page))
 
     async def _wait(self, request: Request, peer: DeviceCertificate) -> Response:
         since, checks = _parse_since(request), _parse_since(request, "checks")
-        if since is None or checks is None:
-            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
         metered_serial = peer.serial if "metered" in request.query else None
         has_changed = partial(self._ledger.replica.has_changed, since, checks, metered_serial)
         with trio.move_on_after(UPSTREAM_WAIT_S) as waiting:
@@ -269,10 +250,8 @@ class SettlementService:
                 await changed.wait()
         return Response(HTTPStatus.OK, JSON, json.dumps(not waiting.cancelled_caught).encode())
 
-    async def _get_acks(self, request: Request) -> Response:
+    async def _get_acks(self, request: Request, peer: DeviceCertificate) -> Response:
         since = _parse_since(request)
-        if since is None:
-            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
         return await self._ack_page(lambda ledger: ledger.changes(since, ACKS_PER_RESPONSE_MAX))
 
     async def _ack_page(self, query: Callable[[VenueLedger], HeadChanges]) -> Response:
@@ -281,19 +260,15 @@ class SettlementService:
         response = api.StatementPage(self._ledger.epoch, changes.next_since, changes.more, acks)
         return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))
 
-    async def _get_checks(self, request: Request) -> Response:
+    async def _get_checks(self, request: Request, peer: DeviceCertificate) -> Response:
         since = _parse_since(request)
-        if since is None:
-            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
         page = await self._in_thread(lambda: self._ledger.answered(since, ACKS_PER_RESPONSE_MAX))
         responses = tuple(sign_decision(self._signer.sign, check, self._certificate.der) for check in page.questions)
         response = api.StatementPage(self._ledger.epoch, page.next_since, page.more, responses)
         return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))
 
-    async def _get_fiscal_acks(self, request: Request, marks: FiscalAckStore) -> Response:
+    async def _get_fiscal_acks(self, marks: FiscalAckStore, request: Request, peer: DeviceCertificate) -> Response:
         since = _parse_since(request)
-        if since is None:
-            return error_response(HTTPStatus.BAD_REQUEST, BAD_SINCE)
         try:
             # Use a separate thread, so that uploads do not wait while the fiscal agent locks its store.
             page = await trio.to_thread.run_sync(marks.page, since, abandon_on_cancel=True, limiter=self._acks_limiter)
@@ -303,14 +278,15 @@ class SettlementService:
         response = api.StatementPage(page.epoch, page.next_since, page.more, signed)
         return Response(HTTPStatus.OK, CBOR, api.encode_statement_page(response))
 
-    async def _report(self, path: str) -> Response:
-        if path == "/v1/status":
-            status = await self._in_thread(lambda: status_report(self._ledger, self._certificate.name))
-            return json_response(HTTPStatus.OK, status)
-        if self._ledger_report is None:
-            return error_response(HTTPStatus.NOT_FOUND, f"unknown path {path}")
+    async def _get_status(self, request: Request, peer: DeviceCertificate) -> Response:
+        status = await self.read(lambda ledger: status_report(ledger, self._certificate.name))
+        return json_response(HTTPStatus.OK, status)
+
+    async def _get_report(
+        self, compute: Callable[[], Awaitable[bytes]], request: Request, peer: DeviceCertificate
+    ) -> Response:
         try:
-            report = await self._ledger_report()
+            report = await compute()
         except ChildFailed as error:
             return error_response(
                 HTTPStatus.SERVICE_UNAVAILABLE, f"the report failed, and nothing was changed: {error}"
@@ -339,9 +315,11 @@ def _download(ledger: VenueLedger, wanted: download_api.DownloadRequest, peer: D
     return Response(HTTPStatus.OK, CBOR, api.encode_upload(ledger.replica.read(wanted)))
 
 
-def _parse_since(request: Request, name: str = "since") -> int | None:
+def _parse_since(request: Request, name: str = "since") -> int:
     since = request.query.get(name) or "0"
-    return int(since) if since.isascii() and since.isdigit() and len(since) < 16 else None
+    if not (since.isascii() and since.isdigit() and len(since) < 16):
+        raise api.BadSettlementMessage("since must be 0 or the cursor from an earlier response")
+    return int(since)
 
 
 def revoked_message(peer: DeviceCertificate) -> str:

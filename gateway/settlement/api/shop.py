@@ -15,9 +15,7 @@ import json
 import os
 import re
 import secrets
-from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final
@@ -64,28 +62,13 @@ def read_shop_secrets(directory: Path) -> list[bytes]:
     return lines
 
 
-@dataclass(frozen=True, slots=True)
-class ShopListener:
-    """The loopback port for the shop API (0 for any), and a callback that receives the bound port."""
-
-    port: int
-    on_listening: Callable[[int], None]
-
-    async def listen(self) -> list[trio.SocketListener]:
-        """Open the port, or raise :class:`~gateway.settlement.api.server.AddressTaken`."""
-        listeners = await listen(LOOPBACK, self.port)
-        self.on_listening(listeners[0].socket.getsockname()[1])
-        return listeners
-
-
-def shop_listener(port: int | None, directory: Path, output: Output) -> ShopListener | None:
-    """Return the listener for the option `--shop`, which prints its address."""
-
-    def on_listening(port: int) -> None:
-        url, secret = f"http://{LOOPBACK}:{port}", directory / SECRET_FILE
-        output.emit("shop", f"SHOP {url}; its secret is in {secret}", address=url, port=port, secret=str(secret))
-
-    return None if port is None else ShopListener(port, on_listening)
+async def listen_for_shop(port: int, directory: Path, output: Output) -> list[trio.SocketListener]:
+    """Open the loopback port (0 for any) and print its address, or raise `AddressTaken`."""
+    listeners = await listen(LOOPBACK, port)
+    port = listeners[0].socket.getsockname()[1]
+    url, secret = f"http://{LOOPBACK}:{port}", directory / SECRET_FILE
+    output.emit("shop", f"SHOP {url}; its secret is in {secret}", address=url, port=port, secret=str(secret))
+    return listeners
 
 
 class ShopApi:

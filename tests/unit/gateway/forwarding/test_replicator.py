@@ -321,7 +321,7 @@ async def test_long_poll_ends_for_what_the_device_needs_now(sites, venue, lane, 
 async def test_ledger_that_refuses_uploads_is_never_reached(sites):
     bar, notices = await sites.add("bar"), []
     bar.uplink.notify = notices.append
-    sites.service._post = AsyncMock(return_value=error_response(403, ""))
+    sites.service._routes["/v1/runs"] = "POST", AsyncMock(return_value=error_response(403, ""))
     await bar.device.append(Lane.MONEY, 999, b"")
     await bar.run(3)
     assert [type(notice) for notice in notices] == [ServiceUnreachable] and not bar.uplink.reached
