@@ -6,15 +6,15 @@ import json
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Final
 
 import click
+from click.decorators import FC
 
+from mesh.commands.options import option_group
 from mesh.commands.output import echo, echo_lines
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.output import Json
-
-_Command = TypeVar("_Command", bound=Callable[..., Any])
 
 _HOME_AND_CLEAR: Final = "\x1b[H\x1b[J"
 
@@ -28,20 +28,14 @@ def raise_if_damaged(problems: Sequence[str]) -> None:
         )
 
 
-def inspection_options(*, refresh: str, unit: str = "") -> Callable[[_Command], _Command]:
+def inspection_options(*, refresh: str, unit: str = "") -> Callable[[FC], FC]:
     """Add DIR (as `place`), `--dir`, `--follow` and `--json`. `refresh` and `unit` complete their help texts."""
-
-    def decorate(command: _Command) -> _Command:
-        for option in (
-            click.option("--json", "as_json", is_flag=True, help=f"Print one JSON object per line{unit}."),
-            click.option("--follow", is_flag=True, help=f"Refresh {refresh}, until interrupted."),
-            click.option("--dir", "directory", type=click.Path(path_type=Path), help="Device directory; same as DIR."),
-            click.argument("place", type=click.Path(path_type=Path), metavar="[DIR]", required=False),
-        ):
-            command = option(command)
-        return command
-
-    return decorate
+    return option_group(
+        click.argument("place", type=click.Path(path_type=Path), metavar="[DIR]", required=False),
+        click.option("--dir", "directory", type=click.Path(path_type=Path), help="Device directory; same as DIR."),
+        click.option("--follow", is_flag=True, help=f"Refresh {refresh}, until interrupted."),
+        click.option("--json", "as_json", is_flag=True, help=f"Print one JSON object per line{unit}."),
+    )
 
 
 def resolve_device_directory(argument: Path | None, option: Path | None) -> Path:

@@ -1,8 +1,12 @@
 """Parameter types and options that several commands share."""
 
+from collections.abc import Callable
+from functools import reduce
 from pathlib import Path
+from typing import Any
 
 import click
+from click.decorators import FC
 
 from mesh.commands.default_venue import default_venue
 from mesh.commands.output import exit_on_error
@@ -13,6 +17,11 @@ from mesh.shell.system.files import require_absent
 DIRECTORY = DeviceDirectory()
 EXISTING_DIRECTORY = click.Path(path_type=Path, file_okay=False, exists=True)
 FILE = click.Path(path_type=Path, dir_okay=False)
+
+
+def option_group(*options: Callable[[Any], Any]) -> Callable[[FC], FC]:
+    """Combine decorators, as if they were written above a command in this order."""
+    return lambda command: reduce(lambda decorated, option: option(decorated), reversed(options), command)
 
 
 def _resolve_venue(context: click.Context, parameter: click.Parameter, venue: Path | None) -> Path | None:

@@ -51,6 +51,17 @@ class ReportRequest(NamedTuple):
 def source_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add SOURCE, `--dir`, `--root` and `--night`, and pass them as the argument `request`."""
 
+    @click.argument("place", type=click.Path(path_type=Path), metavar="[SOURCE]", required=False)
+    @click.option("--dir", "directory", type=click.Path(path_type=Path), help="Same as SOURCE.")
+    @click.option(
+        "--root",
+        "root_file",
+        type=click.Path(path_type=Path, dir_okay=False),
+        help="Verify an archive against the venue's certificate (from 'tapmesh venue root').",
+    )
+    @click.option(
+        "--night", type=NightType(), help="Show only this night, or the corrections after the end of the event."
+    )
     @wraps(command)
     def with_request(
         place: Path | None, directory: Path | None, root_file: Path | None, night: NightChoice | None, **others: object
@@ -58,21 +69,6 @@ def source_options(command: Callable[..., None]) -> Callable[..., None]:
         request = ReportRequest(_resolve_source(place, directory, root_file), root_file, night)
         command(request=request, **others)
 
-    path = click.Path(path_type=Path)
-    for option in (
-        click.option(
-            "--night", type=NightType(), help="Show only this night, or the corrections after the end of the event."
-        ),
-        click.option(
-            "--root",
-            "root_file",
-            type=click.Path(path_type=Path, dir_okay=False),
-            help="Verify an archive against the venue's certificate (from 'tapmesh venue root').",
-        ),
-        click.option("--dir", "directory", type=path, help="Same as SOURCE."),
-        click.argument("place", type=path, metavar="[SOURCE]", required=False),
-    ):
-        option(with_request)
     return with_request
 
 

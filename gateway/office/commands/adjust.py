@@ -13,7 +13,7 @@ from gateway.office.commands.claims import page_options
 from gateway.office.commands.publish import decide_and_publish, network_options
 from gateway.office.text.adjustments import manual_adjustments, plan_document, plan_lines, signed_text
 from mesh.commands.inspection import print_json
-from mesh.commands.options import json_option, venue_option
+from mesh.commands.options import json_option, option_group, venue_option
 from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.office.adjustments.expiry import expire_balances, plan_restoration
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction, plan_payment
@@ -29,15 +29,11 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _NOTE: Final = click.option("--note", default="", help="The reason. Every device stores it, so name no guest.")
 _PARTIES: Final = "venue, wristband:NUMBER, bar:NAME, till:NAME or trader:NAME [default: venue]."
-
-
-def preview_options(command: Callable[..., None]) -> Callable[..., None]:
-    yes = click.option("--yes", is_flag=True, help="Do not ask for confirmation on a terminal.")
-    return click.option("--dry-run", is_flag=True, help="Show the preview, and sign nothing.")(yes(command))
-
-
-def signing_options(command: Callable[..., None]) -> Callable[..., None]:
-    return venue_option(preview_options(network_options(json_option(command))))
+preview_options: Final = option_group(
+    click.option("--dry-run", is_flag=True, help="Show the preview, and sign nothing."),
+    click.option("--yes", is_flag=True, help="Do not ask for confirmation on a terminal."),
+)
+signing_options: Final = option_group(venue_option, preview_options, network_options, json_option)
 
 
 def review_plan(plan: AdjustmentPlan, *, dry_run: bool, yes: bool, as_json: bool = False) -> None:

@@ -33,7 +33,7 @@ from gateway.office.text.cases_json import (
 from gateway.office.text.charges import charge_fields, charge_lines
 from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json, resolve_device_directory
-from mesh.commands.options import DIRECTORY, FILE, json_option, venue_option
+from mesh.commands.options import DIRECTORY, FILE, json_option, option_group, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError, PeerError
@@ -51,19 +51,13 @@ from mesh.shell.system.files import read_file, write_new_file
 from mesh.shell.system.lock import StoreInUse
 
 _ACTIONS: Final = {"unblock": CaseAction.UNBLOCK, "credit": CaseAction.CREDIT, "write-off": CaseAction.WRITE_OFF}
-
-
-def _directory_options(command: Callable[..., None]) -> Callable[..., None]:
-    for option in (
-        click.option("--venue", type=DIRECTORY, help="Event directory [default: found here, or the last one used]."),
-        click.option("--dir", "directory", type=DIRECTORY, help="Directory of a device or of the settlement service."),
-    ):
-        command = option(command)
-    return command
-
-
-def _source_options(command: Callable[..., None]) -> Callable[..., None]:
-    return click.argument("place", type=DIRECTORY, metavar="[DIR]", required=False)(_directory_options(command))
+_directory_options: Final = option_group(
+    click.option("--dir", "directory", type=DIRECTORY, help="Directory of a device or of the settlement service."),
+    click.option("--venue", type=DIRECTORY, help="Event directory [default: found here, or the last one used]."),
+)
+_source_options: Final = option_group(
+    click.argument("place", type=DIRECTORY, metavar="[DIR]", required=False), _directory_options
+)
 
 
 def _source_directory(place: Path | None, directory: Path | None, venue: Path | None, **network: Any) -> Path:
@@ -200,11 +194,9 @@ def find(
 @_source_options
 @click.option("--out", type=FILE, help="Output file; must not exist yet [default: case-ID.cbor].")
 @json_option
-def export(
-    name: str, place: Path | None, directory: Path | None, venue: Path | None, out: Path | None, *, as_json: bool
-) -> None:
+def export(name: str, out: Path | None, *, as_json: bool, **location: Any) -> None:
     """Write a case's proof, which anyone can verify with the venue's certificate."""
-    with open_cases(_source_directory(place, directory, venue)) as source:
+    with open_cases(_source_directory(**location)) as source:
         case = select_case(name, find_cases(source))
         proof = prove_case(case, source.root)
     path = out or Path(f"case-{case.id}.cbor")

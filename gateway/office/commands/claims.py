@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from datetime import datetime
 from pathlib import Path
 from typing import Final
@@ -12,7 +11,7 @@ import click
 from gateway.office.text import claims as reports
 from mesh.commands.inspection import print_json
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
-from mesh.commands.options import FILE, decimal_comma_option, json_option, out_option, venue_option
+from mesh.commands.options import FILE, decimal_comma_option, json_option, option_group, out_option, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
@@ -25,10 +24,7 @@ from mesh.shell.system.files import require_creatable, write_new_file
 
 page_option: Final = click.option("--page", metavar="URL", help="Address of the guest page [default: as configured].")
 _NO_PAGE: Final = click.option("--no-page", is_flag=True, help="Do not contact the guest page.")
-
-
-def page_options(command: Callable[..., None]) -> Callable[..., None]:
-    return page_option(_NO_PAGE(command))
+page_options: Final = option_group(page_option, _NO_PAGE)
 
 
 @click.command()

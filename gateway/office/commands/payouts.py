@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
@@ -24,7 +24,7 @@ from gateway.office.text import payouts as reports
 from gateway.office.text.claims import fetched_text
 from mesh.commands.inspection import print_json
 from mesh.commands.list_import import ImportDialogue, dry_run_option, read_list_file
-from mesh.commands.options import FILE, decimal_comma_option, json_option, venue_option
+from mesh.commands.options import FILE, decimal_comma_option, json_option, option_group, venue_option
 from mesh.commands.output import echo, echo_lines, is_confirmed, is_declined
 from mesh.commands.unpublished import office_command
 from mesh.core.text import format_count
@@ -70,15 +70,9 @@ for _command in (
     payouts.add_command(_command)
 
 
-def _payer_options(command: Callable[..., None]) -> Callable[..., None]:
-    for key, field in reversed(PAYER_FIELDS.items()):
-        command = click.option(f"--{key}", help=f"{field.label}. {field.hint}".strip())(command)
-    return command
-
-
 @payouts.command()
 @venue_option
-@_payer_options
+@option_group(*(click.option(f"--{key}", help=f"{one.label}. {one.hint}".strip()) for key, one in PAYER_FIELDS.items()))
 def payer(venue: Path, **typed: str | None) -> None:
     """Store the account to pay from, or show it.
 

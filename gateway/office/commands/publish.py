@@ -17,7 +17,7 @@ import trio
 
 from gateway.office.confirmations import ListConfirmations
 from gateway.office.text.office_warnings import list_status_lines, merge_lines, unknown_zone_lines, unreached_lines
-from mesh.commands.options import interface_option, venue_option
+from mesh.commands.options import interface_option, option_group, venue_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
 from mesh.core.text import format_count, format_list
@@ -119,17 +119,14 @@ def _parse_ledger(context: click.Context, option: click.Parameter, text: str | N
         raise click.BadParameter(str(error)) from error
 
 
-def network_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the options that find devices and the ledger: `--peer`, `--mdns`, `--interface` and `--ledger`."""
-    ledger_help = "Sync with the ledger at https://HOST:PORT too [default: from the venue configuration]."
-    for option in (
-        click.option("--ledger", metavar="URL", callback=_parse_ledger, help=ledger_help),
-        interface_option,
-        click.option("--mdns/--no-mdns", default=True, help="Discover devices over mDNS [default: yes]."),
-        click.option("--peer", "peers", type=EndpointType(), multiple=True, help="Address of a device; repeatable."),
-    ):
-        command = option(command)
-    return command
+_LEDGER_HELP: Final = "Sync with the ledger at https://HOST:PORT too [default: from the venue configuration]."
+network_options: Final = option_group(
+    click.option("--peer", "peers", type=EndpointType(), multiple=True, help="Address of a device; repeatable."),
+    click.option("--mdns/--no-mdns", default=True, help="Discover devices over mDNS [default: yes]."),
+    interface_option,
+    click.option("--ledger", metavar="URL", callback=_parse_ledger, help=_LEDGER_HELP),
+)
+"""The options that find devices and the ledger."""
 
 
 @click.command()

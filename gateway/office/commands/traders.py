@@ -21,7 +21,14 @@ from gateway.office.commands.publish import (
 )
 from mesh.commands.default_venue import default_venue
 from mesh.commands.inspection import print_json
-from mesh.commands.options import EXISTING_DIRECTORY, FILE, decimal_comma_option, json_option, venue_option
+from mesh.commands.options import (
+    EXISTING_DIRECTORY,
+    FILE,
+    decimal_comma_option,
+    json_option,
+    option_group,
+    venue_option,
+)
 from mesh.commands.output import echo_lines
 from mesh.commands.report_source import NightType, ReportRequest, open_source
 from mesh.core.certificate import parse_venue_root
@@ -38,8 +45,19 @@ from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
 from mesh.translations import LANGUAGES, load_catalogue
 
-_Command = Callable[..., None]
 _NIGHT: Final = click.IntRange(1, NIGHTS_MAX)
+_night_options: Final = option_group(
+    click.option("--from-night", type=_NIGHT, help="From this night on [default: all nights]."),
+    click.option("--night", type=_NIGHT, help="Only for this night."),
+)
+_SOURCE: Final = click.option(
+    "--from",
+    "source",
+    type=EXISTING_DIRECTORY,
+    help="Also read the directory of the ledger or a gateway, if the office cannot sync with the devices.",
+)
+_office_options: Final = option_group(venue_option, _SOURCE, network_options)
+"""The options that :func:`_at_office` takes."""
 
 
 class _Percent(click.ParamType):  # type: ignore[type-arg]
@@ -52,22 +70,6 @@ class _Percent(click.ParamType):  # type: ignore[type-arg]
             return drafts.parse_rate(str(value))
         except drafts.Refused as error:
             self.fail(f"{error}.", param, ctx)
-
-
-def _office_options(command: _Command) -> _Command:
-    """Add the options that :func:`_at_office` takes."""
-    source = click.option(
-        "--from",
-        "source",
-        type=EXISTING_DIRECTORY,
-        help="Also read the directory of the ledger or a gateway, if the office cannot sync with the devices.",
-    )
-    return venue_option(source(network_options(command)))
-
-
-def _night_options(command: _Command) -> _Command:
-    only = click.option("--night", type=_NIGHT, help="Only for this night.")
-    return click.option("--from-night", type=_NIGHT, help="From this night on [default: all nights].")(only(command))
 
 
 def _at_office(
