@@ -8,7 +8,7 @@ from typing import Final
 
 import click
 
-from gateway.selftest.preconditions import NotPrepared, RegisterUnderTest, SelftestLedger, find_ledger, find_register
+from gateway.selftest.preconditions import NotPrepared, find_ledger, find_register
 from gateway.selftest.prompts import OperatorInput, OperatorPrompts
 from gateway.selftest.scenarios import TESTS, SelftestResult, SelftestRunner, SelftestVerdict
 from gateway.selftest.web_shop import ORDER_PREFIX, ShopClient
@@ -75,10 +75,15 @@ def selftest(
     """
     output = Output(as_json)
     ledger = find_ledger(directory)
-    register = _select_register(ledger, name, output)
+    try:
+        register = find_register(ledger, name)
+    except NotPrepared as error:
+        output.emit("missing", "\n".join(error.commands), commands=error.commands)
+        raise
     configured_port = read_settings(directory).text("shop") or ""
     shop = ShopClient(directory, port or (int(configured_port) if configured_port.isdecimal() else SHOP_PORT))
-    _cancel_leftover_orders(ledger, shop)
+    for order in ledger.orders(ORDER_PREFIX):  # Release the stock reserved by an earlier self-test that was killed.
+        shop.cancel_order(order)
     runner = SelftestRunner(
         OperatorPrompts(output, OperatorInput(), register.device.name),
         partial(ledger.snapshot, register.device),
@@ -101,20 +106,6 @@ def selftest(
     outcomes = {result.outcome for result in results.values()}
     if outcomes != {SelftestVerdict.PASSED}:
         raise click.exceptions.Exit(EXIT_OTHER if SelftestVerdict.FAILED in outcomes else EXIT_LOCAL)
-
-
-def _select_register(ledger: SelftestLedger, name: str | None, output: Output) -> RegisterUnderTest:
-    try:
-        return find_register(ledger, name)
-    except NotPrepared as error:
-        output.emit("missing", "\n".join(error.commands), commands=error.commands)
-        raise
-
-
-def _cancel_leftover_orders(ledger: SelftestLedger, shop: ShopClient) -> None:
-    """Release the stock reserved by an earlier self-test that was killed."""
-    for order in ledger.orders(ORDER_PREFIX):
-        shop.cancel_order(order)
 
 
 def _run_tests(runner: SelftestRunner, first: int, results: dict[int, SelftestResult], output: Output) -> None:

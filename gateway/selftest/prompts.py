@@ -43,6 +43,22 @@ class OperatorActionKind(StrEnum):
     POWER_CUT = "power_cut"
 
 
+_INSTRUCTIONS: Final = {
+    OperatorActionKind.RING_UP: "Ring up 1 {product}. Do not pay yet.",
+    OperatorActionKind.PAY: "Pay {method}.",
+    OperatorActionKind.SELL: "Sell 1 {product}, paid {method}.",
+    # A real event declines wristbands that were used at another one.
+    OperatorActionKind.TOP_UP: "At a till, top up a test wristband: type 'topup 20', then tap the wristband.",
+    OperatorActionKind.SHOW_RECEIPT: "Show the receipt on the register: type 'receipt'.",
+    OperatorActionKind.CABLE_OUT: "Unplug the register's network cable. If it has Wi-Fi, switch that off.",
+    OperatorActionKind.CABLE_IN: "Plug in the network cable, or switch Wi-Fi on.",
+    OperatorActionKind.POWER_CUT: (
+        "Unplug the register's power, then plug it back in. Wait for READY. If it asks about the last sale, answer "
+        "that first."
+    ),
+}
+
+
 @dataclass(frozen=True, slots=True)
 class OperatorAction:
     """An action to perform at the register."""
@@ -53,27 +69,7 @@ class OperatorAction:
 
     @property
     def text(self) -> str:
-        match self.kind:
-            case OperatorActionKind.RING_UP:
-                return f"Ring up 1 {self.product}. Do not pay yet."
-            case OperatorActionKind.PAY:
-                return f"Pay {METHOD_PHRASES[self.method]}."
-            case OperatorActionKind.SELL:
-                return f"Sell 1 {self.product}, paid {METHOD_PHRASES[self.method]}."
-            case OperatorActionKind.TOP_UP:
-                # A real event declines wristbands that were used at another one.
-                return "At a till, top up a test wristband: type 'topup 20', then tap the wristband."
-            case OperatorActionKind.SHOW_RECEIPT:
-                return "Show the receipt on the register: type 'receipt'."
-            case OperatorActionKind.CABLE_OUT:
-                return "Unplug the register's network cable. If it has Wi-Fi, switch that off."
-            case OperatorActionKind.CABLE_IN:
-                return "Plug in the network cable, or switch Wi-Fi on."
-            case OperatorActionKind.POWER_CUT:
-                return (
-                    "Unplug the register's power, then plug it back in. Wait for READY. If it asks about "
-                    "the last sale, answer that first."
-                )
+        return _INSTRUCTIONS[self.kind].format(product=self.product, method=METHOD_PHRASES[self.method])
 
     @property
     def fields(self) -> dict[str, str]:

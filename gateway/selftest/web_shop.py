@@ -32,9 +32,8 @@ class ShopClient:
         if not (directory / SECRET_FILE).exists():
             raise LocalError(self._unavailable_message)
         self._secret = read_shop_secrets(directory)[0].decode("ascii", "replace")
-        if (
-            self._request("GET", f"{ORDER_PREFIX}0")[0] != HTTPStatus.METHOD_NOT_ALLOWED
-        ):  # 405 proves that the secret is valid.
+        status, _ = self._request("GET", f"{ORDER_PREFIX}0")
+        if status != HTTPStatus.METHOD_NOT_ALLOWED:  # 405 proves that the secret is valid.
             raise LocalError(self._unavailable_message)
 
     def place_order(self, bar: str, product: str, number: int) -> tuple[str, bool]:

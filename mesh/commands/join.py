@@ -16,7 +16,7 @@ from mesh.core.kinds import Role
 from mesh.payments.formats.join_code import parse_code
 from mesh.payments.formats.programs import program_for
 from mesh.payments.formatting.labels import describe_device, format_entries
-from mesh.payments.join.client import JoinResult, join_venue
+from mesh.payments.join.client import join_venue
 from mesh.payments.service.program import EndpointType
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
 from mesh.shell.net.network import Endpoint
@@ -58,10 +58,6 @@ def join(
     joined = run_interruptible(
         partial(join_venue, parsed, directory, at=at, interface=interface, report=report_progress, token=token)
     )
-    _print_join_result(joined, directory)
-
-
-def _print_join_result(joined: JoinResult, directory: Path) -> None:
     echo(f"Joined: {describe_device(joined.certificate)}")
     imported = f"imported {format_entries(joined.entries)}" if joined.entries else "this device is up to date"
     echo(f"Venue fingerprint {joined.venue_fingerprint}; {imported}.")

@@ -22,10 +22,6 @@ dry_run_option = click.option("--dry-run", is_flag=True, help="Only check the li
 yes_option = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation after a warning.")
 
 
-class NotConfirmed(LocalError):
-    """The operator declined a list after a warning; nothing was changed."""
-
-
 def read_list_file(path: Path, *, csv_bytes_max: int, meaning: str) -> bytes:
     """Read a text file or a workbook, each with its own size limit, or raise `CannotRead`."""
     with open_file(path, meaning=meaning) as file:
@@ -58,9 +54,9 @@ class ImportDialogue:
         self.print(f"Note: {sentence}")
 
     def confirm(self, action: str) -> None:
-        """Ask whether to `action` despite the warnings, or raise :class:`NotConfirmed`. Scripts are never asked."""
+        """Ask whether to `action` despite the warnings, or raise `LocalError`. Scripts are never asked."""
         if not (self.dry_run or self.yes) and is_declined(f"{action} anyway?", use_stderr=self.use_stderr):
-            raise NotConfirmed("not confirmed, so nothing was published or changed. Correct the list and try again")
+            raise LocalError("not confirmed, so nothing was published or changed. Correct the list and try again")
 
     def review_prices(self, preview: PricePreview, more_advice: Iterable[str] = ()) -> None:
         """Print the changes and warnings, and have the operator confirm a suspicious list."""

@@ -43,12 +43,7 @@ def _render_slip(assignment: DeviceAssignment, code: JoinCode) -> str:
     svg = qr_svg(str(code), error="q")
     roles = ", ".join(sorted(role.value for role in assignment.roles))
     zone = f" in {assignment.zone}" if assignment.zone else ""
-    code_html = "<br>".join(escape(part) for part in _split_code(str(code)))
+    groups = str(code).split("-")  # Lines of three and two groups fit a slip.
+    code_html = "-<br>".join(escape("-".join(line)) for line in (groups[:3], groups[3:]))
     name, command = escape(assignment.name), f"<small>sudo tapmesh board setup</small><code>{code_html}</code>"
     return f"<li>{svg}<div><strong>{name}</strong>{escape(roles + zone)}{command}</div></li>"
-
-
-def _split_code(code: str) -> tuple[str, str]:
-    """Split a code into lines of three and two groups, to fit a slip."""
-    groups = code.split("-")
-    return "-".join(groups[:3]) + "-", "-".join(groups[3:])

@@ -44,9 +44,6 @@ _NOT_FETCHED: Final = (
 )
 
 
-class NoDeviceReached(LocalError): ...
-
-
 @dataclass(slots=True)
 class Publication:
     """Runs a publishing round, and keeps its results for printing once the manager's device is closed."""
@@ -147,7 +144,13 @@ def publish(venue: Path, **network: Any) -> None:
       tapmesh venue publish --venue ./event --peer 192.0.2.31:7400
       tapmesh venue publish --ledger https://ledger.example.org:7443
     """
-    publish_to_devices(venue, **network)
+    if not _publish_to_devices(venue, **network):
+        raise LocalError(
+            "no device was reached: nothing was published or fetched. Is this machine on the devices' network? "
+            "From elsewhere, pass the ledger's address with --ledger. To "
+            f"publish by file, run 'tapmesh venue starter --venue {venue} --out update.starter', then on any device, "
+            "even a running one: 'tapmesh device load update.starter --dir DIR'"
+        )
 
 
 def sync_with_devices(
@@ -181,20 +184,14 @@ def sync_with_devices(
     return publication
 
 
-def publish_to_devices(venue: Path, **network: Any) -> None:
-    """Sync with all reachable devices and print the result, or raise :class:`NoDeviceReached`."""
+def _publish_to_devices(venue: Path, **network: Any) -> bool:
+    """Sync with all reachable devices and print the result. Return True if any was reached."""
     publication = sync_with_devices(venue, **network)
     if publication.reached:
         echo(publication.summary)
         print_registry_update(publication.recovery)
     echo_lines(publication.warnings)
-    if not publication.reached:
-        raise NoDeviceReached(
-            "no device was reached: nothing was published or fetched. Is this machine on the devices' network? "
-            "From elsewhere, pass the ledger's address with --ledger. To "
-            f"publish by file, run 'tapmesh venue starter --venue {venue} --out update.starter', then on any device, "
-            "even a running one: 'tapmesh device load update.starter --dir DIR'"
-        )
+    return bool(publication.reached)
 
 
 def try_publish(venue: Path, *, subject: str, if_unreached: str, **network: Any) -> None:
@@ -204,10 +201,7 @@ def try_publish(venue: Path, *, subject: str, if_unreached: str, **network: Any)
     """
     if not has_devices(venue):
         report_unpublished(venue, subject=subject)
-        return
-    try:
-        publish_to_devices(venue, **network)
-    except NoDeviceReached:
+    elif not _publish_to_devices(venue, **network):
         report_unpublished(venue, if_unreached)
 
 

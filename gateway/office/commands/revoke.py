@@ -49,10 +49,6 @@ _LOG_POSITION: Final = re.compile(
 )
 
 
-class RevocationDeclined(LocalError):
-    """The operator declined after the preview; nothing was signed."""
-
-
 class _CutoffType(click.ParamType["CutoffPreset | CutoffPosition"]):
     name = "held|none|LOG:SEQ[:ID]"
 
@@ -246,7 +242,7 @@ def _review(preview: RevocationPreview, *, is_confirmed: bool) -> None:
     echo_lines(preview_lines(preview))
     subject = "new cutoff" if preview.record.is_revoked else "revocation"
     if preview.is_new and not is_confirmed and is_declined(f"Sign this {subject}?"):
-        raise RevocationDeclined(f"not confirmed, so this {subject} was not signed")
+        raise LocalError(f"not confirmed, so this {subject} was not signed")
 
 
 def _print_revocation(result: RevocationResult) -> None:

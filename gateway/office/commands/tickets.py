@@ -14,9 +14,10 @@ from gateway.office.commands.publish import decide_and_publish
 from gateway.office.text import tickets as text
 from gateway.office.text.adjustments import table_lines
 from mesh.commands.inspection import print_json
-from mesh.commands.list_import import NotConfirmed, read_list_file
+from mesh.commands.list_import import read_list_file
 from mesh.commands.options import FILE, json_option, venue_option
 from mesh.commands.output import echo, echo_lines, is_confirmed, is_declined
+from mesh.errors import LocalError
 from mesh.limits import TICKET_FILE_BYTES_MAX
 from mesh.office.spreadsheets.grid import quoted
 from mesh.office.tickets.books import TicketBooks, load_books
@@ -106,7 +107,7 @@ def import_command(
             report(plan, is_signed=False)
             raise click.exceptions.Exit
         if plan.has_changes and not (yes or as_json) and is_declined("Sign this?"):
-            raise NotConfirmed("nothing was signed")
+            raise LocalError("nothing was signed")
 
     def decide() -> bool:
         plan = import_credit(venue, shop, products, review, withdraw_absent=withdraw_absent)

@@ -47,19 +47,6 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
 from mesh.shell.system.files import require_absent, write_new_file
 
-_ZONES = click.option("--zone", "zones", multiple=True, required=True, help="Zone (a group of bars); repeatable.")
-_ROLES = click.option(
-    "--role",
-    "roles",
-    multiple=True,
-    type=click.Choice([role.value for role in Role]),
-    help="Role to grant; repeatable.",
-)
-
-
-class BadEnrolmentOptions(LocalError):
-    """The enrolment options are incomplete or contradictory."""
-
 
 @click.group()
 def venue() -> None:
@@ -88,7 +75,7 @@ venue.add_command(release_command)
 @click.argument("directory", type=DIRECTORY)
 @click.option("--name", required=True, help="Event name.")
 @click.option("--currency", default="EUR", show_default=True, help="ISO 4217 currency code.")
-@_ZONES
+@click.option("--zone", "zones", multiple=True, required=True, help="Zone (a group of bars); repeatable.")
 @setting_options(PER_TAP_CAP._replace(help="Maximum amount per tap, for example 50 or 49.50."), required=True)
 @setting_options(CASH_ROUNDING._replace(default="depends on the currency"))
 @click.option("--manager", default="manager", show_default=True, help="Name of the first manager's device.")
@@ -123,7 +110,13 @@ def init(
     help="What the device is: a bar's register, a top-up desk, both, or the server. It stands for its roles.",
 )
 @click.option("--bar", help="Bar of the device NAME; see 'tapmesh venue bars'.")
-@_ROLES
+@click.option(
+    "--role",
+    "roles",
+    multiple=True,
+    type=click.Choice([role.value for role in Role]),
+    help="Role to grant; repeatable.",
+)
 @venue_option
 @click.option("--zone", help="Zone of the device NAME [default: as in the device list].")
 @click.option("--request", type=FILE, help="Request file from 'tapmesh device request'.")
@@ -160,38 +153,26 @@ def enrol_command(
         echo_lines(format_table([(key, one.description) for key, one in DEVICE_KINDS.items()]))
         kind = click.prompt(f"What is {name}?", type=click.Choice(list(DEVICE_KINDS)), prompt_suffix=" ")
     granted = frozenset(map(Role, roles)).union(DEVICE_KINDS[kind].roles if kind else ())
-    paths = (request, out, directory)
-    match name, bulk["source"]:
-        case None, Path() as source if not granted and paths == (None, None, None) and zone is None and not bar:
-            page, hours = bulk["page"], bulk["hours"]
-            enrol_from_list(venue, source, page, hours, anew=bulk["new_codes"], dry_run=bulk["dry_run"])
-        case str(), None if granted and not any(bulk.values()):
-            sync_registry(venue)
-            if bar:
-                trio.run(place_new_register, venue, plain_name(name), granted, bar)
-            _enrol_one(plain_name(name), granted, zone and plain_name(zone), venue, paths)
-            if (problem := roles_problem(granted)) is not None:
-                echo(f"Note: {problem}.")
-        case _:
-            raise BadEnrolmentOptions(
-                "pass either NAME and --role or --kind for one device, or --from for a list; no device was enrolled"
-            )
-
-
-def _enrol_one(
-    name: str,
-    granted: frozenset[Role],
-    zone: str | None,
-    venue: Path,
-    paths: tuple[Path | None, Path | None, Path | None],
-) -> None:
-    match paths:
-        case None, None, Path() as directory:
-            _enrol_locally(name, granted, zone, venue, directory)
-        case Path() as request, Path() as out, None:
-            _enrol_by_file(name, granted, zone, venue, request, out)
-        case _:
-            raise BadEnrolmentOptions("pass either --request and --out, or --device; no device was enrolled")
+    if name is None and bulk["source"] and not (granted or request or out or directory or bar) and zone is None:
+        source, page, hours = bulk["source"], bulk["page"], bulk["hours"]
+        enrol_from_list(venue, source, page, hours, anew=bulk["new_codes"], dry_run=bulk["dry_run"])
+        return
+    if name is None or not granted or any(bulk.values()):
+        raise LocalError(
+            "pass either NAME and --role or --kind for one device, or --from for a list; no device was enrolled"
+        )
+    sync_registry(venue)
+    name, zone = plain_name(name), zone and plain_name(zone)
+    if bar:
+        trio.run(place_new_register, venue, name, granted, bar)
+    if directory and not (request or out):
+        _enrol_locally(name, granted, zone, venue, directory)
+    elif request and out and not directory:
+        _enrol_by_file(name, granted, zone, venue, request, out)
+    else:
+        raise LocalError("pass either --request and --out, or --device; no device was enrolled")
+    if (problem := roles_problem(granted)) is not None:
+        echo(f"Note: {problem}.")
 
 
 def _enrol_by_file(
@@ -199,7 +180,7 @@ def _enrol_by_file(
 ) -> None:
     request = read_request(request_file)
     if request.name != name:
-        raise BadEnrolmentOptions(f"that request is for {request.name!r}, not for {name!r}; no device was enrolled")
+        raise LocalError(f"that request is for {request.name!r}, not for {name!r}; no device was enrolled")
     require_absent(out)
     certificate, response = trio.run(enrol, venue, request, roles, zone)
     write_new_file(out, response, private=True)
@@ -215,7 +196,7 @@ def _enrol_locally(name: str, roles: frozenset[Role], zone: str | None, venue: P
     request_file = directory / REQUEST_FILE
     request = read_request(request_file) if request_file.exists() else make_device(directory, name)
     if request.name != name:
-        raise BadEnrolmentOptions(
+        raise LocalError(
             f"{directory} is awaiting enrolment as {request.name!r}, not as {name!r}; no device was enrolled"
         )
     certificate, response = trio.run(enrol, venue, request, roles, zone)
