@@ -19,13 +19,14 @@ from gateway.fiscal.exclusion import run_exclusively
 from gateway.fiscal.export import build_export, check_export
 from gateway.fiscal.formats import format_euros, format_timestamp
 from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
-from gateway.fiscal.reset import reset_register, unsent_rows
+from gateway.fiscal.reset import reset_register
 from gateway.fiscal.runner import AgentEvents, run_agent
 from gateway.fiscal.setup import Setup
 from gateway.fiscal.status import RejectedReceipt, register_statuses
 from mesh.commands.options import FILE, decimal_comma_option
 from mesh.commands.output import echo, echo_lines
 from mesh.core.certificate import parse_venue_root
+from mesh.payments.entries.sale import SaleBody
 from mesh.payments.formats.csv_export import NumberCell, format_csv
 from mesh.payments.service.program import metrics_option
 from mesh.shell.identity.keys import ROOT_FILE, load_identity, read_certificate
@@ -162,12 +163,13 @@ def reset(register: str, directory: Path, unsent: Path | None, decimal_comma: bo
     with open_outbox(directory) as outbox:
         provisioner = Setup(identity.root.venue_id, echo)
         work = partial(reset_register, directory, identity.root, outbox, register, provisioner)
-        result = run_exclusively(directory, identity.root, outbox, work)
-        zone = service.load_register_config(outbox, result.system, identity.root).zone
-    rows = [
-        (number, format_timestamp(time_ms, zone), NumberCell(format_euros(minor)))
-        for number, time_ms, minor in unsent_rows(result.unsent)
-    ]
+        system, left = run_exclusively(directory, identity.root, outbox, work)
+        zone = service.load_register_config(outbox, system, identity.root).zone
+    rows = []
+    for sale in left:
+        if isinstance(sale.body, SaleBody):  # Copies of receipts are omitted.
+            gross = format_euros(sum(line.gross_minor for line in sale.body.order.lines))
+            rows.append((sale.body.number, format_timestamp(sale.entry.time_ms, zone), NumberCell(gross)))
     table = format_csv([("receipt", "time", "with VAT"), *rows], decimal_comma=decimal_comma, newline="\n")
     if unsent is not None:
         write_new_file(unsent, table.encode())

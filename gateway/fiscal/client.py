@@ -6,7 +6,6 @@ default, so that nothing reaches the real service by accident.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -25,7 +24,7 @@ from gateway.upstreams.proxy import DEFAULT_PORTS
 from gateway.upstreams.retry_after import parse_http_date, retry_after_s
 from mesh.errors import LocalError
 from mesh.redaction import redact_address
-from mesh.web.http import JSON, Request, Response
+from mesh.web.http import JSON, Request, Response, parse_json
 
 RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
 """Enough for a page of 100 records with 40 receipt lines each."""
@@ -157,22 +156,13 @@ class TokenCache:
         async with self._lock:
             if self._bearer and trio.current_time() < self._renew_at:
                 return self._bearer
-            await self._throttle.wait()
-            content = {"type": "API_KEY", "key": self._key.key, "secret": self._key.secret}
-            key = {"X-Idempotency-Key": str(uuid4())}
-            request = _build_request("POST", "/tokens", canonical_json({"content": content}), key)
-            response = _parse_response(await self._transport.send(request), self._throttle.now_ms())
+            body = canonical_json({"content": {"type": "API_KEY", "key": self._key.key, "secret": self._key.secret}})
+            headers = {"X-Idempotency-Key": str(uuid4())}
+            response = await _exchange(self._transport, self._throttle, "POST", "/tokens", body, headers)
             if isinstance(response, RequestFailure):
                 return response
-            self._throttle.observe(response)
-            match response.content:
-                case {
-                    "authentication": {
-                        "bearer": str(bearer),
-                        "issued_at": str(issued_at),
-                        "expires_at": str(expires_at),
-                    }
-                }:
+            match response.content.get("authentication"):
+                case {"bearer": str(bearer), "issued_at": str(issued_at), "expires_at": str(expires_at)}:
                     lifetime_s = _seconds_between(issued_at, expires_at)
                 case _:
                     return response
@@ -213,14 +203,10 @@ class FiscalClient:
         bearer = await self._tokens.get()
         if not isinstance(bearer, str):
             return RequestFailure(bearer.message, may_have_arrived=False)
-        await self._throttle.wait()
         all_headers = {**headers, "Authorization": f"Bearer {bearer}"}
-        request = _build_request(method, path, body, all_headers)
-        response = _parse_response(await self._transport.send(request), self._throttle.now_ms())
-        if isinstance(response, Answer):
-            self._throttle.observe(response)
-            if response.status == 401:
-                self._tokens.invalidate(bearer)
+        response = await _exchange(self._transport, self._throttle, method, path, body, all_headers)
+        if isinstance(response, Answer) and response.status == 401:
+            self._tokens.invalidate(bearer)
         return response
 
 
@@ -231,22 +217,22 @@ def _seconds_between(issued_at: str, expires_at: str) -> float:
         return 0.0  # A token of unknown lifetime is not cached.
 
 
-def _build_request(method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Request:
+async def _exchange(
+    transport: ApiTransport, throttle: ApiThrottle, method: str, path: str, body: bytes, headers: Mapping[str, str]
+) -> Answer | RequestFailure:
+    """Send a request once the throttle allows it, and show the throttle its response."""
+    await throttle.wait()
     lowered = {name.lower(): value for name, value in headers.items()}
     common = {"content-type": JSON, "x-api-version": API_VERSION}
-    return Request(method, path, {}, body, {**common, **lowered})
-
-
-def _parse_response(response: Response | RequestFailure, now_ms: int) -> Answer | RequestFailure:
+    response = await transport.send(Request(method, path, {}, body, {**common, **lowered}))
     if isinstance(response, RequestFailure):
         return response
-    try:
-        body = json.loads(response.body)
-    except (ValueError, RecursionError):
-        body = None
     trace, date = (response.headers.get(name, "")[:100] for name in ("x-trace-identifier", "date"))
-    pause_s, at_s = retry_after_s(response, now_ms / 1000), parse_http_date(date)
-    return Answer(response.status, body, trace, pause_s or 0.0, None if at_s is None else int(at_s * 1000))
+    pause_s, at_s = retry_after_s(response, throttle.now_ms() / 1000), parse_http_date(date)
+    at_ms = None if at_s is None else int(at_s * 1000)
+    answer = Answer(response.status, parse_json(response.body), trace, pause_s or 0.0, at_ms)
+    throttle.observe(answer)
+    return answer
 
 
 class BadApiAddress(LocalError):

@@ -76,21 +76,20 @@ def adopt_resets(outbox: FiscalOutbox, listed: Sequence[ApiResource]) -> None:
     unverified = outbox.read_set(UNVERIFIED_SYSTEMS)
     numbers = {system.id: system.producer[0] for system in listed}
     newest = {system.producer[0]: system for system in sorted(listed, key=lambda system: system.producer[1])}
-    for old in outbox.systems():
+    for old in outbox.active_systems():
         new = newest[numbers[old.id]] if old.id in numbers else None
-        if old.id in unverified and not old.is_decommissioned and new is not None and new.id != old.id:
+        if old.id in unverified and new is not None and new.id != old.id:
             unverified.add(new.id)
             outbox.write_set(UNVERIFIED_SYSTEMS, unverified)
             outbox.replace_system(old, replace(old, id=new.id, generation=new.producer[1], chain=Chain(new.id)), ())
-    active = {system.id for system in outbox.systems() if not system.is_decommissioned}
+    active = {system.id for system in outbox.active_systems()}
     outbox.write_set(UNVERIFIED_SYSTEMS, unverified & active)
 
 
 def _detect_staleness(outbox: FiscalOutbox, lease: FiscalLease) -> None:
     generation, history = json.loads(outbox.fact(_LAST_TURN) or '[0, ""]')
     if (generation + 1, history) != (lease.generation, lease.history):
-        active = (system.id for system in outbox.systems() if not system.is_decommissioned)
-        outbox.write_set(UNVERIFIED_SYSTEMS, active)
+        outbox.write_set(UNVERIFIED_SYSTEMS, (system.id for system in outbox.active_systems()))
     if generation + 1 < lease.generation:
         # The other agent uses this lease, which proves that it has stopped: --take-over is not needed.
         outbox.write_set(PREEXISTING_SYSTEMS, ())

@@ -136,6 +136,9 @@ class FiscalOutbox:
             for id_, register, generation, rates, chain, is_decommissioned in rows
         ]
 
+    def active_systems(self) -> list[FiscalSystem]:
+        return [system for system in self.systems() if not system.is_decommissioned]
+
     def keep_system(self, system: FiscalSystem) -> None:
         with self._transaction():
             self._write_system(system)

@@ -18,9 +18,8 @@ def _check(parameters: Parameters) -> list[Port]:
     root, _ = read_device_certificates(directory)
     with open_outbox_read_only(directory) as outbox:
         service.load_client_factory(outbox, directory)
-        for system in outbox.systems():
-            if not system.is_decommissioned:
-                service.load_register_config(outbox, system, root)
+        for system in outbox.active_systems():
+            service.load_register_config(outbox, system, root)
     locate_ledger(directory, root)
     return optional_port("fiscal_metrics", parameters["fiscal_metrics"])
 

@@ -5,9 +5,8 @@ Each step is idempotent, so running the command again completes an interrupted r
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from gateway.fiscal.acknowledgements import build_reset_acknowledgement
@@ -25,22 +24,13 @@ from gateway.fiscal.takeover import find_processed
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError
-from mesh.payments.entries.sale import SaleBody
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
-
-
-@dataclass(frozen=True, slots=True)
-class ResetResult:
-    """The register's new system, and the sales that the accountant must declare."""
-
-    system: FiscalSystem
-    unsent: tuple[LedgerSale, ...]
 
 
 async def reset_register(
     directory: Path, root: VenueRoot, outbox: FiscalOutbox, register: str, setup: Setup
-) -> ResetResult:
-    """Decommission the register's system and create its successor."""
+) -> tuple[FiscalSystem, list[LedgerSale]]:
+    """Decommission the register's system and create its successor. Return that, and what was left unsent."""
     _active_system(outbox, register)
     client, worker = load_client_factory(outbox, directory).client(), Worker()
     with closing(FiscalAckStore(directory, root)) as acks:
@@ -71,11 +61,11 @@ async def reset_register(
     newest = {sale.serial: sale for sale in sorted(old_sales, key=lambda sale: sale.receipt)}
     with closing(FiscalAckStore(directory, root)) as acks:
         await worker.run(acks.put_all, [build_reset_acknowledgement(sale, new.id, now_ms) for sale in newest.values()])
-    return ResetResult(new, tuple(sale for sale in pending if sale.body.nonce not in found))
+    return new, [sale for sale in pending if sale.body.nonce not in found]
 
 
 def _active_system(outbox: FiscalOutbox, register: str) -> FiscalSystem:
-    active = {system.register: system for system in outbox.systems() if not system.is_decommissioned}
+    active = {system.register: system for system in outbox.active_systems()}
     if register not in active:
         names = ", ".join(active) or "none"
         raise LocalError(f"{register!r} has no system. Registers with one: {names}. Nothing was changed")
@@ -90,10 +80,3 @@ def _all_pending_sales(ledger: LedgerSalesSource, register: str, sent: dict[byte
         ledger.abandoned_logs |= pending.missing
         pending = ledger.waiting(register, sent)
     return list(pending.sales)
-
-
-def unsent_rows(unsent: tuple[LedgerSale, ...]) -> Iterator[tuple[int, int, int]]:
-    """Yield each sale's receipt number, Unix time in milliseconds and gross amount in cents. Copies are omitted."""
-    for sale in unsent:
-        if isinstance(sale.body, SaleBody):
-            yield sale.body.number, sale.entry.time_ms, sum(line.gross_minor for line in sale.body.order.lines)

@@ -59,13 +59,13 @@ async def run_agent(
     directory: Path,
     events: AgentEvents,
     *,
-    takes_over: bool = False,
-    retries_rejected: bool = False,
-    timeout_s: float = api.REQUEST_TIMEOUT_S,
-    monitor: Monitor | None = None,
+    takes_over: bool,
+    retries_rejected: bool,
+    timeout_s: float,
+    monitor: Monitor,
 ) -> NoReturn:
     """Submit sales until cancelled. After losing the ledger or the lease, start again from the outbox."""
-    root, metrics = load_identity(directory).root, FiscalMetrics(monitor or Monitor())
+    root, metrics = load_identity(directory).root, FiscalMetrics(monitor)
 
     def stand_by(reason: str, level: Level) -> None:
         if reason != metrics.standby_reason:
@@ -112,10 +112,9 @@ async def _send_sales(
         writer = AcknowledgementWriter(acks, events.on_progress)
         publisher = AcknowledgementPublisher(writer.add, processed.values(), writer.add)
         agents = []
-        for system in outbox.systems():
-            if not system.is_decommissioned:
-                config = load_register_config(outbox, system, root)
-                agents.append(SystemAgent(system, config, clients.client(), context, publisher.on_progress))
+        for system in outbox.active_systems():
+            config = load_register_config(outbox, system, root)
+            agents.append(SystemAgent(system, config, clients.client(), context, publisher.on_progress))
         needs_acks = listed or (takes_over and outbox.read_set(PREEXISTING_SYSTEMS))
         newest = list((await context.worker.run(acks.newest)).values()) if needs_acks else []
         try:

@@ -171,8 +171,7 @@ class Setup:
         """Store a system for the register, or refresh the stored one without changing its chain."""
         outbox.keep_fact(f"location of {register}", location)
         generations = self._generations(register, systems)
-        stored = (system for system in outbox.systems() if system.register == register and not system.is_decommissioned)
-        active = next(stored, None)
+        active = next((system for system in outbox.active_systems() if system.register == register), None)
         if active is None:
             system = await self._ensure_system(client, register, location, 0, generations)
             if generations:  # Stored first, because a rerun no longer sees this system as unknown.

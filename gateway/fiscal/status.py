@@ -68,7 +68,7 @@ def register_statuses(directory: Path, root: VenueRoot, outbox: FiscalOutbox) ->
 def _build_statuses(
     ledger: LedgerSalesSource, sent: dict[bytes, ProcessedSale], outbox: FiscalOutbox
 ) -> list[RegisterFiscalStatus]:
-    systems = {system.register: system for system in outbox.systems() if not system.is_decommissioned}
+    systems = {system.register: system for system in outbox.active_systems()}
     register_by_log = {log_id: name for name, register in ledger.registers.items() for log_id in register.logs}
     register_by_system = {system.id: system.register for system in outbox.systems()}
     by_register = defaultdict[str | None, list[ProcessedSale]](list)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -17,15 +16,10 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.store import LedgerStore
 from mesh.core.certificate import VenueRoot
 from mesh.core.kinds import Kind, Lane
-from mesh.errors import LocalError
 from mesh.limits import ACKS_PER_RESPONSE_MAX
 from mesh.payments.formats.acknowledgement import STORE_EPOCH_BYTES
 from mesh.payments.formats.fiscal_mark import FiscalMark, decode_stored_mark
 from mesh.payments.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
-
-
-class FiscalAckRegression(LocalError):
-    """An acknowledgement was rejected because it covers fewer receipts than the stored one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,21 +47,15 @@ class FiscalAckStore:
         self._served: dict[int, tuple[int, FiscalMark]] = {}
         """The change number and acknowledgement of each register, in the order of change."""
 
-    def put(self, ack: FiscalMark) -> None:
-        """Durably store a register's acknowledgement, assigning its `turn` (the revision within one receipt number).
-
-        Raises :class:`FiscalAckRegression` if the receipt number decreases, or `PeerError` if a field is out of range.
-        """
-        stored = self._connection.read_acks()
-        self._write(stored, {ack.register: _revise(stored.get(ack.register), ack)})
-
     def put_all(self, acks: Iterable[FiscalMark]) -> None:
-        """Like :meth:`put`, in one transaction and without the acknowledgements whose receipt number decreases."""
+        """Durably store acknowledgements in one transaction, assigning each its `turn` within one receipt number.
+
+        One whose receipt number decreases is ignored. Raises `PeerError` if a field is out of range.
+        """
         stored = self._connection.read_acks()
         newest = dict(stored)
         for ack in acks:
-            with suppress(FiscalAckRegression):  # A register restored from a backup reuses receipt numbers.
-                newest[ack.register] = _revise(newest.get(ack.register), ack)
+            newest[ack.register] = _revise(newest.get(ack.register), ack)
         self._write(stored, newest)
 
     def newest(self) -> dict[int, FiscalMark]:
@@ -117,13 +105,10 @@ class FiscalAckStore:
 
 
 def _revise(previous: FiscalMark | None, ack: FiscalMark) -> FiscalMark:
-    """Return `ack` with the `turn` that makes it the successor of `previous`, or `previous` if nothing has changed."""
+    """Return `ack` with the `turn` that makes it the successor of `previous`, or `previous` if `ack` adds nothing."""
     decode_stored_mark(ack.encode())
     if previous is None or ack.receipt > previous.receipt:
         return replace(ack, turn=0)
     if ack.receipt < previous.receipt:
-        raise FiscalAckRegression(
-            f"the fiscal API has already accepted this register's receipts up to {previous.receipt}, so the "
-            f"acknowledgement cannot go back to {ack.receipt}. Nothing was changed: resume from newest()"
-        )
+        return previous  # A register restored from a backup reuses receipt numbers.
     return previous if replace(ack, turn=previous.turn) == previous else replace(ack, turn=previous.turn + 1)

@@ -6,6 +6,7 @@ measure inactivity and not total duration, because a large body can take minutes
 
 from __future__ import annotations
 
+import json
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
 from dataclasses import dataclass, field, replace
@@ -293,3 +294,11 @@ async def _linger(stream: trio.abc.Stream) -> None:
     with trio.move_on_after(_LINGER_S):
         while await stream.receive_some(_RECEIVE_BYTES):
             pass
+
+
+def parse_json(body: bytes) -> object:
+    """Return the value in an untrusted body, or None if it is not JSON."""
+    try:
+        return json.loads(body)
+    except (ValueError, RecursionError):
+        return None

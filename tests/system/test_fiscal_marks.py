@@ -64,7 +64,7 @@ class Field:
         log_id, at = entry.log_id, entry.time_ms
         mark = FiscalMark(author.serial, receipt, "fr-1", log_id, entry.seq, "record", "signed", FiscalState.LIVE, at)
         with closing(FiscalAckStore(settlement, root)) as acks:
-            acks.put(mark)
+            acks.put_all([mark])
         return mark
 
 

@@ -143,10 +143,7 @@ def _open(path: Path) -> Iterator[apsw.Connection]:
 
 @contextmanager
 def _transaction(db: apsw.Connection) -> Iterator[None]:
+    """Commit the block. After an error, :func:`_open` closes the connection, which rolls back."""
     db.execute("BEGIN IMMEDIATE")
-    try:
-        yield
-    except BaseException:
-        db.execute("ROLLBACK")
-        raise
+    yield
     db.execute("COMMIT")

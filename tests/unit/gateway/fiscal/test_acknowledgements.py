@@ -12,7 +12,7 @@ import pytest
 from gateway.forwarding.fiscal_marks import FiscalAckRelay
 from gateway.forwarding.sender import FiscalAcksPublished
 from gateway.settlement.api.service import SettlementService
-from gateway.settlement.fiscal_marks import FiscalAckRegression, FiscalAckStore
+from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.fiscal_connection import FISCAL_ACKS_FILE
 from gateway.settlement_api import StatementPage, decode_statement_page
@@ -47,14 +47,13 @@ def settlement(venue: Venue) -> EnrolledDevice:
 def test_acknowledgements_persist_and_never_regress(tmp_path, venue, bar):
     marks, mark = FiscalAckStore(tmp_path, venue.root), mark_about(bar)
     assert marks.newest() == {} and not (tmp_path / FISCAL_ACKS_FILE).exists()
-    marks.put(mark)
-    marks.put(mark)
+    marks.put_all([mark])
+    marks.put_all([mark])
     outage = replace(mark, state=FiscalState.OUTAGE)
-    marks.put(outage)
-    with pytest.raises(FiscalAckRegression, match="up to 412"):
-        marks.put(replace(mark, receipt=411))
+    marks.put_all([outage])
+    marks.put_all([replace(mark, receipt=411)])
     with pytest.raises(BadMark):
-        marks.put(replace(mark, log_id=b""))
+        marks.put_all([replace(mark, log_id=b"")])
     assert FiscalAckStore(tmp_path, venue.root).newest() == {mark.register: replace(outage, turn=1)}
 
 
@@ -67,7 +66,7 @@ def test_new_machine_resumes_from_replicated_acknowledgements(tmp_path, venue, b
         ledger.accept(offered([gateway]))
     marks = FiscalAckStore(tmp_path, venue.root)
     assert marks.newest() == {mark.register: replace(mark, turn=2)}
-    marks.put(replace(mark, state=FiscalState.STOPPED))
+    marks.put_all([replace(mark, state=FiscalState.STOPPED)])
     assert marks.newest()[mark.register].turn == 3
 
 
@@ -83,11 +82,11 @@ async def test_service_signs_only_changed_acknowledgements(tmp_path, venue, bar,
             return decode_statement_page(response.body)
 
         assert (await page(0)).receipts == ()
-        marks.put(mark)
+        marks.put_all([mark])
         first = await page(0)
         assert [verify_mark(data, venue.root).mark for data in first.receipts] == [mark]
         assert (await page(first.next_since)).receipts == ()
-        marks.put(replace(mark, receipt=413))
+        marks.put_all([replace(mark, receipt=413)])
         assert len((await page(first.next_since)).receipts) == 1
         (tmp_path / FISCAL_ACKS_FILE).write_bytes(b"no database" * 100)
         with pytest.raises(StorageError, match="move it away"):
