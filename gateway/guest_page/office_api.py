@@ -13,7 +13,7 @@ from typing import Final
 from gateway.guest_page.claim_store import ClaimStore
 from mesh.limits import CLAIMS_PER_REQUEST_MAX
 from mesh.office.payouts.guest_page import CODES, HOLDS
-from mesh.web.http import JSON, Request, Response
+from mesh.web.http import JSON, Request, Response, parse_json
 from mesh.web.pages import PAGE_HEADERS
 
 OFFICE_ROUTES: Final = {
@@ -38,8 +38,8 @@ def handle_office(request: Request, store: ClaimStore, token_hash: bytes) -> Res
     if allowed == "GET":
         return _list(store, request.query.get("after", "0"))
     if request.path == "/office/list":
-        return _update_list(store, _parse_json(request.body))
-    if (ids := _parse_ids(_parse_json(request.body))) is None:
+        return _update_list(store, parse_json(request.body))
+    if (ids := _parse_ids(parse_json(request.body))) is None:
         return _respond(HTTPStatus.BAD_REQUEST, {"error": 'the body must be {"ids": [32 hexadecimal digits, ...]}'})
     if request.path == "/office/erase":
         return _respond(HTTPStatus.OK, {"erased": store.erase(ids)})
@@ -65,13 +65,6 @@ def _update_list(store: ClaimStore, payload: object) -> Response:
             return _respond(HTTPStatus.OK, {"version": store.list_version(name)})
         case _:
             return _respond(HTTPStatus.BAD_REQUEST, {"error": "the body must have name, version, rows and is_last"})
-
-
-def _parse_json(body: bytes) -> object:
-    try:
-        return json.loads(body)
-    except (ValueError, RecursionError):
-        return None
 
 
 def _parse_ids(payload: object) -> list[bytes] | None:

@@ -5,7 +5,6 @@ No request is sent unless the server presents an unrevoked certificate of this v
 
 from __future__ import annotations
 
-import json
 import math
 import ssl
 import time
@@ -28,7 +27,7 @@ from mesh.limits import HANDSHAKE_S_MAX, UPSTREAM_BATCH_BYTES_MAX, UPSTREAM_WAIT
 from mesh.shell.identity.keys import Identity
 from mesh.shell.net.network import Endpoint
 from mesh.shell.net.tls import HandshakeRefused, client_context
-from mesh.web.http import CBOR, Request, Response, parse_server_timing
+from mesh.web.http import CBOR, Request, Response, parse_json, parse_server_timing
 
 
 class BadUpstream(LocalError):
@@ -75,10 +74,7 @@ def parse_upstream(url: str) -> SettlementAddress:
 
 
 def _error_field(response: Response, key: str) -> str:
-    try:
-        error = json.loads(response.body)
-    except (ValueError, RecursionError):
-        return ""
+    error = parse_json(response.body)
     return str(error.get(key, "")) if isinstance(error, dict) else ""
 
 
@@ -212,11 +208,7 @@ class SettlementClient:
 
     async def report(self, path: str) -> dict[str, object]:
         """Fetch the JSON report at ``/v1/ledger`` or ``/v1/status``."""
-        body = (await self._request("GET", path)).body
-        try:
-            report = json.loads(body)
-        except (ValueError, RecursionError):
-            report = None
+        report = parse_json((await self._request("GET", path)).body)
         if not isinstance(report, dict):
             raise UpstreamRefused(f"{self.address} did not return a JSON object for {path}")
         return report

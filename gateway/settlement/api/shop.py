@@ -11,7 +11,6 @@ The token is sent in plain text, so the API listens on 127.0.0.1 only. A remote 
 from __future__ import annotations
 
 import hmac
-import json
 import os
 import re
 import secrets
@@ -31,7 +30,7 @@ from mesh.limits import SHOP_CONNECTIONS_MAX, SHOP_ORDER_ID_CHARS_MAX, SHOP_REQU
 from mesh.shell.system.files import AlreadyExists, read_secret_lines, write_new_file
 from mesh.shell.system.output import Output
 from mesh.web.connection_limit import ConnectionLimit
-from mesh.web.http import Request, Response
+from mesh.web.http import Request, Response, parse_json
 from mesh.web.server import serve_client
 
 SECRET_FILE: Final = "shop-secret"
@@ -124,11 +123,7 @@ class ShopApi:
 
 
 def _parse_order(order: str, body: bytes) -> ShopOrderRequest:
-    try:
-        payload = json.loads(body)
-    except (ValueError, RecursionError):
-        payload = None
-    match payload:
+    match parse_json(body):
         case {"bar": str(bar), "product": str(product), "number": int(number), **others} if (
             not others and type(number) is int and 1 <= number <= STOCK_NUMBER_MAX
         ):
