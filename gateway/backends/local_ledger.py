@@ -105,13 +105,11 @@ class LocalLedger(SqliteLedger):
         config = self.document()
         if config is None:
             return OutboxPage(since)
-        logs = {log.number: log for log in self._logs.by_id.values()}
+        logs, names = self._logs.by_number, self._names.by_serial
         events = [
             change.event
             if isinstance(change, SaleChange)
-            else build_event(
-                change.posted, change.entry, logs[change.posted.log], self.root.venue_id, self._names.by_serial
-            )
+            else build_event(change.posted, change.entry, logs[change.posted.log], self.root.venue_id, names)
             for change in changes
         ]
         return OutboxPage(since, changes, events, config)

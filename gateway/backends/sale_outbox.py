@@ -19,11 +19,11 @@ import apsw
 from gateway.backends.cursors import Outbox
 from gateway.backends.sale_context import CONTEXT_TABLES, SaleContextIndex, log_order
 from gateway.backends.sale_event import SaleContext, SaleEvent, build_sale_event, sale_id, sale_revision
-from gateway.settlement.accounting.logs import BranchHead, LedgerLog, LedgerLogs
+from gateway.settlement.accounting.logs import BranchHead, LedgerLog, LedgerLogs, concerns_sales
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.storage.database import select, transaction
 from mesh.core.entry import Entry, decode_entry
-from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.core.kinds import Kind
 from mesh.payments.entries.definition import InvalidEntry
 from mesh.payments.entries.sale import SALE, SaleBody, decode_sale
 
@@ -125,7 +125,7 @@ class SaleOutbox(Outbox[SaleChange]):
         return True
 
     def _unscanned_branches(self) -> list[tuple[LedgerLog, BranchHead]]:
-        logs = (log for log in self._logs.by_id.values() if _concerns_sales(log))
+        logs = (log for log in self._logs.by_id.values() if concerns_sales(log.genesis))
         return [(log, head) for log in logs for head in log.heads if self._count_unscanned(log, head)]
 
     def _count_unscanned(self, log: LedgerLog, head: BranchHead) -> int:
@@ -173,8 +173,3 @@ class SaleOutbox(Outbox[SaleChange]):
         self._db.execute(_WRITE, (self.newest, name, revision, *position, context.cashier, context.encode()))
         for subject in subjects:
             self._db.execute("INSERT OR IGNORE INTO sale_waiting VALUES (?, ?)", (subject, name))
-
-
-def _concerns_sales(log: LedgerLog) -> bool:
-    roles = log.certificate.roles
-    return bool(roles & SELLING) if log.lane is Lane.MONEY else log.lane is Lane.CONTROL and Role.MANAGER in roles

@@ -31,12 +31,13 @@ from gateway.fiscal.formats import format_timestamp
 from gateway.fiscal.outbox import FiscalOutbox, ProcessedSale
 from gateway.fiscal.phases import RecordAccepted
 from gateway.fiscal.protocol import classify_response
+from gateway.settlement.accounting.logs import concerns_sales
 from gateway.settlement.accounting.rows import LogRow
 from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry, decode_entry, verify_signature
-from mesh.core.kinds import SELLING, Kind, Lane, Role
+from mesh.core.kinds import Kind
 from mesh.errors import PeerError
 from mesh.payments.entries.catalogue import decode_catalogue
 from mesh.payments.entries.sale import decode_sale
@@ -74,7 +75,7 @@ def build_export(
 ) -> bytes:
     """Return the ZIP archive. Safe to call while the settlement service runs."""
     with locate_ledger(directory, root).read_rows() as rows:
-        logs = [log for log in rows.held(LogRow) if _is_exported(parse_genesis(log.genesis, root))]
+        logs = [log for log in rows.held(LogRow) if concerns_sales(parse_genesis(log.genesis, root))]
         entries = [data for log in logs for _, data in rows.entries(log.number)]
     columns = ("key", "system", "sent_ms", "tries", "headers", "body", "status", "answer", "trace", "answered_ms")
     requests = [dict(zip(columns, (*row[:5], row[5].decode(), *row[6:]), strict=True)) for row in outbox.requests()]
@@ -150,13 +151,6 @@ def _accepted_sources(records: Iterable[Mapping[str, Any]]) -> set[str]:
 class _VerifiedSales:
     sales: list[Signed]
     names: dict[tuple[bytes, int], str]
-
-
-def _is_exported(genesis: Genesis) -> bool:
-    roles = genesis.certificate.roles
-    return (
-        bool(roles & SELLING) if genesis.lane is Lane.MONEY else genesis.lane is Lane.CONTROL and Role.MANAGER in roles
-    )
 
 
 def _verify_entries(entries: Iterable[bytes], root: VenueRoot) -> _VerifiedSales:

@@ -16,8 +16,8 @@ from typing import Final
 
 from gateway.selftest.scenarios import best_stocked
 from gateway.selftest.snapshot import RegisterSnapshot, take_snapshot
+from gateway.settlement.accounting.rebuild import REBUILD_NEEDED
 from gateway.settlement.opening import locate_ledger
-from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.storage.store import LedgerStore
 from mesh.core.certificate import DeviceCertificate, parse_venue_root
 from mesh.core.device_name import same_device_name

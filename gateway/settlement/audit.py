@@ -10,10 +10,10 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
+from gateway.settlement.accounting.rebuild import REBUILD_NEEDED
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.api.service import check_signatures, find_bad_signatures
 from gateway.settlement.opening import locate_ledger
-from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
+from gateway.settlement.accounting.rebuild import REBUILD_NEEDED
 from gateway.settlement.audit import LedgerOutdated
 from gateway.settlement.opening import locate_ledger
-from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.storage.store import LedgerStore
 from mesh.core.certificate import VenueRoot
 from mesh.payments.views.wristbands.cases import CaseSource

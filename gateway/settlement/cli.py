@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
 
 import click
 import trio
 
+from gateway.settlement.accounting.rebuild import REBUILD_NEEDED
 from gateway.settlement.api.app import ServiceEvents, ServiceOptions, run_settlement
 from gateway.settlement.api.service import UploadSummary
 from gateway.settlement.api.shop import listen_for_shop
@@ -18,7 +18,6 @@ from gateway.settlement.file_store import MIGRATED_FILE
 from gateway.settlement.journal.command import show_journal
 from gateway.settlement.opening import configured_database, locate_ledger
 from gateway.settlement.options import ledger_options
-from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.reports.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
@@ -35,7 +34,6 @@ from mesh.payments.formatting.table import join_sections
 from mesh.payments.service.program import EndpointType, metrics_option
 from mesh.payments.service.settings import SETTINGS_FILE
 from mesh.payments.service.status_text import TEST_EVENT
-from mesh.payments.views.night.provisional import Finality
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
@@ -181,23 +179,15 @@ def show_stock(directory: Path, as_json: bool, to_csv: Path | None, to_sales: Pa
     with _locate(directory).read() as ledger:
         if not ledger.is_up_to_date:
             raise LocalError(f"stock is not available: {REBUILD_NEEDED}")
-        stocks, incomplete_bars, finality = (
-            ledger.reports.stock(),
-            ledger.reports.bars_behind(),
-            ledger.reports.finality(),
-        )
+        reports = ledger.reports
+        stocks, incomplete_bars, finality = reports.stock(), reports.bars_behind(), reports.finality()
     if as_json:
         echo(json.dumps({**stock_report(stocks, incomplete_bars), **finality.fields()}))
     else:
         echo_lines(join_sections(stock_lines(stocks, incomplete_bars), finality.lines()))
-    if to_csv is not None:
-        _write_csv(to_csv, stock_rows(stocks), finality, decimal_comma)
-    if to_sales is not None:
-        _write_csv(to_sales, withdrawal_rows(stocks), finality, decimal_comma)
-
-
-def _write_csv(path: Path, table: Iterable[Sequence[str | int]], finality: Finality, decimal_comma: bool) -> None:
-    write_new_file(path, encode_csv(finality.mark_rows(table), decimal_comma=decimal_comma))
+    for path, rows in ((to_csv, stock_rows(stocks)), (to_sales, withdrawal_rows(stocks))):
+        if path is not None:
+            write_new_file(path, encode_csv(finality.mark_rows(rows), decimal_comma=decimal_comma))
 
 
 @settlement.command()

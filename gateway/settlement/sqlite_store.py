@@ -134,7 +134,7 @@ class SqliteRows(rows.NoPrefetch):
 
     def ids(self, log: int, first_seq: int, last_seq: int) -> set[bytes]:
         query = "SELECT id FROM entry WHERE log = ? AND seq BETWEEN ? AND ?"
-        return self._select_set(query, (log, first_seq, last_seq))
+        return set(self._column(query, log, first_seq, last_seq))
 
     def set_aside(self, log: int) -> list[rows.QuarantineRow]:
         query = "SELECT log, seq, id, reason FROM set_aside WHERE log = ? ORDER BY seq, id, reason"
@@ -147,16 +147,16 @@ class SqliteRows(rows.NoPrefetch):
         return [Transaction._make((*row, b"", b"")) for row in database.select(self._db, _TAPS, (card,))]
 
     def cards_of_log(self, log: int, first_seq: int) -> set[bytes]:
-        return self._select_set("SELECT card FROM tap WHERE log = ? AND seq >= ?", (log, first_seq))
+        return set(self._column("SELECT card FROM tap WHERE log = ? AND seq >= ?", log, first_seq))
 
     def cards_of_tap(self, log: int, tap_id: bytes) -> set[bytes]:
-        return self._select_set("SELECT card FROM tap WHERE log = ? AND tap_id = ?", (log, tap_id))
+        return set(self._column("SELECT card FROM tap WHERE log = ? AND tap_id = ?", log, tap_id))
 
     def cards_of_taps(self, taps: Collection[tuple[int, bytes]]) -> set[bytes]:
         return {wristband for log, tap_id in taps for wristband in self.cards_of_tap(log, tap_id)}
 
-    def _select_set(self, query: str, values: tuple[apsw.SQLiteValue, ...]) -> set[bytes]:
-        return {value for (value,) in database.select(self._db, query, values)}
+    def _column(self, query: str, *values: apsw.SQLiteValue) -> list[bytes]:
+        return [value for (value,) in database.select(self._db, query, values)]
 
     # -- Postings --------------------------------------------------------------------------------------------------
 
@@ -226,21 +226,17 @@ class SqliteRows(rows.NoPrefetch):
         return database.select(self._db, _CREDITORS, (int(Account.CARD_LIABILITY), limit))
 
     def irregular_cards(self) -> list[bytes]:
-        return [wristband for (wristband,) in database.select(self._db, "SELECT card FROM sums WHERE seen IS NULL")]
+        return self._column("SELECT card FROM sums WHERE seen IS NULL")
 
     def posted(self, account: Account, operations: Collection[int]) -> list[tuple[int, int, int]]:
         query = _POSTED.format(operations=", ".join("?" * len(operations)))
         return database.select(self._db, query, (int(account), *operations))
 
     def cards_in_conflict(self, limit: int) -> list[bytes]:
-        query = "SELECT DISTINCT card FROM conflict ORDER BY card LIMIT ?"
-        return [wristband for (wristband,) in database.select(self._db, query, (limit,))]
+        return self._column("SELECT DISTINCT card FROM conflict ORDER BY card LIMIT ?", limit)
 
     def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
-        return [
-            wristband
-            for (wristband,) in database.select(self._db, _UNEXPLAINED, (but_for_record, but_for_operation, limit))
-        ]
+        return self._column(_UNEXPLAINED, but_for_record, but_for_operation, limit)
 
 
 class SqliteLedger(VenueLedger):

@@ -155,10 +155,10 @@ class WristbandAccounts:
         overdrafts = dict(self._rows.debtors())
         for wristband in self._rows.prefetch_taps(overdrafts):
             adjustments = self.account(wristband).adjustments if wristband in self._ingest.claims else ()
-            target = ledger.overdraft_account(
+            has_gaps = ledger.history_has_gaps(
                 self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap, adjustments
             )
-            accounts[target] += overdrafts[wristband]
+            accounts[ledger.Account.SUSPENSE if has_gaps else ledger.Account.LOSS] += overdrafts[wristband]
             accounts[ledger.Account.CARD_LIABILITY] -= overdrafts[wristband]
         return accounts
 

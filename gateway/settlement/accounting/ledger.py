@@ -166,7 +166,7 @@ class WristbandPostings:
     """A wristband's posting lines and account."""
 
     lines: PostingLines
-    """Excludes any overdraft, which :func:`overdraft_account` classifies on demand."""
+    """Excludes any overdraft, which `WristbandAccounts.accounts` classifies on demand."""
     account: WristbandAccount
     has_holes: bool
     """True if the history has a gap: a tap consumed a record that no known tap wrote."""
@@ -245,7 +245,7 @@ def compute_postings(
         for target, amount_minor in adjustment_lines(signed.body, in_suspense).items():
             lines[signed.entry_id, target] = amount_minor
     return WristbandPostings(
-        lines, account, _history_has_gaps(transactions, logs, aborts, load_tap, account.adjustments)
+        lines, account, history_has_gaps(transactions, logs, aborts, load_tap, account.adjustments)
     )
 
 
@@ -271,18 +271,7 @@ def adjustment_lines(adjustment: ManagerAdjustment, in_suspense: Iterable[Transa
     return {account: amount_minor for account, amount_minor in debits.items() if amount_minor}
 
 
-def overdraft_account(
-    transactions: Sequence[Transaction],
-    logs: Mapping[int, LogContext],
-    aborts: AbortIndex,
-    load_tap: Callable[[Transaction], TapBody],
-    adjustments: Iterable[SignedAdjustment] = (),
-) -> Account:
-    """Return the account to debit for a wristband's overdraft."""
-    return Account.SUSPENSE if _history_has_gaps(transactions, logs, aborts, load_tap, adjustments) else Account.LOSS
-
-
-def _history_has_gaps(
+def history_has_gaps(
     transactions: Sequence[Transaction],
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,

@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from itertools import islice
 from typing import Final
 
 from gateway.settlement.accounting import closing, results
@@ -69,22 +70,18 @@ class LedgerReports:
 
     def set_aside(self, limit: int) -> list[results.QuarantinedEntry]:
         """Return up to `limit` quarantined entries, sorted by log id and seq."""
-        entries: list[results.QuarantinedEntry] = []
-        for log in sorted(self._logs.by_id.values(), key=lambda log: log.log_id):
-            rows = self._rows.set_aside(log.number)
-            entries += [
-                results.QuarantinedEntry(log.log_id, log.certificate.name, row.seq, row.id, row.reason) for row in rows
-            ]
-            if len(entries) >= limit:
-                break
-        return entries[:limit]
+        entries = (
+            results.QuarantinedEntry(log_id, log.certificate.name, row.seq, row.id, row.reason)
+            for log_id, log in sorted(self._logs.by_id.items())
+            for row in self._rows.set_aside(log.number)
+        )
+        return list(islice(entries, limit))
 
     def conflicts(self, limit: int) -> list[results.PostedConflict]:
         """Return up to `limit` double spends, sorted by wristband and consumed record."""
-        logs = {log.number: log for log in self._logs.by_id.values()}
 
         def tap(tx: Transaction) -> results.ConflictTap:
-            log = logs[tx.log]
+            log = self._logs.by_number[tx.log]
             is_void = tx.operation == Operation.PAYOUT and read_tap(source, tx).is_top_up_void
             return results.ConflictTap(
                 log.log_id, log.certificate.name, tx.seq, tx.named_operation, tx.amount_minor, is_void
@@ -148,8 +145,7 @@ class LedgerReports:
                 trust.revocations.number(log.certificate.serial),
                 trust.log_trust(log.log_id).counted_to,
             )
-            for log in self._logs.by_id.values()
-            if log.certificate.serial in trust.revocations
+            for log in self._logs.revoked_logs()
         ]
         return sorted(revoked, key=lambda log: log.log_id)[:limit]
 
@@ -208,7 +204,7 @@ class LedgerReports:
 
     def author(self, log: int) -> DeviceCertificate:
         """Return the certificate of the device that writes the log with this number."""
-        return next(stored.certificate for stored in self._logs.by_id.values() if stored.number == log)
+        return self._logs.by_number[log].certificate
 
     def shifts(self, scope: Scope = WHOLE_EVENT) -> Iterator[RegisterShift]:
         """Yield the totals and postings of every register's shifts, by register name and then oldest first."""
@@ -233,11 +229,10 @@ class LedgerReports:
     def posted_by_device(self) -> dict[str, int]:
         """Return the stored sales and top-up postings by device and operation, for an audit."""
         totals: Counter[str] = Counter()
-        names = {log.number: log.certificate.name for log in self._logs.by_id.values()}
         for account in (Account.VENUE_SALES, Account.TOP_UP_CASH):
             operations = [operation for operation, contra in CONTRA_ACCOUNT.items() if contra is account]
             for log, operation, amount_minor in self._rows.posted(account, operations):
-                totals[f"{names[log]} {Operation(operation).name.lower()}"] += abs(amount_minor)
+                totals[f"{self.author(log).name} {Operation(operation).name.lower()}"] += abs(amount_minor)
         return dict(sorted(totals.items()))
 
     def cashier_names(self) -> dict[int, str]:

@@ -16,7 +16,7 @@ from gateway.settlement.accounting.rows import ForkedRow, HeadRow, LedgerDamaged
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import NO_PREV, Entry, Position, decode_entry
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
@@ -115,12 +115,12 @@ class LedgerLogs:
             if row.contested_from is not None:
                 self.trust.contest(row.log_id, row.contested_from)
             self.changes = max(self.changes, row.changed)
-        self._by_change = {log.number: log for log in sorted(self.by_id.values(), key=lambda log: log.changed)}
+        self.by_number = {log.number: log for log in sorted(self.by_id.values(), key=lambda log: log.changed)}
         """The logs by number, in the order of their latest changes."""
         for head in rows.held(HeadRow):
             position = Position(head.seq, head.id)
             branch = BranchHead(head.branch, position, head.sum_minor, head.verified_up_to)
-            self._by_change[head.log].heads.append(branch)
+            self.by_number[head.log].heads.append(branch)
         for (body,) in rows.held(RevocationRow):
             self.revoke(parse_revocation(body, root))
         for log, entry in self.manager_entries(MANAGER_KINDS):
@@ -145,15 +145,15 @@ class LedgerLogs:
         logs = [
             log for log in self.by_id.values() if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles
         ]
-        return self._entries(logs, kinds)
+        return self.entries_of(logs, kinds)
 
     def sighting_entries(self) -> Iterator[tuple[LedgerLog, Entry]]:
         """Yield the sightings that the event's current rules recognise."""
         control, rules = (log for log in self.by_id.values() if log.lane is Lane.CONTROL), self.rules_version()
         logs = (log for log in control if logs_sightings(log.certificate.roles, rules))
-        return self._entries([log for log in logs if not is_acknowledgement_log(log.genesis)], {Kind.SIGHTING})
+        return self.entries_of([log for log in logs if not is_acknowledgement_log(log.genesis)], {Kind.SIGHTING})
 
-    def _entries(self, logs: Collection[LedgerLog], kinds: Collection[int]) -> Iterator[tuple[LedgerLog, Entry]]:
+    def entries_of(self, logs: Collection[LedgerLog], kinds: Collection[int]) -> Iterator[tuple[LedgerLog, Entry]]:
         self._rows.prefetch_entries((log.number, 0, ENTRY_SEQ_MAX) for log in logs)
         for log in logs:
             for _, data in self._rows.entries(log.number):
@@ -215,12 +215,12 @@ class LedgerLogs:
     def mark_changed(self, log: LedgerLog) -> None:
         """Assign the next change number, so that gateways fetch the log's acknowledgements again."""
         self.changes = log.changed = self.changes + 1
-        self._by_change[log.number] = self._by_change.pop(log.number, log)
+        self.by_number[log.number] = self.by_number.pop(log.number, log)
         self._write(log)
 
     def changed_since(self, since: int) -> list[LedgerLog]:
         """Return the logs with a later change number, oldest change first, without visiting the others."""
-        return list(takewhile(lambda log: log.changed > since, reversed(self._by_change.values())))[::-1]
+        return list(takewhile(lambda log: log.changed > since, reversed(self.by_number.values())))[::-1]
 
     def distrust(self, log: LedgerLog, from_seq: int) -> bool:
         """Distrust a log from `from_seq` on. Return False if it already was untrusted there."""
@@ -282,6 +282,12 @@ class LedgerLogs:
         log = self.by_id[log_id] = LedgerLog(number, genesis, context)
         self.contexts[number] = context
         return log
+
+
+def concerns_sales(genesis: Genesis) -> bool:
+    """True for a register's money log, and for a manager's control log, which has the lists that sales refer to."""
+    lane, roles = genesis.lane, genesis.certificate.roles
+    return bool(roles & SELLING) if lane is Lane.MONEY else lane is Lane.CONTROL and Role.MANAGER in roles
 
 
 def _missing_entry_error(entry_id: bytes) -> LedgerDamaged:

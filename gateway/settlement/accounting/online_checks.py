@@ -25,10 +25,9 @@ from gateway.settlement.accounting.authorisation import (
 from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.results import DecidedChecks
 from gateway.settlement.accounting.rows import LedgerRows
-from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
-from mesh.limits import CHECKS_PER_DEVICE_MAX, CHECKS_PER_LOG_MAX, ENTRY_SEQ_MAX
+from mesh.limits import CHECKS_PER_DEVICE_MAX, CHECKS_PER_LOG_MAX
 from mesh.payments.entries.approval_release import APPROVAL_RELEASE
 from mesh.payments.entries.definition import InvalidEntry
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
@@ -94,12 +93,9 @@ class OnlineCheckTable:
             if log.lane is Lane.CONTROL
             and (log.context.author.key_id in devices or Role.MANAGER in log.certificate.roles)
         ]
-        self._rows.prefetch_entries((log.number, 0, ENTRY_SEQ_MAX) for log in logs)
-        for log in logs:
-            for entry in (decode_entry(data) for _, data in self._rows.entries(log.number)):
-                if entry.kind == Kind.APPROVAL_RELEASE:
-                    with suppress(InvalidEntry):
-                        yield APPROVAL_RELEASE.read_valid(entry.body, log.genesis, self._logs.root), log.number
+        for log, entry in self._logs.entries_of(logs, {Kind.APPROVAL_RELEASE}):
+            with suppress(InvalidEntry):
+                yield APPROVAL_RELEASE.read_valid(entry.body, log.genesis, self._logs.root), log.number
 
     def add_request(self, request: CheckRequest, log: int) -> bool:
         """Store a request. Return False if it exceeds its log's limit and must be quarantined."""

@@ -31,6 +31,10 @@ PAYOUT_RULES_VERSION: Final = 5
 ADJUSTMENT_RULES_VERSION: Final = 6
 """The oldest version that also posts adjustments. It carries no balance over to a replacement."""
 PROGRESS_INTERVAL_ENTRIES: Final = 50_000
+REBUILD_NEEDED: Final = (
+    "this ledger was written by an earlier version of tapmesh with different posting rules. No entries are lost: "
+    "start the settlement service once to rebuild it"
+)
 
 
 def current_rules_row(logs: LedgerLogs) -> RulesRow:

@@ -75,4 +75,4 @@ class LedgerWristbands:
         return ledger.is_tap_aborted(tap_id, self._logs.contexts, self._ingest.aborts)
 
     def log_id(self, txn: Transaction) -> bytes:
-        return next(log_id for log_id, log in self._logs.by_id.items() if log.number == txn.log)
+        return self._logs.by_number[txn.log].log_id

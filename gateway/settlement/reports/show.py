@@ -9,11 +9,11 @@ from typing import Final
 
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.overview import LedgerOverview
+from gateway.settlement.accounting.rebuild import REBUILD_NEEDED
 from gateway.settlement.accounting.results import LedgerTotals
 from gateway.settlement.accounting.takings import TakingsReport
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports import incidents
-from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from gateway.settlement.reports.drawer_report import drawer_lines
 from gateway.settlement.reports.report import LISTED_MAX, total_risk

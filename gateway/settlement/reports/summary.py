@@ -11,10 +11,10 @@ from typing import Any
 from gateway.settlement.accounting.holdings import LedgerHoldings
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.missing_taps import find_missing_taps
+from gateway.settlement.accounting.rebuild import REBUILD_NEEDED
 from gateway.settlement.accounting.results import MissingTaps
 from gateway.settlement.accounting.takings import TakingsReport
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from gateway.settlement.reports.advice import REBUILD_NEEDED
 from gateway.settlement.reports.report import total_risk
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
