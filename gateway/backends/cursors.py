@@ -96,9 +96,7 @@ class Outbox(ABC, Generic[ChangeT]):
     def count_queued(self, address: str) -> int:
         """Count the events after the backend's cursor."""
         query = f"SELECT count(*) FROM {self._table} WHERE change > ?"
-        ((count,),) = select(self._db, query, (self.cursor(address),))
-        assert isinstance(count, int)
-        return count
+        return int(select(self._db, query, (self.cursor(address),))[0][0])
 
     def cursor(self, address: str) -> int:
         """Return the change number up to which the backend has everything except its dead letters."""

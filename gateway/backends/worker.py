@@ -15,27 +15,10 @@ from typing import Final, Protocol, TypeVar
 
 import trio
 
-from gateway.backends.delivery import (
-    BackendResponse,
-    DeadLetterSchedule,
-    DeliveryPolicy,
-    DeliveryStatus,
-    DeliveryStep,
-)
+from gateway.backends import notices
+from gateway.backends.delivery import BackendResponse, DeadLetterSchedule, DeliveryPolicy, DeliveryStatus, DeliveryStep
 from gateway.backends.ledger_updater import LedgerUpdater
 from gateway.backends.local_ledger import OutboxPage
-from gateway.backends.notices import (
-    BackendBackfilling,
-    BackendNotice,
-    BackendRecovered,
-    BackendRolledBack,
-    BackendUnavailable,
-    BackendWarning,
-    SaleRefused,
-    SalesDelivered,
-    TapRefused,
-    TapsDelivered,
-)
 from gateway.backends.outbox import BackendOutbox
 from gateway.backends.sale_event import AnyEvent, SaleEvent
 from gateway.backends.sale_outbox import SaleOutbox
@@ -87,7 +70,7 @@ class DeliveryWorker:
         backend: Backend,
         updater: LedgerUpdater,
         policy: DeliveryPolicy,
-        notify: Callable[[BackendNotice], None],
+        notify: Callable[[notices.BackendNotice], None],
         endpoint: SharedEndpoint | None = None,
     ) -> None:
         self._key = key
@@ -193,7 +176,9 @@ class DeliveryWorker:
         elif step is DeliveryStep.DEAD_LETTER:
             await self._updater.use(lambda ledger: ledger.add_dead_letter(self._key, page, response.message))
             event, error = page.events[0], response.message
-            self._notify(SaleRefused(event, error) if isinstance(event, SaleEvent) else TapRefused(event, error))
+            self._notify(
+                notices.SaleRefused(event, error) if isinstance(event, SaleEvent) else notices.TapRefused(event, error)
+            )
         elif step is DeliveryStep.CONTROL:
             if response.kind is DeliveryStatus.TIMED_OUT:
                 self._report_error(response.message)  # Control requests may take as long again.
@@ -228,7 +213,7 @@ class DeliveryWorker:
         if response.may_be_bad_record and (delivered := await self._sample(0.0)).events:
             response = await self._send(delivered)  # Some receivers fail on an empty batch.
         if had_failed and self.reached:
-            self._notify(BackendRecovered())
+            self._notify(notices.BackendRecovered())
         self._report_error(response.message)
         self._probe_due = trio.current_time() + max(self._backend.probe_s, response.pause_s)
 
@@ -260,13 +245,13 @@ class DeliveryWorker:
         if response.kind is DeliveryStatus.ROLLED_BACK:
             self._unacknowledged = self._control = None
             await self._use_outbox(lambda outbox: outbox.roll_back(self._key, response.checkpoint))
-            notice = BackendBackfilling if response.is_backfill else BackendRolledBack
+            notice = notices.BackendBackfilling if response.is_backfill else notices.BackendRolledBack
             self._notify(notice(await self.undelivered()))
         elif response.kind is DeliveryStatus.ACCEPTED:
             if response.is_html:
                 self._warn_of_html()
             if response.warning not in {"", self._backend_warning}:
-                self._notify(BackendWarning(response.warning))
+                self._notify(notices.BackendWarning(response.warning))
             self._backend_warning = response.warning
             if page.events:
                 await self._updater.use(lambda ledger: ledger.mark_delivered(self._key, page, response.checkpoint))
@@ -288,7 +273,7 @@ class DeliveryWorker:
     async def _report_delivered(self, page: OutboxPage) -> None:
         self.delivered_count += len(page.events)
         self._control = None
-        notice = SalesDelivered if isinstance(page.events[0], SaleEvent) else TapsDelivered
+        notice = notices.SalesDelivered if isinstance(page.events[0], SaleEvent) else notices.TapsDelivered
         self._notify(notice(len(page.events), await self.undelivered()))
 
     def _warn_of_html(self) -> None:
@@ -298,10 +283,10 @@ class DeliveryWorker:
                 "If that was a maintenance or login page, events are missing there: fix it, then run "
                 f"tapmesh gateway resend --dir DIR --since '{datetime.now().astimezone():%Y-%m-%d %H:%M%z}'"
             )
-            self._notify(BackendWarning(self._html_warning))
+            self._notify(notices.BackendWarning(self._html_warning))
 
     def _report_error(self, error: str) -> None:
         """Report a failure once, not at every attempt."""
         if error and error != self.last_error:
             self.last_error = error
-            self._notify(BackendUnavailable(error))
+            self._notify(notices.BackendUnavailable(error))

@@ -15,7 +15,6 @@ from gateway.upstreams.addresses import (
     BACKEND_ONLY_REMEDY,
     AnyAddress,
     WebAddress,
-    is_backend_only,
     parse_upstreams,
 )
 from gateway.upstreams.postgres import PostgresAddress
@@ -48,15 +47,10 @@ def upstreams(device: ExaminedDevice) -> list[Diagnosis]:
     if not addresses:
         return ledger
     if any(isinstance(address, PostgresAddress) for address in addresses) and find_spec("psycopg") is None:
-        return [
-            Diagnosis(
-                _NAME,
-                Severity.BAD,
-                f"{names}: the PostgreSQL driver is not installed",
-                "pip install 'tapmesh[postgres]'",
-            )
-        ]
-    if is_backend_only(addresses) and not any(one.severity is Severity.GOOD for one in source):
+        text = f"{names}: the PostgreSQL driver is not installed"
+        return [Diagnosis(_NAME, Severity.BAD, text, "pip install 'tapmesh[postgres]'")]
+    has_service = any(isinstance(address, SettlementAddress) for address in addresses)
+    if not has_service and not any(one.severity is Severity.GOOD for one in source):
         return [Diagnosis(_NAME, Severity.REMARK, f"forwards to {names}; {BACKEND_ONLY_PROBLEM}", BACKEND_ONLY_REMEDY)]
     if _is_http_proxy_ignored(addresses):
         text = f"forwards to {names}, without a proxy: HTTP_PROXY does not apply to https"

@@ -7,8 +7,8 @@ Each upstream has its own task, so an outage of one does not delay the others. A
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -43,7 +43,7 @@ _OPENING: Final = "the local ledger for backends is being opened"
 
 
 class UpstreamManager:
-    """The running upstreams of a device, created by :func:`open_upstreams`."""
+    """The running upstreams of a device. `notify` receives every notice of the backends."""
 
     def __init__(self, device: Device, uplink: Uplink, backends: Sequence[BackendAddress], notify: Notify) -> None:
         self._device, self.uplink = device, uplink
@@ -174,20 +174,3 @@ class UpstreamManager:
         return BackendEndpoint(
             address, self._device.identity.directory, updater, policy, partial(self._notify, address)
         )
-
-
-@asynccontextmanager
-async def open_upstreams(
-    device: Device, uplink: Uplink, backends: Sequence[BackendAddress], notify: Notify
-) -> AsyncIterator[UpstreamManager]:
-    """Forward for the duration of the block, passing every notice of the backends to `notify`."""
-    async with trio.open_nursery() as nursery:
-        upstreams = UpstreamManager(device, uplink, backends, notify)
-        await nursery.start(uplink.run)
-        if backends:
-            nursery.start_soon(upstreams.run_backends)
-            device.alerts.add_source(upstreams.alerts)
-            device.faults.add_source(upstreams.faults)
-        device.upstreams = upstreams.statuses
-        yield upstreams
-        nursery.cancel_scope.cancel()

@@ -76,11 +76,8 @@ class UpstreamMetrics:
                 kind, backlog, rejected = "settlement", status.remaining, {REFUSED_LOGS: len(status.refused)}
             else:
                 dead_letters = self._upstreams.count_dead_letters(address)
-                kind, backlog, rejected = (
-                    "backend",
-                    max(0, status.remaining - dead_letters),
-                    {DEAD_LETTERS: dead_letters},
-                )
+                kind, rejected = "backend", {DEAD_LETTERS: dead_letters}
+                backlog = max(0, status.remaining - dead_letters)
             age = self._ages[label]
             age.observe(backlog, sent, now_s)
             values = {UP: status.reached, BACKLOG: backlog, BACKLOG_AGE: age.age_s(now_s), FORWARDED: sent, **rejected}

@@ -11,7 +11,7 @@ import trio
 
 from gateway.backends import notices
 from gateway.forwarding import sender
-from gateway.forwarding.manager import UpstreamManager, UpstreamNotice, open_upstreams
+from gateway.forwarding.manager import UpstreamManager, UpstreamNotice
 from gateway.forwarding.metrics import UpstreamMetrics
 from gateway.forwarding.plan import plan_upstreams
 from gateway.forwarding.uplink import Uplink, UplinkSettings
@@ -156,7 +156,14 @@ async def forward(
         metered=options.metered,
     )
     uplink = Uplink(device, settings, reporter.report, program.network.addresses_of)
-    async with open_upstreams(device, uplink, backends, reporter.report) as upstreams, trio.open_nursery() as nursery:
+    upstreams = UpstreamManager(device, uplink, backends, reporter.report)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(uplink.run)
+        if backends:
+            nursery.start_soon(upstreams.run_backends)
+            device.alerts.add_source(upstreams.alerts)
+            device.faults.add_source(upstreams.faults)
+        device.upstreams = upstreams.statuses
         if options.uplink and settings.is_designated:
             nursery.start_soon(_report_missing_ledger, program, uplink, backends)
         if program.monitor.is_enabled:

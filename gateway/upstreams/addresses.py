@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import ssl
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 from urllib.parse import SplitResult, urlsplit
@@ -87,11 +87,6 @@ BACKEND_ONLY_REMEDY: Final = (
     "before opening, enrol a device with the roles gateway and settlement, which runs the ledger itself, or start "
     "'tapmesh settlement run' and add its address as an upstream (docs/BACKENDS.md)"
 )
-
-
-def is_backend_only(addresses: Sequence[AnyAddress]) -> bool:
-    """Return whether there are upstreams, but none that signs acknowledgements or online authorisations."""
-    return bool(addresses) and not any(isinstance(address, SettlementAddress) for address in addresses)
 
 
 def display_name(key: str) -> str:

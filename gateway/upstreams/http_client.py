@@ -19,13 +19,7 @@ import httpcore2
 import httpx2
 import trio
 
-from gateway.upstreams.http_errors import (
-    CONNECTION_LOST,
-    TIMED_OUT,
-    RequestFailed,
-    as_tls_error,
-    describe_cause,
-)
+from gateway.upstreams.http_errors import CONNECTION_LOST, TIMED_OUT, RequestFailed, as_tls_error, describe_cause
 from gateway.upstreams.proxy import BadProxy, Proxy, is_local, select_proxy
 from gateway.upstreams.watchdog import POLL_S, Watchdog, measure_progress, tcp_keepalive_options
 from mesh.limits import HANDSHAKE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
@@ -169,18 +163,15 @@ class HttpClient:
         reason = exchange.problem or (TIMED_OUT if timed_out else describe_cause(cause))
         tls_error = as_tls_error(cause)
         if isinstance(error, httpx2.ProxyError):
-            is_unauthorised = str(error).startswith(("401", "407"))
-            remedy = "check its user name and password" if is_unauthorised else _proxy_remedy(self._server)
+            remedy = f"it must allow and reach {self._server}, or else list the host in NO_PROXY"
+            if str(error).startswith(("401", "407")):
+                remedy = "check its user name and password"
             reason = f"{self._proxy} returned {str(error).strip()[:80]!r}; {remedy}"
         elif self._proxy is not None and not (exchange.has_tunnel or exchange.is_sent):
             reason, tls_error = f"{self._proxy} is unavailable: {reason}", None
         elif self._proxy is not None:
             reason = f"through {self._proxy}, {reason}"
         return RequestFailed(reason, exchange.is_sent, timed_out, exchange.is_sent and exchange.is_reused, tls_error)
-
-
-def _proxy_remedy(server: Endpoint) -> str:
-    return f"it must allow and reach {server}, or else list the host in NO_PROXY"
 
 
 class _Exchange(httpx2.AsyncByteStream):

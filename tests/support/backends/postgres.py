@@ -28,7 +28,7 @@ def tap(name: str, amount: int, revision: int = 1) -> BackendEvent:
     """Return a minimal sale event."""
     now = datetime(2031, 7, 3, tzinfo=UTC)
     return BackendEvent(
-        name, revision, "sale", "sales", "card", amount, BAR, now, "c0", "10", 1, None, None, b"entry", "ab"
+        name, revision, "ab", "sale", "sales", "card", amount, BAR, now, "c0", "10", 1, None, None, b"entry"
     )
 
 
