@@ -174,29 +174,25 @@ class HttpClient:
         return RequestFailed(reason, exchange.is_sent, timed_out, exchange.is_sent and exchange.is_reused, tls_error)
 
 
+@dataclass(eq=False, repr=False)
 class _Exchange(httpx2.AsyncByteStream):
     """One request in progress: its body, its inactivity deadline, and how far it got."""
 
-    def __init__(
-        self,
-        body: bytes,
-        stream: httpcore2.AsyncNetworkStream | None,
-        server: Endpoint,
-        check_server: Callable[[bytes], None] | None,
-        reconnects: bool,
-    ) -> None:
-        self._body = body
-        self._server = server
-        self._check_server = check_server
-        self.stream = stream
-        self._may_connect = reconnects or stream is None or self._socket.fileno() < 0
+    _body: bytes
+    stream: httpcore2.AsyncNetworkStream | None
+    _server: Endpoint
+    _check_server: Callable[[bytes], None] | None
+    _reconnects: bool
+    is_reused: bool = True
+    has_tunnel: bool = False
+    is_sent: bool = False
+    problem: str = ""
+    """The reason why this side aborted the exchange."""
+
+    def __post_init__(self) -> None:
+        self._may_connect = self._reconnects or self.stream is None or self._socket.fileno() < 0
         self.scope = trio.move_on_after(HANDSHAKE_S_MAX)
         self._started_at = trio.current_time()
-        self.is_reused = True
-        self.has_tunnel = False
-        self.is_sent = False
-        self.problem = ""
-        """The reason why this side aborted the exchange."""
 
     @property
     def _socket(self) -> trio.socket.SocketType:

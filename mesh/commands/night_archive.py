@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 
 import click
@@ -61,16 +61,16 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
     with open_holdings(path) as holdings:
         freeze_loaded_objects()
         number = number or _choose_night(holdings, find_nights(holdings.views))
-        with _listing_what_is_missing(path), progress_bar("archiving") as on_progress:
-            archived = archive_night(
-                path,
-                holdings,
-                number,
-                lambda name: out or Path(name),
-                night_lines,
-                allow_incomplete=incomplete,
-                on_progress=on_progress,
-            )
+        archive = partial(archive_night, path, holdings, number, lambda name: out or Path(name), night_lines)
+        try:
+            with progress_bar("archiving") as on_progress:
+                archived = archive(allow_incomplete=incomplete, on_progress=on_progress)
+        except NightIncomplete as refusal:
+            report = refusal.report
+            show = Remedies((), (), report.observer.name, str(path.absolute())).show(report.night)
+            for line in (*_missing_section(report), f"For next steps, {show}"):
+                click.echo(line, err=True)
+            raise
     night = archived.night
     echo_lines(_written_lines(archived.path, archived.checked, night))
     if not archived.is_published:
@@ -80,18 +80,6 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
         echo("The next night begins when staff type 'open' or 'float' at a bar.")
         if not archived.is_running:
             echo("This device must sync first: start it, or at the office run 'tapmesh venue publish'.")
-
-
-@contextmanager
-def _listing_what_is_missing(directory: Path) -> Iterator[None]:
-    try:
-        yield
-    except NightIncomplete as refusal:
-        report = refusal.report
-        show = Remedies((), (), report.observer.name, str(directory.absolute())).show(report.night)
-        for line in (*_missing_section(report), f"For next steps, {show}"):
-            click.echo(line, err=True)
-        raise
 
 
 def _choose_night(holdings: Holdings, nights: Sequence[Night]) -> int:

@@ -218,8 +218,7 @@ def rotate_command(venue: Path) -> None:
     Every active device except couriers receives the new key, and older data stays readable. Revoking a device replaces
     the key automatically.
     """
-    rotated = trio.run(rotate_bundle_key, venue)
-    _print_rotation(rotated)
+    _print_rotation(trio.run(rotate_bundle_key, venue))
 
 
 def _combine_cutoffs(cutoffs: Sequence[CutoffPreset | CutoffPosition]) -> CutoffRequest:

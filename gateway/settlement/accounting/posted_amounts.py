@@ -203,10 +203,8 @@ def _adjustment_reason(history: WristbandHistory, tx: Transaction, holder: ledge
 def _reimbursement_amount(history: WristbandHistory, claim: ReimbursementClaim, revision: int) -> PostedAmount:
     amount_id = sha256(b"borne" + history.card + claim.entry_id).digest()[:POSTING_ID_BYTES]
     debit_minor = history.books.lines.get((claim.entry_id, ledger.Account.BORNE_BY_VENUE), 0)
-    reason, position = (
-        AdjustmentReason.NONE if debit_minor else AdjustmentReason.UNFOUNDED,
-        (claim.log, claim.seq, claim.entry_id),
-    )
+    reason = AdjustmentReason.NONE if debit_minor else AdjustmentReason.UNFOUNDED
+    position = (claim.log, claim.seq, claim.entry_id)
     account, holder = ledger.Account.BORNE_BY_VENUE, ledger.Account.CARD_LIABILITY
     return PostedAmount(
         amount_id, revision, history.card, REIMBURSEMENT, account, holder, debit_minor, reason, *position
@@ -219,18 +217,9 @@ def _loss_amount(history: WristbandHistory, revision: int) -> PostedAmount:
     debit_minor = 0 if history.books.has_holes else max(0, -history.books.account.balance_minor)
     entries: Sequence[_Evidence] = history.facts or history.managed_entries
     anchor = max(entries, key=lambda entry: entry.entry_id)
-    position = (anchor.log, anchor.seq, anchor.entry_id)
-    return PostedAmount(
-        amount_id,
-        revision,
-        history.card,
-        LOSS,
-        ledger.Account.LOSS,
-        ledger.Account.CARD_LIABILITY,
-        debit_minor,
-        AdjustmentReason.NONE,
-        *position,
-    )
+    reason, position = AdjustmentReason.NONE, (anchor.log, anchor.seq, anchor.entry_id)
+    account, holder = ledger.Account.LOSS, ledger.Account.CARD_LIABILITY
+    return PostedAmount(amount_id, revision, history.card, LOSS, account, holder, debit_minor, reason, *position)
 
 
 # -- Revisions -----------------------------------------------------------------------------------------------------

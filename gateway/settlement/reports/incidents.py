@@ -72,16 +72,13 @@ def loss_lines(losses: Sequence[PostedLoss], money: MoneyFormat) -> Iterator[str
         yield f"Smaller items not shown: {len(rest):,}, totalling {money(sum(loss.amount_minor for loss in rest))}."
 
 
-def reimbursement_lines(reimbursements: Sequence[PostedReimbursement], money: MoneyFormat) -> list[str]:
+def reimbursement_lines(reimbursements: Sequence[PostedReimbursement], money: MoneyFormat) -> Iterator[str]:
     rows = [
         (wristband_number(one.card), one.till, money(one.amount_minor), f"{money(one.bought_minor)} at {one.bar}")
         for one in reimbursements
     ]
-    return (
-        format_table([("Wristband", "Issued by", "Amount", "First purchase by the clone"), *rows], "<<><")
-        if rows
-        else []
-    )
+    if rows:
+        yield from format_table([("Wristband", "Issued by", "Amount", "First purchase by the clone"), *rows], "<<><")
 
 
 def missing_tap_lines(missing: Sequence[MissingTaps], money: MoneyFormat) -> Iterator[str]:
