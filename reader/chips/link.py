@@ -8,7 +8,7 @@ from typing import Final, Protocol
 
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.ntag424 import Ntag424Chip
-from reader.chips.profile import Antenna, ChipProfile, DetectedChip, NoReaderDevice
+from reader.chips.profile import Antenna, DetectedChip, NoReaderDevice
 
 RANDOM_UID: Final = 0x08
 """First byte of a randomised 4-byte uid (ISO/IEC 14443-3, 6.5.4)."""
@@ -48,7 +48,7 @@ class HardwareAntenna(Antenna, Protocol):
         """Activate the chip found by the last poll. Raises `ChipLost`, or `ChipRefused` for an unsupported type."""
 
 
-def open_driver(link: ChipLink) -> ChipProfile:
+def open_driver(link: ChipLink) -> Ntag21xChip | Ntag424Chip:
     if link.is_type_2:
         return Ntag21xChip(link.uid, link.transceive, link.is_present)
     return Ntag424Chip(link.uid, link.transceive, is_emulated=link.is_emulated)

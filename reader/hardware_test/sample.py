@@ -89,7 +89,7 @@ def wait_for(poll: Callable[[], DetectedChip | None], wait_s: float = WAIT_S) ->
 
 def identify(link: ChipLink) -> tuple[str, bool]:
     """Return the chip's model, and whether it supports keys."""
-    chip = _driver(link)
+    chip = open_driver(link)
     chip.select()
     if isinstance(chip, Ntag21xChip):
         size = link.transceive(bytes([GET_VERSION]))[_STORAGE_SIZE]
@@ -101,7 +101,7 @@ def identify(link: ChipLink) -> tuple[str, bool]:
 
 
 def is_fresh(link: ChipLink) -> bool:
-    chip = _driver(link)
+    chip = open_driver(link)
     chip.select()
     if isinstance(chip, Ntag424Chip) and not chip.supports_keys:
         return chip.read_slots() == (BLANK_SLOT, BLANK_SLOT)
@@ -110,7 +110,7 @@ def is_fresh(link: ChipLink) -> bool:
 
 def is_from_test(link: ChipLink) -> bool:
     """Return True if a used wristband proves that it was last written by a hardware test. Writes nothing."""
-    chip = _driver(link)
+    chip = open_driver(link)
     identity = chip.select()
     if isinstance(chip, Ntag21xChip):
         password, acknowledge = derive_chip_password(MAC_KEY, wristband_context(TERMS, identity).card)
@@ -138,7 +138,7 @@ def _is_test_record(slot: bytes) -> bool:
 
 def reset(link: ChipLink) -> None:
     """Erase the records and remove the keys or password, whatever an earlier attempt has left."""
-    chip = _driver(link)
+    chip = open_driver(link)
     read_wristband(chip, TERMS)
     if isinstance(chip, Ntag21xChip):
         chip.reset()
@@ -150,12 +150,6 @@ def reset(link: ChipLink) -> None:
 
 
 def key_generation(link: ChipLink) -> int | None:
-    chip = _driver(link)
+    chip = open_driver(link)
     chip.select()
     return chip.generation if isinstance(chip, Ntag424Chip) else None
-
-
-def _driver(link: ChipLink) -> Ntag21xChip | Ntag424Chip:
-    chip = open_driver(link)
-    assert isinstance(chip, Ntag21xChip | Ntag424Chip)
-    return chip

@@ -16,10 +16,10 @@ from reader.chips.link import open_driver
 from reader.chips.profile import ChipProfile, DetectedChip, NoReaderDevice
 from reader.hardware_test.event import NAME, ThrowawayJournal, ThrowawayVenue, open_throwaway_till
 from reader.hardware_test.sample import ATTEMPTS_MAX, POLL_S, WAIT_S, Sample, StepFailed
-from reader.program.tap_loop import MISSES_TO_BE_GONE, TapLoop, no_card_terminal
+from reader.program.app import identity_of
+from reader.program.tap_loop import MISSES_TO_BE_GONE, TapLoop
 from reader.tap.commands import Barrier, Command, NewOrder
 from reader.tap.events import Amber, Balance, Green, Red, Screen, TapNotice
-from reader.tap.ports import ReaderIdentity
 
 _IDLE_S: Final = 0.002
 
@@ -118,19 +118,8 @@ async def open_till(sample: Sample) -> AsyncIterator[Till]:
     async with open_throwaway_till() as device, trio.open_nursery() as nursery:
         venue = ThrowawayVenue(device.views, lambda log_id: NAME)
         send, receive = trio.open_memory_channel[Command](1)
-        till, identity = (
-            Till(sample, venue, send),
-            ReaderIdentity(device.certificate, device.identity.signer, device.trust),
-        )
-        loop = TapLoop(
-            till,
-            ThrowawayJournal(device),
-            venue,
-            identity,
-            till,
-            device.surroundings,
-            ask_card_terminal=no_card_terminal,
-        )
+        till = Till(sample, venue, send)
+        loop = TapLoop(till, ThrowawayJournal(device), venue, identity_of(device), till, device.surroundings)
         loop.always_reads_back = True
         nursery.start_soon(loop.run, receive)
         nursery.start_soon(loop.antenna_monitor.run, till.on_antenna_changed)

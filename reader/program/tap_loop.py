@@ -86,7 +86,7 @@ class TapLoop:
         display: Display,
         runtime: Runtime = SYSTEM_RUNTIME,
         *,
-        ask_card_terminal: Callable[[events.RequestCardPayment], None],
+        ask_card_terminal: Callable[[events.RequestCardPayment], None] = no_card_terminal,
         recorder: LatencyRecorder | None = None,
         precedence: TapPriority | None = None,
     ) -> None:

@@ -6,7 +6,7 @@ because each intent is inserted and deleted in one transaction and no TAP entry 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -21,7 +21,7 @@ from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from reader.card import BLANK_SLOT, FIRST_SEQ, seal
 from reader.chips.profile import Antenna, ChipIdentity, ChipProfile, DetectedChip, SealKind, WristbandContext
 from reader.orders.intent import NO_SALES, OpenIntent
-from reader.program.tap_loop import TapLoop, no_card_terminal
+from reader.program.tap_loop import TapLoop
 from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Green, Red, Screen
 from reader.tap.ports import JournalTransaction, ReaderIdentity, TapVenue
@@ -58,39 +58,25 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
     """Run and time all warm-up steps. The NFC poll is skipped if `antenna` is None."""
     now_us = device.surroundings.monotonic_us
     steps: list[WarmUpStep] = []
+    began_us = now_us()
 
-    async def step(name: str, work: Callable[[], Awaitable[str]]) -> None:
-        began_us = now_us()
-        found = await work()
+    def end_step(name: str, found: str) -> None:
+        nonlocal began_us
         steps.append(WarmUpStep(name, found, (now_us() - began_us) / 1000))
+        began_us = now_us()
 
-    async def views() -> str:
-        terms = venue.terms()
-        config = "no venue configuration yet" if terms is None else f"venue configuration {terms.document.hex()[:8]}"
-        return f"{config}, {len(device.devices.all())} devices' keys, {len(device.cards.cards())} wristbands"
-
-    async def store() -> str:
-        await device.with_pen(lambda writer: writer.prepare(Lane.MONEY))
-        return "this run's log is signed, and will be stored with the first sale"
-
-    async def poll() -> str:
-        assert antenna is not None
-        found = await device.surroundings.in_thread(antenna.poll)
-        return "no wristband present" if found is None else "a wristband is present"
-
-    await step("views", views)
-    await step("store", store)
-    if antenna is not None:
-        await step("antenna", poll)
     terms = venue.terms()
+    config = "no venue configuration yet" if terms is None else f"venue configuration {terms.document.hex()[:8]}"
+    end_step("views", f"{config}, {len(device.devices.all())} devices' keys, {len(device.cards.cards())} wristbands")
+    await device.with_pen(lambda writer: writer.prepare(Lane.MONEY))
+    end_step("store", "this run's log is signed, and will be stored with the first sale")
+    if antenna is not None:
+        found = await device.surroundings.in_thread(antenna.poll)
+        end_step("antenna", "no wristband present" if found is None else "a wristband is present")
     obstacle: str | None = "there is no venue configuration yet: connect this device to another one first"
-    if terms is not None:
+    if (terms := venue.terms()) is not None:
         rig = _DryRunRig()
-
-        async def dry_taps() -> str:
-            return await _dry_taps(rig, device, venue, identity, terms)
-
-        await step("dry taps", dry_taps)
+        end_step("dry taps", await _dry_taps(rig, device, venue, identity, terms))
         obstacle = rig.decline_reason
     freeze_loaded_objects()
     return WarmUpResult(steps, obstacle)
@@ -99,9 +85,7 @@ async def warm(device: Device, venue: TapVenue, identity: ReaderIdentity, antenn
 async def _dry_taps(
     rig: _DryRunRig, device: Device, venue: TapVenue, identity: ReaderIdentity, terms: VenueTerms
 ) -> str:
-    terminal = TapLoop(
-        rig, _DryJournal(device), venue, identity, rig, device.surroundings, ask_card_terminal=no_card_terminal
-    )
+    terminal = TapLoop(rig, _DryJournal(device), venue, identity, rig, device.surroundings)
     operation = Operation.SALE if Role.READER in identity.roles else Operation.TOP_UP
     random_bytes = device.surroundings.random_bytes
     orders, receive = trio.open_memory_channel[Command](1)
