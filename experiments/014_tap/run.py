@@ -12,7 +12,8 @@ HERE: Final = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parents[1]))
 
 from mesh.bench.disk import BenchDisk  # noqa: E402 - needs the path set above
-from mesh.bench.tap import TapWorkload, measure_tap  # noqa: E402
+from mesh.bench.tap import measure_tap  # noqa: E402
+from mesh.bench.tap_process import TapWorkload  # noqa: E402
 from reader.chips.timing import Chip  # noqa: E402
 from tools.results import write_result  # noqa: E402
 

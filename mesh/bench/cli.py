@@ -129,7 +129,8 @@ def tap(  # noqa: PLR0913 - one parameter per option
     result. nfcpy's driver talks to an emulated PN532 over a paced serial line. 1000 taps take about eight minutes.
     """
     # Imported lazily: only this command needs the reader package and nfcpy.
-    from mesh.bench.tap import TapWorkload, measure_tap  # noqa: PLC0415
+    from mesh.bench.tap import measure_tap  # noqa: PLC0415
+    from mesh.bench.tap_process import TapWorkload  # noqa: PLC0415
     from mesh.bench.whole_tap import WholeTapWorkload, measure_whole_tap  # noqa: PLC0415
 
     if keyed and chip and Chip(chip) in LAYOUTS:

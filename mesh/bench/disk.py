@@ -56,8 +56,10 @@ class _FlashFile(apsw.VFSFile):
         time.sleep(sample_sync_s(self._rng))
 
 
-class _FlashVfs(apsw.VFS):
-    def __init__(self, seed: int, *, is_default: bool) -> None:
+class FlashVfs(apsw.VFS):
+    """Registers itself as `FLASH_VFS`, and stays registered while it is alive."""
+
+    def __init__(self, seed: int, *, is_default: bool = False) -> None:
         super().__init__(FLASH_VFS, _SYSTEM_VFS, makedefault=is_default)
         self._rng = random.Random(seed)
 
@@ -68,8 +70,3 @@ class _FlashVfs(apsw.VFS):
 def sample_sync_s(rng: random.Random) -> float:
     """Draw a sync duration from the log-normal distribution fitted to `SYNC_MS_P50` and `SYNC_MS_P99_9`."""
     return rng.lognormvariate(math.log(SYNC_MS_P50), math.log(SYNC_MS_P99_9 / SYNC_MS_P50) / _DEVIATIONS) / 1000
-
-
-def flash_vfs(seed: int, *, is_default: bool = False) -> apsw.VFS:
-    """Register the VFS as `FLASH_VFS`. It stays registered while the returned object is alive."""
-    return _FlashVfs(seed, is_default=is_default)

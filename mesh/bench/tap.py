@@ -7,56 +7,35 @@ fresh reader replaces it, so nearly every tap competes with replication. :mod:`m
 from __future__ import annotations
 
 import json
+import pickle
 import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from mesh.bench.disk import BenchDisk, scratch_directory
+from mesh.bench.disk import scratch_directory
 from mesh.bench.machine import describe_machine
 from mesh.bench.sync import serve_logs
-from mesh.bench.tap_process import ReaderJob
-from mesh.bench.workload import EVENT, BenchVenue, BenchWristband, WorkloadSize
+from mesh.bench.tap_process import TapWorkload
+from mesh.bench.workload import EVENT, BenchVenue, WorkloadSize
 from mesh.bench.wristband import CARD_MAC_KEY
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.payments.formats.wristband_id import KEYED_SERIAL, card_id
 from mesh.payments.views.config.automerge_document import CARD_ID_KEY_BYTES, ConfigFields
-from mesh.shell.devices.checkpoints import BULK_FACTOR
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
-from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.chips.image import blank_image
-from reader.chips.timing import LAYOUTS, Chip
+from reader.chips.timing import LAYOUTS
 
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}
 CARD_ID_KEY: Final = bytes(CARD_ID_KEY_BYTES)
 DOCUMENT: Final = ConfigFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CARD_ID_KEY, card_mac_key=CARD_MAC_KEY)
 LOGS: Final = 100
 """Number of reader logs. Half are stored beforehand and half are replicated."""
-_FREQUENT_CHECKPOINT_ENTRIES: Final = SYSTEM_RUNTIME.checkpoint_entries // BULK_FACTOR
-"""Few enough that the next checkpoint is due as soon as one is written."""
-
-
-@dataclass(frozen=True, slots=True)
-class TapWorkload:
-    """Benchmark parameters. Each reader starts with `stored` entries and replicates `arriving` more."""
-
-    taps: int
-    stored: int
-    arriving: int
-    disk: BenchDisk = BenchDisk.HERE
-    gives_way: bool = True
-    """True to pause replication during taps, as in production."""
-    seed: int = 1
-    chip: Chip = Chip.ISO_DEP
-    frequent_checkpoints: bool = False
-    """True to write checkpoints back to back. Normally they are rare during replication."""
-    is_keyed: bool = False
-    """True for keyed wristbands, whose chip must be NTAG 424 DNA."""
 
 
 def measure_tap(workload: TapWorkload, report: Callable[[str], None]) -> dict[str, Any]:
@@ -86,7 +65,7 @@ def _card_id(workload: TapWorkload, serial: bytes) -> bytes:
 def _run_readers(
     venue: BenchVenue,
     port: int,
-    wristbands: Sequence[BenchWristband],
+    wristbands: Sequence[tuple[bytes, bytes]],
     workload: TapWorkload,
     report: Callable[[str], None],
 ) -> Iterator[dict[str, Any]]:
@@ -96,32 +75,17 @@ def _run_readers(
         bar = venue.device(f"bar {readers}", Role.READER)
         for name in (REPLICA_FILE, OWN_FILE):
             shutil.copy(venue.directory / "before" / name, bar / name)
-        unused = [[wristband.serial.hex(), wristband.sealed.hex()] for wristband in wristbands[done : workload.taps]]
-        flash, seed = workload.disk is BenchDisk.FLASH, workload.seed + readers
-        interval = _FREQUENT_CHECKPOINT_ENTRIES if workload.frequent_checkpoints else SYSTEM_RUNTIME.checkpoint_entries
-        job = ReaderJob(
-            str(bar),
-            port,
-            workload.arriving,
-            unused,
-            seed,
-            flash,
-            workload.gives_way,
-            workload.chip.value,
-            interval,
-            workload.is_keyed,
-        )
-        measurement = _run_reader(job, bar / "job.json")
+        unused = wristbands[done : workload.taps]
+        measurement = _run_reader(replace(workload, seed=workload.seed + readers), bar, port, unused)
         shutil.rmtree(bar)
         done, readers = done + len(measurement["taps"]), readers + 1
         report(f"{done} of {workload.taps} taps, while {measurement['taken_in']} entries were replicated")
         yield measurement
 
 
-def _run_reader(job: ReaderJob, file: Path) -> dict[str, Any]:
-    file.write_text(json.dumps(asdict(job)), encoding="ascii")
-    command = [sys.executable, "-m", "mesh.bench.tap_process", str(file)]
-    process = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+def _run_reader(*arguments: object) -> dict[str, Any]:
+    command = [sys.executable, "-m", "mesh.bench.tap_process"]
+    process = subprocess.run(command, input=pickle.dumps(arguments), stdout=subprocess.PIPE, check=False)
     if process.returncode != 0:
         raise LocalError("the benchmark was aborted: the reader process failed with the error above")
     result: dict[str, Any] = json.loads(process.stdout)

@@ -1,9 +1,7 @@
 """The reader process of `tapmesh bench tap`: joins the mesh and sells while catching up.
 
-    tap_process JOB
-
-JOB is a JSON file with the fields of :class:`ReaderJob`. The process prints one JSON object when replication completes
-or every wristband has been tapped once.
+The benchmark passes it the pickled arguments of :func:`sell` on standard input. It prints one JSON object when
+replication completes or every wristband has been tapped once.
 
 Only the radio, the chip and the customer are emulated. Modelled NFC air time is added to the measurement instead of
 being slept. Background work may finish during that time, as it would with a real chip, and counts as software time only
@@ -13,12 +11,13 @@ if it outlasts the air time.
 from __future__ import annotations
 
 import json
+import pickle
 import random
 import sys
 import threading
 import time
 from collections import Counter as Sums
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -28,7 +27,7 @@ from typing import Final, TypeVar
 import click
 import trio
 
-from mesh.bench.disk import FLASH_VFS, flash_vfs
+from mesh.bench.disk import FLASH_VFS, BenchDisk, FlashVfs
 from mesh.bench.wristband import bench_chip_keys, driver_for, issued_image
 from mesh.core.kinds import Operation
 from mesh.errors import LocalError
@@ -36,6 +35,7 @@ from mesh.payments.entries.catalogue import Product
 from mesh.payments.entries.latency_body import STAGES, Measure, TapTimes
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.service.notice_text import author_name
+from mesh.shell.devices.checkpoints import BULK_FACTOR
 from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.system.garbage_collector import GcPauseTimer
@@ -48,7 +48,7 @@ from reader.chips.timing import command as cost_of
 from reader.orders.pricing import PricedOrder
 from reader.program.app import identity_of
 from reader.program.journal import open_journal
-from reader.program.tap_loop import TapLoop, no_card_terminal
+from reader.program.tap_loop import TapLoop
 from reader.program.warm_up import warm
 from reader.tap.commands import Command, NewOrder
 from reader.tap.events import Amber, Green, Red, Screen
@@ -67,27 +67,26 @@ BETWEEN_TAPS_S: Final = 0.004
 """Maximum random delay before a tap, so that taps interrupt background work at arbitrary points."""
 POLL_S: Final = 0.005
 """Duration of a poll that finds no wristband."""
+_FREQUENT_CHECKPOINT_ENTRIES: Final = SYSTEM_RUNTIME.checkpoint_entries // BULK_FACTOR
+"""Few enough that the next checkpoint is due as soon as one is written."""
 
 
 @dataclass(frozen=True, slots=True)
-class ReaderJob:
-    directory: str
-    port: int
-    """Loopback port of the peer to replicate from."""
+class TapWorkload:
+    """Benchmark parameters. Each reader starts with `stored` entries and replicates `arriving` more."""
+
+    taps: int
+    stored: int
     arriving: int
-    """Number of entries that the peer will send."""
-    wristbands: list[list[str]]
-    """Pairs of chip serial number and wristband record, in hexadecimal."""
-    seed: int
-    flash: bool
-    """True to simulate the sync latency of flash storage."""
-    gives_way: bool
+    disk: BenchDisk = BenchDisk.HERE
+    gives_way: bool = True
     """True to pause replication during taps, as in production."""
-    chip: str
-    """The value of a :class:`Chip`."""
-    checkpoint_entries: int
-    """See :attr:`Runtime.checkpoint_entries`."""
+    seed: int = 1
+    chip: Chip = Chip.ISO_DEP
+    frequent_checkpoints: bool = False
+    """True to write checkpoints back to back. Normally they are rare during replication."""
     is_keyed: bool = False
+    """True for keyed wristbands, whose chip must be NTAG 424 DNA."""
 
 
 class KeyedVenue(VenueViews):
@@ -232,15 +231,14 @@ class SyncProgress:
         return 0 < self.received < self.expected
 
 
-async def sell(job: ReaderJob) -> None:
-    """Join the mesh, sell until replication completes, and print the timings."""
-    threads = ThreadTracker()
-    surroundings = Runtime(
-        vfs=FLASH_VFS if job.flash else None, in_thread=threads, checkpoint_entries=job.checkpoint_entries
-    )
-    async with open_device(Path(job.directory), surroundings=surroundings) as device, trio.open_nursery() as nursery:
+async def sell(job: TapWorkload, directory: Path, port: int, wristbands: Sequence[tuple[bytes, bytes]]) -> None:
+    """Sell until everything is replicated from the peer on this loopback port, and print the timings."""
+    threads, vfs = ThreadTracker(), FLASH_VFS if job.disk is BenchDisk.FLASH else None
+    interval = _FREQUENT_CHECKPOINT_ENTRIES if job.frequent_checkpoints else SYSTEM_RUNTIME.checkpoint_entries
+    surroundings = Runtime(vfs=vfs, in_thread=threads, checkpoint_entries=interval)
+    async with open_device(directory, surroundings=surroundings) as device, trio.open_nursery() as nursery:
         # Frequent checkpoints must begin at once: a short replication could end during the wait.
-        device.checkpoints.waits_for_lull = job.checkpoint_entries >= SYSTEM_RUNTIME.checkpoint_entries
+        device.checkpoints.waits_for_lull = not job.frequent_checkpoints
         hardware, pauses = BenchHardware(threads), GcPauseTimer()
         recorder = LatencyRecorder(surroundings.monotonic_us, lambda: pauses.total_us)
         venue = (KeyedVenue if job.is_keyed else VenueViews)(device.views, partial(author_name, device))
@@ -249,23 +247,16 @@ async def sell(job: ReaderJob) -> None:
         await warm(device, venue, identity, None)
         precedence = device.precedence if job.gives_way else TapPriority()  # Replication ignores a separate instance.
         terminal = TapLoop(
-            hardware,
-            journal,
-            venue,
-            identity,
-            hardware,
-            surroundings,
-            ask_card_terminal=no_card_terminal,
-            recorder=recorder,
-            precedence=precedence,
+            hardware, journal, venue, identity, hardware, surroundings, recorder=recorder, precedence=precedence
         )
         send, receive = trio.open_memory_channel[Command](1)
         nursery.start_soon(terminal.run, receive)
-        peers = (Endpoint(LOOPBACK, job.port),)
+        peers = (Endpoint(LOOPBACK, port),)
         network = Network(device, NetworkSettings(Endpoint(LOOPBACK, 0), peers=peers, mdns=False))
         await nursery.start(network.run)
         with pauses:
-            click.echo(json.dumps(await _run_taps(hardware, recorder, send, job, SyncProgress(device, job.arriving))))
+            timings = await _run_taps(hardware, recorder, send, job, wristbands, SyncProgress(device, job.arriving))
+        click.echo(json.dumps(timings))
         nursery.cancel_scope.cancel()
 
 
@@ -273,20 +264,20 @@ async def _run_taps(
     hardware: BenchHardware,
     recorder: LatencyRecorder,
     orders: trio.MemorySendChannel[Command],
-    job: ReaderJob,
+    job: TapWorkload,
+    wristbands: Sequence[tuple[bytes, bytes]],
     sync: SyncProgress,
 ) -> dict[str, object]:
     while not sync.received:  # noqa: ASYNC110 - a hook would slow down production code
         await trio.sleep(0.001)
     rng, began, before, taps = random.Random(job.seed), time.monotonic(), sync.received, []
-    for serial, sealed in job.wristbands:
+    for serial, sealed in wristbands:
         await trio.sleep(rng.uniform(0, BETWEEN_TAPS_S))
         order = PricedOrder(bytes(32), tuple((product, 1) for product in rng.sample(PRODUCTS, PRODUCTS_PER_ORDER)))
         await orders.send(NewOrder(Operation.SALE, order.total_minor, products=order))
         await hardware.wait_for_screen(Amber)
         checkpoints_before = sync.device.checkpoints.written
-        image = issued_image(bytes.fromhex(serial), Chip(job.chip), bytes.fromhex(sealed), is_keyed=job.is_keyed)
-        hardware.present_wristband(image)
+        hardware.present_wristband(issued_image(serial, job.chip, sealed, is_keyed=job.is_keyed))
         await hardware.wait_for_screen(Green)
         hardware.remove_wristband()
         (times,) = recorder.take()
@@ -322,17 +313,13 @@ def _tap_timings(times: TapTimes, hardware: BenchHardware) -> dict[str, int]:
     }
 
 
-def main(arguments: list[str]) -> None:
-    match arguments:
-        case [file]:
-            job = ReaderJob(**json.loads(Path(file).read_text(encoding="ascii")))
-            with ExitStack() as disk:
-                if job.flash:
-                    disk.callback(flash_vfs(job.seed).unregister)
-                trio.run(sell, job)
-        case _:
-            sys.exit(__doc__)
+def main() -> None:
+    job, *arguments = pickle.load(sys.stdin.buffer)
+    with ExitStack() as disk:
+        if job.disk is BenchDisk.FLASH:
+            disk.callback(FlashVfs(job.seed).unregister)
+        trio.run(sell, job, *arguments)
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    main()

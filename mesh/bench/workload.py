@@ -9,6 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from itertools import count
 from pathlib import Path
 from typing import Final
 
@@ -43,19 +44,12 @@ class WorkloadSize:
 
 
 @dataclass(frozen=True, slots=True)
-class BenchWristband:
-    """A chip's serial number and its final wristband record, including the signature or MAC."""
-
-    serial: bytes
-    sealed: bytes
-
-
-@dataclass(frozen=True, slots=True)
 class GeneratedWorkload:
     """The total size of the generated entries, and the wristbands that were not cloned."""
 
     entry_bytes: int
-    wristbands: list[BenchWristband]
+    wristbands: list[tuple[bytes, bytes]]
+    """Each chip's serial number and its final wristband record, including the signature or MAC."""
 
 
 class _Writer:
@@ -81,7 +75,6 @@ class _WristbandState:
 
     record: wristband_record.WristbandRecord
     sealed: bytes
-    serial: bytes = b""
 
 
 class BenchVenue:
@@ -108,17 +101,10 @@ class BenchVenue:
             _Writer(readers[index % len(readers)], Lane.MONEY, rng.randbytes(NONCE_BYTES), self._card_mac_key)
             for index in range(size.logs)
         ]
-        wristbands, clones = _write_taps(writers, size, rng, card_id)
+        wristbands = _write_taps(writers, size, rng, card_id)
         BatchStore(directory / OWN_FILE, Durability.POWER_CUT).close()
         write_commits(directory / REPLICA_FILE, (batch for writer in writers for batch in writer.largest_batches()))
-        return GeneratedWorkload(
-            sum(len(entry) for writer in writers for entry in writer.entries),
-            [
-                BenchWristband(wristband.serial, wristband.sealed)
-                for index, wristband in enumerate(wristbands)
-                if index not in clones
-            ],
-        )
+        return GeneratedWorkload(sum(len(entry) for writer in writers for entry in writer.entries), wristbands)
 
     def publish(self, directory: Path, fields: ConfigFields) -> None:
         """Write the venue configuration into a device's replica, as a manager's log."""
@@ -133,25 +119,21 @@ class BenchVenue:
 
 def _write_taps(
     writers: list[_Writer], size: WorkloadSize, rng: random.Random, card_id: Callable[[bytes], bytes]
-) -> tuple[list[_WristbandState], set[int]]:
+) -> list[tuple[bytes, bytes]]:
     """Top up each wristband, then add sales up to `size.entries`, ending with the double spends.
 
-    The wristbands count as issued in earlier logs, so every tap has a previous record. Returns their final states and
-    the indexes of the cloned ones.
+    The wristbands count as issued in earlier logs, so every tap has a previous record. Returns the serial number and
+    final record of each that was not cloned.
     """
     serials = [rng.randbytes(8) for _ in range(size.cards)]
     wristbands = [_issue_wristband(card_id(serial), rng.choice(writers)) for serial in serials]
     remaining = size.entries - len(writers) - size.cards - 2 * size.clones
     if remaining < 0:
         raise ValueError("the number of wristbands and clones exceeds the number of entries")
-    written = 0
+    times_ms = (NOON_MS + number * 1000 // TAPS_PER_S for number in count(1))
 
     def tap(wristband: _WristbandState, writer: _Writer, operation: Operation, amount: int) -> _WristbandState:
-        nonlocal written
-        written += 1
-        return _append_tap(
-            wristband, writer, operation, amount, rng.randbytes(16), NOON_MS + written * 1000 // TAPS_PER_S
-        )
+        return _append_tap(wristband, writer, operation, amount, rng.randbytes(16), next(times_ms))
 
     for number, wristband in enumerate(wristbands):
         wristbands[number] = tap(wristband, rng.choice(writers), Operation.TOP_UP, START_BALANCE)
@@ -163,9 +145,7 @@ def _write_taps(
         first, second = rng.sample(writers, 2)
         tap(wristbands[number], first, Operation.SALE, 650)
         tap(wristbands[number], second, Operation.SALE, 650)
-    for wristband, serial in zip(wristbands, serials, strict=True):
-        wristband.serial = serial
-    return wristbands, set(clones)
+    return [(serials[number], wristbands[number].sealed) for number in sorted(set(range(size.cards)) - set(clones))]
 
 
 def _issue_wristband(wristband_id: bytes, writer: _Writer) -> _WristbandState:

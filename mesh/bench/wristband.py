@@ -10,8 +10,7 @@ from mesh.payments.formats.chip_keys import KEY_NUMBERS, MASTER_BYTES, ChipKeys
 from reader.card import record_of
 from reader.chips.emulator import ActiveChip
 from reader.chips.image import CardImage, blank_image
-from reader.chips.ntag21x import Ntag21xChip
-from reader.chips.ntag424 import Ntag424Chip
+from reader.chips.link import ChipLink, open_driver
 from reader.chips.profile import ChipProfile, WristbandContext
 from reader.chips.timing import LAYOUTS, Chip
 from reader.wristbands.provisioning import personalise_wristband
@@ -20,9 +19,8 @@ CARD_MAC_KEY: Final = bytes(CARD_MAC_KEY_BYTES)
 
 
 def driver_for(image: CardImage, transceive: Callable[[bytes], bytes]) -> ChipProfile:
-    if image.chip in LAYOUTS:
-        return Ntag21xChip(image.uid, transceive, is_there=lambda: True)
-    return Ntag424Chip(image.uid, transceive, is_emulated=image.chip is Chip.ISO_DEP)
+    is_type_2, is_emulated = image.chip in LAYOUTS, image.chip is Chip.ISO_DEP
+    return open_driver(ChipLink(image.uid, is_type_2, transceive, lambda: True, is_emulated))
 
 
 def bench_chip_keys(event: bytes) -> ChipKeys:

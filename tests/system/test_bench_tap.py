@@ -6,7 +6,8 @@ import shutil
 import pytest
 from click.testing import CliRunner
 
-from mesh.bench.tap import TapWorkload, measure_tap
+from mesh.bench.tap import measure_tap
+from mesh.bench.tap_process import TapWorkload
 from mesh.cli import main
 from reader.chips.timing import Chip, whole_tap
 

@@ -26,7 +26,8 @@ from mesh.bench.festival.spare import measure_spare
 from mesh.bench.festival.table import Figures, Row
 from mesh.bench.machine import describe_machine
 from mesh.bench.sync import measure_sync
-from mesh.bench.tap import TapWorkload, measure_tap
+from mesh.bench.tap import measure_tap
+from mesh.bench.tap_process import TapWorkload
 from mesh.bench.workload import WorkloadSize
 from mesh.errors import LocalError
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
