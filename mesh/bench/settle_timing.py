@@ -19,7 +19,6 @@ from mesh.shell.system.garbage_collector import freeze_loaded_objects
 @dataclass(slots=True)
 class TimedLedger:
     ledger: VenueLedger
-    posting_s: float = 0.0
     cpu_s: float = 0.0
     verifying_s: float = 0.0
     uploads: list[tuple[int, float]] = field(default_factory=list)
@@ -29,7 +28,6 @@ class TimedLedger:
         began, cpu_began = time.perf_counter(), time.process_time()
         self.ledger.accept(upload)
         elapsed_s = time.perf_counter() - began
-        self.posting_s += elapsed_s
         self.cpu_s += time.process_time() - cpu_began
         self.uploads.append((sum(batch.count for batch in upload), elapsed_s))
 
@@ -47,13 +45,13 @@ class TimedLedger:
                 f"the measurement is invalid: the ledger has {totals}, and {entries} entries of {traffic.cards} "
                 f"wristbands were sent"
             )
-        count = len(self.uploads)
+        count, posting_s = len(self.uploads), sum(seconds for _, seconds in self.uploads)
         fifths = (self.uploads[part * count // 5 : (part + 1) * count // 5] for part in range(5))
         return {
-            "entries_per_s": round(entries / self.posting_s),
+            "entries_per_s": round(entries / posting_s),
             "last_batch_entries_per_s": _rate(self.uploads[-1:]),
             "entries_per_s_by_fifth": [_rate(part) for part in fifths if part],
-            "verified_entries_per_s": round(entries / (self.posting_s + self.verifying_s)),
+            "verified_entries_per_s": round(entries / (posting_s + self.verifying_s)),
             "cpu_us_per_entry": round(1e6 * self.cpu_s / entries, 1),
         }
 

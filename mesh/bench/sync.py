@@ -48,42 +48,31 @@ def measure_sync(size: WorkloadSize, rounds: int, seed: int, report: Callable[[s
     """Run the benchmark and return its JSON result. Raise `LocalError` if the replicated data is wrong."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-bench-") as scratch:
         report(f"signing {size.entries} entries of {size.logs} logs over {size.cards} wristbands")
-        benchmark = SyncBenchmark(Path(scratch), size, seed)
+        venue = BenchVenue(Path(scratch))
+        sender, receiver, bare_node = map(venue.device, ("sender", "receiver", "bare node"))
+        entry_bytes = venue.fill(sender, size, seed).entry_bytes
         results = []
         for number in range(rounds):
-            results.append(benchmark.run_round())
+            results.append(_run_round(size, sender, receiver, bare_node))
             report(f"round {number + 1} of {rounds}: {results[-1].entries_per_s:,.0f} entries/s")
-        return benchmark.summary(results)
+        return _summarise(size, results, entry_bytes)
 
 
-class SyncBenchmark:
-    """A sender with a generated workload, and two receivers that start each round empty."""
+def _run_round(size: WorkloadSize, sender: Path, receiver: Path, bare_node: Path) -> SyncRound:
+    """Replicate everything once. Raise `LocalError` if the receiver's counts differ from the workload's."""
+    with serve_logs(sender) as sent:
+        received, bare = _receive("receive", receiver, sent), _receive("bare", bare_node, sent)
+    expected = {"entries": size.entries, "cards": size.cards, "conflicts": size.clones}
+    actual = {key: received[key] for key in expected}
+    if actual != expected:
+        raise LocalError(f"the measurement is invalid: {expected} was sent, {actual} was found")
+    return SyncRound(sent, received, bare, _run_worker("limit", str(sender)))
 
-    def __init__(self, directory: Path, size: WorkloadSize, seed: int) -> None:
-        venue = BenchVenue(directory)
-        self._size = size
-        self._sender = venue.device("sender")
-        self._receivers = {"receive": venue.device("receiver"), "bare": venue.device("bare node")}
-        self._fresh = directory / "fresh"
-        self._entry_bytes = venue.fill(self._sender, size, seed).entry_bytes
 
-    def run_round(self) -> SyncRound:
-        """Replicate everything once. Raise `LocalError` if the receiver's counts differ from the workload's."""
-        with serve_logs(self._sender) as sent:
-            received, bare = (self._receive(mode, sent["port"], sent["digest"]) for mode in ("receive", "bare"))
-        expected = {"entries": self._size.entries, "cards": self._size.cards, "conflicts": self._size.clones}
-        actual = {key: received[key] for key in expected}
-        if actual != expected:
-            raise LocalError(f"the measurement is invalid: {expected} was sent, {actual} was found")
-        return SyncRound(sent, received, bare, _run_worker("limit", str(self._sender)))
-
-    def _receive(self, mode: str, port: int, digest: str) -> dict[str, Any]:
-        shutil.rmtree(self._fresh, ignore_errors=True)
-        shutil.copytree(self._receivers[mode], self._fresh)
-        return _run_worker(mode, str(self._fresh), str(port), digest)
-
-    def summary(self, rounds: list[SyncRound]) -> dict[str, Any]:
-        return _summarise(self._size, rounds, self._entry_bytes)
+def _receive(mode: str, device: Path, sender: dict[str, Any]) -> dict[str, Any]:
+    """Replicate into a copy of the device, so that it starts each round empty."""
+    with tempfile.TemporaryDirectory(dir=device.parent) as scratch:
+        return _run_worker(mode, shutil.copytree(device, f"{scratch}/copy"), str(sender["port"]), sender["digest"])
 
 
 @contextmanager

@@ -8,7 +8,8 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from mesh.core.chain import parse_genesis, validate_batch
+from mesh.core.chain import parse_genesis
+from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.demo.acts import READERS, DemoObservations
 from mesh.demo.event import directory_of
@@ -49,11 +50,9 @@ def read_reader_logs(site: Path) -> ReaderLogs:
                     continue
                 head = log.branches[0].head
                 heads[log.log_id.hex()] = (head.seq, head.id.hex())
-                for entries in store.runs(log.log_id):
-                    for fields in validate_batch(log.log_id, entries).fields:
-                        if fields[5] == Kind.TAP and isinstance(fields[6], bytes):
-                            tap = decode_tap(fields[6])
-                            taps[tap.tap_id] = (tap.operation, tap.amount_minor)
+                entries = (decode_entry(data) for batch in store.runs(log.log_id) for data in batch)
+                for tap in (decode_tap(entry.body) for entry in entries if entry.kind == Kind.TAP):
+                    taps[tap.tap_id] = (tap.operation, tap.amount_minor)
     return ReaderLogs(taps, heads)
 
 

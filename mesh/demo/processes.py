@@ -139,8 +139,7 @@ class ChildProcess:
             with trio.move_on_after(STOP_S_MAX):
                 await self.process.wait()
             if self.process.returncode is None:
-                self.process.kill()
-                await self.process.wait()
+                await self.kill()
 
     async def kill(self) -> None:
         """Kill the process, to simulate a power cut."""

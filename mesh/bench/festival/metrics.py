@@ -28,7 +28,6 @@ async def measure_metrics(directory: FestivalDirectory) -> Figures:
     count = max(_SCRAPES_MIN, directory.read_manifest().entries["SALE"] // _SALES_PER_SCRAPE)
     async with open_programs(directory) as programs:
         reader = await programs.reader(DeviceName.BAR, _OPTION)
-        await reader.first("ready")
         without = await time_sales(reader, directory)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_keep_scraping, reader)

@@ -38,7 +38,7 @@ async def measure_night(directory: FestivalDirectory) -> Figures:
     sales_minor = directory.read_manifest().all_sales_minor
     usages = {"stopped": _run_night(directory, DeviceName.BAR, sales_minor)}
     async with open_programs(directory) as programs:
-        await (await programs.reader(DeviceName.BAR)).first("ready")
+        await programs.reader(DeviceName.BAR)
         usages["running"] = await trio.to_thread.run_sync(_run_night, directory, DeviceName.BAR, sales_minor)
     for name in ("first_ledger", "ledger"):
         usages[name] = _run_night(directory, DeviceName.SETTLEMENT, None)
@@ -64,7 +64,6 @@ async def measure_dashboard(directory: FestivalDirectory) -> Figures:
     """Sell to the same wristbands without a dashboard, twice with one, and again without. The order cancels drift."""
     async with open_programs(directory) as programs:
         reader = await programs.reader(DeviceName.BAR)
-        await reader.first("ready")
         without = await time_sales(reader, directory)
         dashboard = await programs.dashboard(DeviceName.BAR)
         versions: set[str] = set()

@@ -23,7 +23,6 @@ async def measure_phone(directory: FestivalDirectory) -> Figures:
     append_tail(directory.tail, directory.device(DeviceName.BAR))
     async with open_programs(directory) as programs:
         reader = await programs.reader(DeviceName.BAR, "--phones", ANY_PORT)
-        await reader.first("ready")
         before = reader.usage()
         with closing(HTTPConnection(LOOPBACK, (await reader.first("phones"))["port"], TIMEOUT_S)) as connection:
             visit = _Visit(connection)

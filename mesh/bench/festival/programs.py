@@ -121,7 +121,7 @@ class Reader(Program):
 
 @dataclass(frozen=True, slots=True)
 class Programs:
-    """Starts programs on the devices of one directory. Each method returns without waiting for READY."""
+    """Starts programs on the devices of one directory. Only :meth:`reader` waits for READY."""
 
     directory: FestivalDirectory
     group: ProcessGroup
@@ -129,6 +129,7 @@ class Programs:
     async def reader(self, name: DeviceName, *options: str) -> Reader:
         (port,) = free_udp_ports(1)
         program = await self._device(name, "reader", "--device", f"udp:{LOOPBACK}:{port}", *options)
+        await program.first("ready")
         return Reader(program.child, program.started_at, port)
 
     async def node(self, name: DeviceName) -> Program:

@@ -21,7 +21,6 @@ async def measure_spare(directory: FestivalDirectory) -> Figures:
         entries = (await peer.first("ready"))["entries"]
         peer_before = peer.usage()
         spare = await programs.reader(DeviceName.SPARE, await peer_option(peer))
-        await spare.first("ready")
         figures: Figures = {}
 
         async def present_clones() -> None:

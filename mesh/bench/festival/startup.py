@@ -44,13 +44,11 @@ async def measure_restart(directory: FestivalDirectory) -> Figures:
     """Kill a selling reader, and restart it until it has declined two kinds of clone and made a sale."""
     async with open_programs(directory) as programs:
         reader = await programs.reader(DeviceName.BAR)
-        await reader.first("ready")
         await reader.require_sale(directory.wristband(Sample.VALID, 0))
         await reader.child.kill()
         append_tail(directory.tail, directory.device(DeviceName.BAR))
 
         reader = await programs.reader(DeviceName.BAR)
-        await reader.first("ready")
         await reader.require_decline(directory.wristband(Sample.STALE, 0), DeclineReason.OLDER_STATE.value)
         await reader.require_decline(directory.wristband(Sample.DOUBLE_SPENT, 0), DeclineReason.HELD.value)
         await reader.require_sale(directory.wristband(Sample.VALID, 1))
@@ -70,7 +68,6 @@ async def measure_upgrade(directory: FestivalDirectory) -> Figures:
         if _UPGRADED_VERSION not in (await version.expect("text")).fields["text"]:
             raise InvalidMeasurement("the programs do not run the upgraded source")
         reader = await programs.reader(DeviceName.BAR)
-        await reader.first("ready")
         await reader.require_decline(directory.wristband(Sample.DOUBLE_SPENT, 0), DeclineReason.HELD.value)
         await reader.require_sale(directory.wristband(Sample.VALID, 0))
         return asdict(reader.usage())

@@ -79,26 +79,16 @@ async def create_festival_venue(directory: FestivalDirectory, readers: int, rng:
 def enrol_new_registers(directory: FestivalDirectory, device: Device, readers: int, rng: Random) -> Venue:
     """Return an existing festival's venue, as `device` knows it, with a second set of bars and tills."""
     tills, bars = _enrol_registers(open_authority(directory.office / AUTHORITY_DIRECTORY), readers, rng, "new ")
-    devices = {}
-    for name in (DeviceName.GATEWAY, DeviceName.SETTLEMENT):
-        _, certificate = read_device_certificates(directory.device(name))
-        devices[name] = _load_author(directory.device(name), certificate)
+    paths = {name: directory.device(name) for name in (DeviceName.GATEWAY, DeviceName.SETTLEMENT)}
+    devices = {name: _load_author(path, read_device_certificates(path)[1]) for name, path in paths.items()}
     return _describe_venue(device, devices, bars, tills)
 
 
 def enrol_peer(directory: FestivalDirectory, name: str, serial: int) -> Identity:
     """Create a reader that can open links, with a chosen serial number."""
     authority, path = open_authority(directory.office / AUTHORITY_DIRECTORY), directory.path / name
-    request, roles = make_device(path, name), frozenset({Role.READER})
-    certificate = issue_device(
-        authority.key,
-        authority.root,
-        name=name,
-        link_key=request.link_key,
-        log_key=request.log_key,
-        roles=roles,
-        serial=serial,
-    )
+    request = make_device(path, name)
+    certificate = _issue(authority, name, Role.READER, request.link_key, request.log_key, serial)
     write_certificate(path / ROOT_FILE, authority.root.der)
     write_certificate(path / CERTIFICATE_FILE, certificate.der)
     return load_identity(path)
@@ -140,15 +130,13 @@ def _load_author(path: Path, certificate: DeviceCertificate) -> Author:
 
 
 def _enrol_key(authority: Authority, role: Role, name: str, rng: Random) -> Author:
-    key = FileKey(rng.randbytes(32))
-    certificate = issue_device(
-        authority.key,
-        authority.root,
-        name=name,
-        link_key=FileKey(rng.randbytes(32)).public_key,
-        log_key=key.public_key,
-        roles=frozenset({role}),
-        serial=rng.getrandbits(158) + 1,
-    )
+    key, link_key = FileKey(rng.randbytes(32)), FileKey(rng.randbytes(32))
+    certificate = _issue(authority, name, role, link_key.public_key, key.public_key, rng.getrandbits(158) + 1)
     authority.adopt(certificate)
     return Author(certificate, key)
+
+
+def _issue(authority: Authority, name: str, role: Role, link: bytes, log: bytes, serial: int) -> DeviceCertificate:
+    return issue_device(
+        authority.key, authority.root, name=name, link_key=link, log_key=log, roles=frozenset({role}), serial=serial
+    )

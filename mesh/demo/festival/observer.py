@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -70,7 +71,7 @@ class Observation:
 
 class Observer:
     def __init__(self, site: Path, *, with_courier: bool) -> None:
-        self._site = site
+        self._directory = partial(directory_of, site)
         self._devices = (*ZONES, COURIER) if with_courier else tuple(ZONES)
         self._root = load_identity(directory_of(site, GATEWAY)).root
         self._digests: dict[str, str | None] = {}
@@ -113,9 +114,6 @@ class Observer:
                     register = genesis.certificate.name
                     self._payments.add(Payment(entry.time_ms, log.log_id, entry.seq, register, amount, _card(entry)))
         self._read_to[log.log_id] = log.held_seq
-
-    def _directory(self, name: str) -> Path:
-        return directory_of(self._site, name)
 
 
 def _card(entry: Entry) -> bytes:
