@@ -22,7 +22,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from http import HTTPStatus
-from ipaddress import ip_address
 from typing import Final
 
 import trio
@@ -43,6 +42,7 @@ from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
 from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_files
 from mesh.web.server import serve_client
+from mesh.web.site import parse_ip
 
 FILES: Final = {"/": "phone.html"} | {
     f"/{name}": name for name in ("phone.css", "phone_storage.js", "phone_errands.js", "phone_view.js", "phone.js")
@@ -158,12 +158,8 @@ class Endpoints(ABC):
         encrypt = self._keys.encryptor(name, log.state.genesis, entries, is_key_chunk=is_key_chunk)
         if encrypt is None:
             return error_response(HTTPStatus.SERVICE_UNAVAILABLE, "this device has no key to encrypt chunks")
-        return Response(
-            HTTPStatus.OK,
-            _PARCEL_CONTENT_TYPE,
-            await self._device.surroundings.in_thread(encrypt),
-            headers=PAGE_HEADERS,
-        )
+        parcel = await self._device.surroundings.in_thread(encrypt)
+        return Response(HTTPStatus.OK, _PARCEL_CONTENT_TYPE, parcel, headers=PAGE_HEADERS)
 
     async def _receive_parcel(self, name: ChunkName, parcel: bytes) -> Response:
         if not await self.chunks.is_stored(name):
@@ -184,11 +180,7 @@ def load_page(package: str) -> dict[str, Response]:
 def is_allowed_host(host: str) -> bool:
     """Accept only IP addresses and known names in the Host header, to prevent DNS rebinding."""
     name = host.rsplit(":", 1)[0] if not host.endswith("]") else host
-    try:
-        ip_address(name.strip("[]"))
-    except ValueError:
-        return name in {ACCESS_POINT_HOSTNAME, "localhost"}
-    return True
+    return name in {ACCESS_POINT_HOSTNAME, "localhost"} or parse_ip(name.strip("[]")) is not None
 
 
 def _json_response(content: dict[str, Json]) -> Response:

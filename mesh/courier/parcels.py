@@ -21,7 +21,7 @@ import nacl.exceptions
 
 from mesh.core.bundle_key import KEY_ID_BYTES, key_id
 from mesh.core.certificate import VenueRoot
-from mesh.core.chain import EntryBatch, first_bad_signature, parse_genesis, split_batch, validate_batch
+from mesh.core.chain import first_bad_signature, parse_genesis, split_batch, validate_batch
 from mesh.core.codec import decode_array, encode
 from mesh.core.entry import LOG_ID_BYTES, BadSignature, entry_id, verify_signature
 from mesh.errors import PeerError
@@ -109,16 +109,9 @@ def decrypt_chunk(
         raise BadParcel("the chunk was modified in transit or does not match its name") from error
     match decode_array(plaintext, bytes_max=PARCEL_BYTES_MAX):
         case [bytes(genesis_entry), int(count), bytes(entries)] if len(genesis_entry) <= ENTRY_BYTES_MAX:
-            return _verify_chunk(
-                name, genesis_entry, validate_batch(name.log_id, split_batch(count, entries)), root, tip_only
-            )
+            batch = validate_batch(name.log_id, split_batch(count, entries))
         case _:
             raise BadParcel("a decrypted chunk must be [genesis, count, entries]")
-
-
-def _verify_chunk(
-    name: ChunkName, genesis_entry: bytes, batch: EntryBatch, root: VenueRoot, tip_only: bool
-) -> BatchImported:
     genesis = parse_genesis(genesis_entry, root)
     if entry_id(genesis_entry)[:LOG_ID_BYTES] != name.log_id:
         raise BadParcel("the chunk's genesis belongs to another log")

@@ -62,6 +62,12 @@ def _table(headings: Sequence[str], rows: Iterable[Sequence[Content]]) -> Markup
     return tag("table", head, tag("tbody", (tag("tr", (tag("td", cell) for cell in row)) for row in rows)))
 
 
+def _folded_table(
+    identifier: str, headings: Sequence[str], items: Sequence[_Item], row: Callable[[_Item], Sequence[Content]]
+) -> Content:
+    return _fold(identifier, items, lambda some: _table(headings, map(row, some)))
+
+
 def _operation(tap: CaseTap) -> str:
     return "top-up void" if tap.is_top_up_void else tap.operation.replace("_", "-")
 
@@ -105,12 +111,8 @@ def backlogs(report: NightReport) -> Markup | None:
         zone = tag("mark" if needs_courier else "span", backlog.zone or UNKNOWN_ZONE)
         return zone, name_list(backlog.bars) or "No contact yet", describe_updates(backlog.updates)
 
-    def table(some: Sequence[ZoneBacklog]) -> Markup:
-        return _table(("Zone", "Bars", "Not confirmed"), map(row, some))
-
-    if not report.backlogs:
-        return None
-    return section("backlogs", "Urgent updates to deliver", _fold("backlogs", report.backlogs, table))
+    table = _folded_table("backlogs", ("Zone", "Bars", "Not confirmed"), report.backlogs, row)
+    return section("backlogs", "Urgent updates to deliver", table) if report.backlogs else None
 
 
 def devices(report: NightReport, zones: Sequence[Zone], remedy: Callable[[str], Content]) -> Markup:
@@ -181,18 +183,13 @@ def latency(report: NightReport) -> Markup:
 
 def gateways(report: NightReport) -> Markup:
     def row(gateway: Gateway) -> Sequence[Content]:
-        waiting = (
-            "–"
-            if gateway.unforwarded_entries is None
-            else format_count(gateway.unforwarded_entries, "entry", "entries")
-        )
+        entries = gateway.unforwarded_entries
+        waiting = "–" if entries is None else format_count(entries, "entry", "entries")
         return gateway.name, _gateway_state(report, gateway), waiting
 
-    def table(some: Sequence[Gateway]) -> Markup:
-        return _table(("Gateway", "State", "To upload"), map(row, some))
-
     ordered = sorted(report.gateways, key=is_forwarding)
-    return section("gateways", "Gateways", _fold("gateways", ordered, table) if ordered else note("None reported."))
+    table = _folded_table("gateways", ("Gateway", "State", "To upload"), ordered, row)
+    return section("gateways", "Gateways", table if ordered else note("None reported."))
 
 
 def _gateway_state(report: NightReport, gateway: Gateway) -> Content:
@@ -211,11 +208,9 @@ def couriers(report: NightReport) -> Markup | None:
         seen = clock(report, courier.seen_ms) + (f" in {courier.zone}" if courier.zone else "")
         return courier.name, name_list(courier.carrying_from) or "–", seen
 
-    def table(some: Sequence[Courier]) -> Markup:
-        return _table(("Courier", "Carrying sales from", "Last seen"), map(row, some))
-
     ordered = sorted(report.couriers, key=lambda courier: (not courier.carrying_from, -courier.seen_ms))
-    return section("couriers", "Couriers", _fold("couriers", ordered, table)) if ordered else None
+    table = _folded_table("couriers", ("Courier", "Carrying sales from", "Last seen"), ordered, row)
+    return section("couriers", "Couriers", table) if ordered else None
 
 
 def drawers(report: NightReport) -> Markup | None:
@@ -231,20 +226,16 @@ def drawers(report: NightReport) -> Markup | None:
             "–" if drawer.difference_minor is None else tag("mark" if drawer.difference_minor else "span", difference),
         )
 
-    def table(some: Sequence[Drawer]) -> Markup:
-        return _table(("Drawer", "Expected", "Counted", "Difference"), map(row, some))
-
     by_name = sorted(report.drawers, key=lambda drawer: natural_order(drawer.device))
     ordered = sorted(by_name, key=lambda drawer: (-abs(drawer.difference_minor or 0), drawer.z is not None))
-    return section("drawers", f"Cash drawers, {report.currency}", _fold("drawers", ordered, table)) if ordered else None
+    table = _folded_table("drawers", ("Drawer", "Expected", "Counted", "Difference"), ordered, row)
+    return section("drawers", f"Cash drawers, {report.currency}", table) if ordered else None
 
 
 def losses(report: NightReport) -> Markup | None:
-    def table(some: Sequence[Loss]) -> Markup:
-        rows = (
-            (LOSS_LABELS.get(loss.account, loss.account), loss.text, amount(report, loss.amount_minor)) for loss in some
-        )
-        return _table(("Type", "Reason", report.currency), rows)
+    def row(loss: Loss) -> Sequence[Content]:
+        return LOSS_LABELS.get(loss.account, loss.account), loss.text, amount(report, loss.amount_minor)
 
     ordered = sorted(report.losses, key=lambda loss: -abs(loss.amount_minor))
-    return section("losses", "Losses and unresolved amounts", _fold("losses", ordered, table)) if ordered else None
+    table = _folded_table("losses", ("Type", "Reason", report.currency), ordered, row)
+    return section("losses", "Losses and unresolved amounts", table) if ordered else None

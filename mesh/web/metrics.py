@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
@@ -16,7 +16,7 @@ from prometheus_client.core import Metric as MetricFamily
 from prometheus_client.utils import floatToGoString
 
 from mesh.shell.monitoring.monitor import Monitor
-from mesh.shell.monitoring.samples import Histogram, Metric, MetricType, Sample
+from mesh.shell.monitoring.samples import Histogram, MetricType, Sample
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import Request, Response
 from mesh.web.server import serve_client
@@ -25,6 +25,11 @@ METRICS_CONNECTIONS_MAX: Final = 32
 _ALLOWED_METHODS: Final = "GET, HEAD, OPTIONS"
 """HAProxy's health check uses OPTIONS by default, and needs the same status as for GET."""
 _NO_STORE: Final = {"cache-control": "no-store"}
+_FAMILY_TYPES: Final = {
+    MetricType.COUNTER: CounterMetricFamily,
+    MetricType.GAUGE: GaugeMetricFamily,
+    MetricType.HISTOGRAM: HistogramMetricFamily,
+}
 
 
 async def serve_metrics(listeners: list[trio.abc.Listener[trio.SocketStream]], monitor: Monitor, info: Sample) -> None:
@@ -68,28 +73,15 @@ class _Snapshot:
         return self.families
 
 
-def _families(samples: Iterable[Sample]) -> Iterator[MetricFamily]:
-    by_metric: dict[Metric, list[Sample]] = {}
+def _families(samples: Iterable[Sample]) -> Iterable[MetricFamily]:
+    families = {}
     for sample in samples:
-        by_metric.setdefault(sample.metric, []).append(sample)
-    for metric, members in by_metric.items():
-        yield _histogram(metric, members) if metric.type is MetricType.HISTOGRAM else _scalar(metric, members)
-
-
-def _scalar(metric: Metric, samples: Iterable[Sample]) -> MetricFamily:
-    family_type = CounterMetricFamily if metric.type is MetricType.COUNTER else GaugeMetricFamily
-    family = family_type(metric.name, metric.description, labels=metric.labels)
-    for sample in samples:
-        assert not isinstance(sample.value, Histogram)
-        family.add_metric(sample.labels, sample.value)
-    return family
-
-
-def _histogram(metric: Metric, samples: Iterable[Sample]) -> MetricFamily:
-    family = HistogramMetricFamily(metric.name, metric.description, labels=metric.labels)
-    for sample in samples:
-        histogram = sample.value
-        assert isinstance(histogram, Histogram)
-        bounds = map(floatToGoString, (*histogram.bounds, math.inf))
-        family.add_metric(sample.labels, list(zip(bounds, histogram.cumulative_counts(), strict=True)), histogram.sum)
-    return family
+        metric, value = sample.metric, sample.value
+        if metric not in families:
+            families[metric] = _FAMILY_TYPES[metric.type](metric.name, metric.description, labels=metric.labels)
+        if isinstance(value, Histogram):
+            buckets = zip(map(floatToGoString, (*value.bounds, math.inf)), value.cumulative_counts(), strict=True)
+            families[metric].add_metric(sample.labels, list(buckets), value.sum)
+        else:
+            families[metric].add_metric(sample.labels, value)
+    return families.values()
