@@ -43,10 +43,7 @@ from reader.register.cashiers import Cashiers
 from reader.register.clock import RegisterClock
 from reader.register.drawer import Drawer, RegisterError
 from reader.register.escpos import PAPER_COLUMNS
-from reader.register.own_sales import (
-    read_history,
-    scan_own_entries,
-)
+from reader.register.own_sales import read_history, scan_own_entries
 from reader.register.permissions import Permissions
 from reader.register.print_queue import PrintQueue
 from reader.register.receipt import Translate
@@ -96,10 +93,6 @@ class Register:
         if config is None or config.fiscal is not FiscalCountry.FR:
             return self._translator.translate
         return (await self._device.surroundings.in_thread(self._translator.in_french)).translate
-
-    async def expected_cash(self) -> int:
-        """Return the cash that should be in the drawer now, in minor units."""
-        return (await self.drawer.day()).expected_minor
 
     def payment_methods(self) -> frozenset[PaymentMethod]:
         """Return the methods that this register's bar takes."""

@@ -1,10 +1,10 @@
-"""The display interface for staff, and its console implementation."""
+"""The console's display, and its combination with the live screen. Both also show replies to register commands."""
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, Protocol
+from typing import Final
 
 import click
 
@@ -16,7 +16,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from reader.display import lines
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.register.reply import RegisterReply
-from reader.tap.commands import Display
+from reader.screen.live import LiveScreen
 from reader.tap.events import Amber, Balance, CommandRejected, Green, Red, Screen
 from reader.tap.machine import TapState
 from reader.tap.phases import Armed
@@ -27,18 +27,10 @@ PRESENT_S: Final = 30
 """How long after a tap its guest is taken to be at the counter."""
 
 
-class StaffDisplay(Display, Protocol):
-    """A display that also shows responses to commands that never reach the tap machine."""
-
-    def show_rejection(self, reason: str) -> None: ...
-
-    def show_reply(self, reply: RegisterReply) -> None: ...
-
-
 class DisplayGroup:
-    """A `StaffDisplay` that forwards to several others. `observers` then get each of the checkout's screens."""
+    """A `Display` that forwards to several others. `observers` then get each of the checkout's screens."""
 
-    def __init__(self, *displays: StaffDisplay, observers: Sequence[Callable[[Screen], None]]) -> None:
+    def __init__(self, *displays: LineDisplay | LiveScreen, observers: Sequence[Callable[[Screen], None]]) -> None:
         self._displays, self._observers = displays, observers
 
     def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
@@ -61,7 +53,7 @@ class DisplayGroup:
 
 
 class LineDisplay:
-    """A `StaffDisplay` that writes text lines or JSON events to standard output."""
+    """A `Display` that writes text lines or JSON events to standard output."""
 
     def __init__(self, program: Program, venue: VenueViews, abilities: Callable[[], Abilities]) -> None:
         self._program, self._venue, self._abilities = program, venue, abilities

@@ -46,7 +46,7 @@ class _TransientPanel:
 
 
 class LiveScreen:
-    """A `StaffDisplay` for pages and terminals. Viewers pull the latest state, so a slow one just skips states."""
+    """A `Display` for pages and terminals. Viewers pull the latest state, so a slow one just skips states."""
 
     def __init__(
         self,

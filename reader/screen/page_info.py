@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
-from itertools import chain, islice
+from itertools import chain, islice, starmap
 from typing import Final, TypeVar
 
 import trio
@@ -151,22 +151,16 @@ class PageInfo:
         return self._register.cashiers.name_at(screen) if self._register.permissions.may_pair_tablets(screen) else None
 
     async def expected_cash(self) -> int:
-        return await self._register.expected_cash()
+        return (await self._register.drawer.day()).expected_minor
 
     async def receipts(self) -> list[ReceiptSummary]:
         """The last sales of this register, newest first."""
-
-        def last(sales: Iterator[tuple[Entry, SaleBody]]) -> list[ReceiptSummary]:
-            return [self._summarise(entry, sale) for entry, sale in islice(sales, RECEIPTS_SHOWN)]
-
-        return await self._scan_sales(last)
+        return await self._scan_sales(lambda sales: list(starmap(self._summarise, islice(sales, RECEIPTS_SHOWN))))
 
     def _summarise(self, entry: Entry, sale: SaleBody) -> ReceiptSummary:
-        price_list = self._device.views.catalogue.named(sale.order.catalogue.hex()) if sale.order.catalogue else None
         lines, goods = [], Counter(line.product for line in sale.order.lines if line.kind is LineKind.GOODS)
         for line in sale.order.lines:
-            product = None if price_list is None else price_list.product(line.product)
-            name = "" if product is None else product.name
+            name = self._register.issuer.product_name(sale, line)
             item = f"#{line.product}" if line.product else ""
             if line.kind is LineKind.GOODS and (not line.product or goods[line.product] > 1):
                 item = f"{AMOUNT} {format_plain_amount(line.unit_minor, self._register.currency())}"

@@ -42,8 +42,8 @@ from mesh.errors import PeerError
 from mesh.limits import SCREEN_NUMBER_DIGITS_MAX
 from mesh.messages import adapt
 from mesh.payments.entries.catalogue import Catalogue
-from mesh.web.http import Request
-from mesh.web.pages import SHARED_FILES
+from mesh.web.http import Request, Response
+from mesh.web.pages import SHARED_FILES, error_response
 from reader.display.panel_parts import ScreenState
 from reader.display.translation import Translator
 from reader.messages import Situation
@@ -82,26 +82,20 @@ class PageProtocolError(PeerError):
     """A WebSocket client sent an invalid message."""
 
 
-@dataclass(frozen=True, slots=True)
-class RequestRejection:
-    status: int
-    reason: str
-
-
-def check_request(request: Request, hosts: Collection[str], scheme: str = "http") -> RequestRejection | None:
-    """Check a request's host, method, path and origin. `hosts` are the accepted `Host` values."""
+def check_request(request: Request, hosts: Collection[str], scheme: str = "http") -> Response | None:
+    """Return the refusal of a wrong host, method, path or origin. `hosts` are the accepted `Host` values."""
     host = request.headers.get("host", "")
     if host not in hosts:
-        return RequestRejection(421, "this address is only for a browser on this machine")
+        return error_response(421, "this address is only for a browser on this machine")
     if request.method != "GET" and (request.method, request.path) != ("POST", TABLETS_PATH):
-        return RequestRejection(405, "this method is not allowed")
+        return error_response(405, "this method is not allowed")
     if request.path != LIVE_PATH:
         known = {*FILES, *SHARED_FILES, *JSON_PATHS, CATALOGUE_PATH}
-        return None if request.path in known else RequestRejection(404, "there is no such page")
+        return None if request.path in known else error_response(404, "there is no such page")
     if request.headers.get("upgrade", "").lower() != "websocket":
-        return RequestRejection(426, "WebSocket upgrade required")
+        return error_response(426, "WebSocket upgrade required")
     if request.headers.get("origin") != f"{scheme}://{host}":
-        return RequestRejection(403, "pages from another origin may not connect to this reader")
+        return error_response(403, "pages from another origin may not connect to this reader")
     return None
 
 

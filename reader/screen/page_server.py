@@ -9,13 +9,11 @@ from __future__ import annotations
 import errno
 import json
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final
 
 import h11
 import trio
@@ -54,33 +52,9 @@ _LAUNCH: Final = """<!doctype html>
 """
 
 
-class PageEndpoint(Protocol):
-    """A listening address with its authentication."""
-
-    @property
-    def hosts(self) -> Collection[str]:
-        """The accepted `Host` values, including the port."""
-        ...
-
-    @property
-    def scheme(self) -> str: ...
-
-    def identify(self, key: str) -> int | None:
-        """Return the number of the tablet with this key, 0 for the bar's own screen, or None for a wrong key."""
-        ...
-
-    async def admit(self, key: str) -> AdmittedBrowser | None:
-        """Authenticate a WebSocket client. Return None if the key is wrong."""
-        ...
-
-    async def serve(self, connection: Callable[[trio.abc.Stream], Awaitable[None]]) -> None:
-        """Call `connection` for each accepted stream, until cancelled."""
-        ...
-
-
 @dataclass(frozen=True, slots=True)
 class LoopbackEndpoint:
-    """The `PageEndpoint` for this machine's own browser."""
+    """The listening address and the authentication for this machine's own browser."""
 
     listeners: list[trio.abc.Listener[trio.SocketStream]]
     port: int
@@ -89,16 +63,15 @@ class LoopbackEndpoint:
 
     @property
     def hosts(self) -> frozenset[str]:
+        """The accepted `Host` values."""
         return frozenset({f"{LOOPBACK}:{self.port}", f"localhost:{self.port}"})
 
     def identify(self, key: str) -> int | None:
+        """Return 0, the tablet number of the bar's own screen, or None for a wrong key."""
         return 0 if is_same_token(key, self.key) else None
 
     async def admit(self, key: str) -> AdmittedBrowser | None:
         return None if self.identify(key) is None else AdmittedBrowser()
-
-    async def serve(self, connection: Callable[[trio.abc.Stream], Awaitable[None]]) -> None:
-        await trio.serve_listeners(connection, self.listeners)
 
     @property
     def address(self) -> str:
@@ -135,7 +108,7 @@ class PageServer:
         self,
         live: LiveScreen,
         touches: TouchQueue,
-        endpoint: PageEndpoint,
+        endpoint: LoopbackEndpoint | TabletEndpoint,
         info: PageInfo | None = None,
         tablets: TabletEndpoint | None = None,
         texts: Translator = ENGLISH,
@@ -152,7 +125,7 @@ class PageServer:
 
     async def run(self) -> None:
         """Serve until cancelled."""
-        await self._endpoint.serve(self._connection)
+        await trio.serve_listeners(self._connection, list(self._endpoint.listeners))
 
     def disconnect_tablet(self, tablet: int) -> None:
         for viewer in self._viewers:
@@ -179,7 +152,7 @@ class PageServer:
 
     async def _respond(self, stream: trio.abc.Stream, request: Request) -> Response | ProtocolSwitch:
         if (rejection := page_protocol.check_request(request, self._endpoint.hosts, self._endpoint.scheme)) is not None:
-            return error_response(rejection.status, rejection.reason)
+            return rejection
         if request.path in page_protocol.JSON_PATHS:
             return await self._respond_with_json(request)
         if request.path != page_protocol.LIVE_PATH:
@@ -251,16 +224,11 @@ class PageServer:
         socket.receive_data(trailing_data)
         screen = screen_name(browser.number, page_protocol.request_screen(request) or new_token())
         viewer = Viewer(stream, socket, browser.number, screen, self._translate)
-        with self._registered(viewer):
-            await viewer.run(self._live, self._touches)
-
-    @contextmanager
-    def _registered(self, viewer: Viewer) -> Iterator[None]:
         if len(self._viewers) >= limits.SCREEN_VIEWERS_MAX:
             self._viewers[0].close(ANOTHER_VIEWER)
         self._viewers.append(viewer)
         try:
-            yield
+            await viewer.run(self._live, self._touches)
         finally:
             self._viewers.remove(viewer)
 

@@ -61,7 +61,7 @@ class Tablet:
 
 
 class TabletEndpoint:
-    """The `PageEndpoint` for the bar's network. Create it with :func:`open_tablets`."""
+    """The listening address and the authentication for the bar's network. Create it with :func:`open_tablets`."""
 
     scheme = "https"
 
@@ -72,7 +72,7 @@ class TabletEndpoint:
         host: str,
         report: Callable[[str], None],
     ) -> None:
-        self._directory, self._listeners, self._report = directory, listeners, report
+        self._directory, self.listeners, self._report = directory, listeners, report
         self.hosts = frozenset({host})
         self._address = f"https://{host}/"
         self._invitation: Invitation[str | None] | None = None
@@ -80,7 +80,7 @@ class TabletEndpoint:
         self._tablets = {tablet.number: tablet for tablet in _load_tablets(directory)}
         self.on_unpaired: Callable[[int], None] = lambda number: None
         """Callback with which the page server closes an unpaired tablet's connections."""
-        self.forget: Callable[[int], Awaitable[None]] = _forget_nothing
+        self.forget: Callable[[int], Awaitable[None]] = lambda number: trio.lowlevel.checkpoint()
         """Callback with which the register forgets the cashiers and orders of a tablet's screens."""
 
     def paired(self) -> list[Tablet]:
@@ -94,13 +94,14 @@ class TabletEndpoint:
         return qr_svg(f"{self._address}#{self._invitation.secret}")
 
     def identify(self, key: str) -> int | None:
-        tablet = self._tablet(key)
-        return None if tablet is None else tablet.number
+        """Return the number of the tablet with this key, or None."""
+        digest = key_digest(key)
+        return next((tablet.number for tablet in self._tablets.values() if compare_digest(tablet.digest, digest)), None)
 
     async def admit(self, key: str) -> AdmittedBrowser | None:
         """Authenticate a paired tablet, or exchange the QR code's one-time secret for a new key."""
-        if (known := self._tablet(key)) is not None:
-            return AdmittedBrowser(known.number)
+        if (known := self.identify(key)) is not None:
+            return AdmittedBrowser(known)
         if self._invitation is None or not self._invitation.redeem(key):
             return None
         cashier = self._invitation.subject
@@ -116,9 +117,6 @@ class TabletEndpoint:
         self._log(f"tablet {number} was paired", cashier)
         return AdmittedBrowser(number, new_key)
 
-    async def serve(self, connection: Callable[[trio.abc.Stream], Awaitable[None]]) -> None:
-        await trio.serve_listeners(connection, list(self._listeners))
-
     async def unpair(self, number: int, cashier: str | None = None) -> None:
         if self._tablets.pop(number, None) is not None:
             (self._directory / _key_file_name(number)).unlink(missing_ok=True)
@@ -128,10 +126,6 @@ class TabletEndpoint:
 
     def _log(self, change: str, cashier: str | None) -> None:
         self._report(f"{change} by {cashier}" if cashier else change)
-
-    def _tablet(self, key: str) -> Tablet | None:
-        digest = key_digest(key)
-        return next((tablet for tablet in self._tablets.values() if compare_digest(tablet.digest, digest)), None)
 
 
 def check_tablets(directory: Path, endpoint: Endpoint) -> None:
@@ -154,10 +148,6 @@ async def open_tablets(
     tls = partial(self_signed_context, directory / CERTIFICATE_FILE, name=name)
     site = await open_site(endpoint, "--tablets", lambda text: report(f"tablets: {text}"), tls)
     return TabletEndpoint(directory, site.listeners, urlsplit(site.url).netloc, report)
-
-
-async def _forget_nothing(number: int) -> None:
-    await trio.lowlevel.checkpoint()
 
 
 def _key_file_name(number: int) -> str:
