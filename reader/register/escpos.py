@@ -43,22 +43,17 @@ _OPEN_DRAWER: Final = b"\x1bp\x00\x19\xfa"
 
 def encode_receipt(receipt: CustomerReceipt, width: int = PAPER_COLUMNS) -> bytes:
     """Encode a receipt for paper of `width` columns: 42 for wide paper, 32 for narrow."""
-    rows = _encode_rows(receipt.rows(width, transliterate))
-    return b"".join([rows, _CENTRE, _qr(receipt.qr_text()), _LEFT, _FEED, _CUT])
+    return encode_report(receipt.rows(width, transliterate), receipt.qr_text())
 
 
 def encode_report(rows: Iterable[ReceiptRow], qr_text: str = "") -> bytes:
     """Encode rows that are already transliterated and an optional QR code, and cut the paper."""
-    code = _CENTRE + _qr(qr_text) + _LEFT if qr_text else b""
-    return _encode_rows(rows) + code + _FEED + _CUT
-
-
-def _encode_rows(rows: Iterable[ReceiptRow]) -> bytes:
     parts = [_INITIALISE, _SINGLE_BYTE_MODE, _USE_CODE_PAGE]
     for row in rows:
         text = row.text.encode(_CODE_PAGE) + b"\n"
         parts.append(_BOLD + text + _NOT_BOLD if row.bold else text)
-    return b"".join(parts)
+    code = _CENTRE + _qr(qr_text) + _LEFT if qr_text else b""
+    return b"".join([*parts, code, _FEED, _CUT])
 
 
 def encode_drawer_kick() -> bytes:

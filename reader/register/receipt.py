@@ -63,15 +63,7 @@ class ReceiptItem:
     """A line of the receipt. Refunded lines have negative amounts."""
 
     name: str
-    quantity: int
-    unit_minor: int
-    discount_minor: int
-    """The discount on the whole line; never negative."""
-    amount_minor: int
-    """VAT included."""
-    rate: int | None
-    """Hundredths of a percent of VAT; None where the venue stated none."""
-    net_minor: int | None
+    line: OrderLine
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +102,7 @@ class CustomerReceipt:
     @property
     def total_minor(self) -> int:
         """VAT included."""
-        return sum(item.amount_minor for item in self.items)
+        return sum(item.line.gross_minor for item in self.items)
 
     @property
     def net_minor(self) -> int:
@@ -146,8 +138,8 @@ class CustomerReceipt:
             add(text)
         rows.append(line)
         for item in self.items:
-            add(f"{item.quantity} {_end_right_to_left(item.name)}", item.amount_minor)
-            if details := ", ".join(self._details(item)):
+            add(f"{item.line.quantity} {_end_right_to_left(item.name)}", item.line.gross_minor)
+            if details := ", ".join(self._details(item.line)):
                 add(details)
         rows.append(line)
         add(self._total(), self.total_minor, bold=True)
@@ -184,8 +176,8 @@ class CustomerReceipt:
         return _truncate(texts[-1], QR_TEXT_BYTES_MAX)
 
     def _qr_item(self, item: ReceiptItem) -> str:
-        details = ", ".join(self._details(item, net=False))
-        text = f"{item.quantity} {_end_right_to_left(item.name)} {self._amount(item.amount_minor)}"
+        details = ", ".join(self._details(item.line, net=False))
+        text = f"{item.line.quantity} {_end_right_to_left(item.name)} {self._amount(item.line.gross_minor)}"
         return f"{text} ({details})" if details else text
 
     def _origin(self) -> tuple[str, ...]:
@@ -202,15 +194,15 @@ class CustomerReceipt:
             titles.append(self._render(title, number=self.heading.receipt_id(self.corrects)))
         return titles
 
-    def _details(self, item: ReceiptItem, *, net: bool = True) -> Iterator[str]:
-        if item.quantity != 1 or item.discount_minor:
-            yield self._render(_("{amount} each"), amount=self._amount(item.unit_minor))
-        if item.discount_minor:
-            yield self._render(_("discount {amount}"), amount=self._amount(item.discount_minor))
-        if item.rate is not None:
-            yield self._render(_("VAT {rate}"), rate=_percent(item.rate))
-        if net and item.net_minor is not None:
-            yield self._render(_("net {amount}"), amount=self._amount(item.net_minor))
+    def _details(self, line: OrderLine, *, net: bool = True) -> Iterator[str]:
+        if line.quantity != 1 or line.discount_minor:
+            yield self._render(_("{amount} each"), amount=self._amount(line.unit_minor))
+        if line.discount_minor:
+            yield self._render(_("discount {amount}"), amount=self._amount(line.discount_minor))
+        if line.rate is not None:
+            yield self._render(_("VAT {rate}"), rate=_percent(line.rate))
+        if net and line.net_minor is not None:
+            yield self._render(_("net {amount}"), amount=self._amount(line.net_minor))
 
     def _total(self) -> str:
         return self._render(_("TOTAL {currency}"), currency=self.currency.code)
@@ -252,18 +244,7 @@ def build_receipt(
 
     `name_of` returns a line's product name, or an empty string. `corrects` is the refunded receipt's number, if known.
     """
-    items = tuple(
-        ReceiptItem(
-            _name(line, _one_line(name_of(line)), translate),
-            line.quantity,
-            line.unit_minor,
-            line.discount_minor,
-            line.gross_minor,
-            line.rate,
-            line.net_minor,
-        )
-        for line in sale.order.lines
-    )
+    items = tuple(ReceiptItem(_name(line, _one_line(name_of(line)), translate), line) for line in sale.order.lines)
     postings = sale_postings(sale, rounding_minor)
     vat = [
         ReceiptVat(rate, total.net_minor, total.vat_minor)

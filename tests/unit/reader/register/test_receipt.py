@@ -70,7 +70,7 @@ WORKED_EXAMPLE: Final = sale(
 
 def test_lines_rates_and_total_agree_to_the_cent():
     receipt = receipt_of(WORKED_EXAMPLE)
-    amounts = [(item.amount_minor, item.net_minor) for item in receipt.items]
+    amounts = [(item.line.gross_minor, item.line.net_minor) for item in receipt.items]
     assert amounts == [(350, 292), (350, 292), (350, 291), (320, 291), (435, 395)]
     assert [(one.rate, one.net_minor, one.vat_minor) for one in receipt.vat] == [(2000, 875, 175), (1000, 686, 69)]
     assert (receipt.total_minor, receipt.net_minor, receipt.vat_minor) == (1805, 1561, 244)
