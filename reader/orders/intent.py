@@ -37,8 +37,7 @@ from reader.orders.operations import (
     operation_info,
     signed_operation,
 )
-from reader.orders.order import CheckoutOrder, OrderPayment, decode_checkout_order, order_for_amount
-from reader.orders.pricing import PricedOrder
+from reader.orders.order import CheckoutOrder, OrderPayment, decode_checkout_order
 from reader.orders.recorded_top_up import RecordedTopUp
 from reader.orders.saved_order import SavedOrder
 
@@ -127,11 +126,6 @@ class Basket:
         if self.order is None:
             return replace(self, cash_increment=increment_minor)
         return replace(self, order=replace(self.order, cash_increment=increment_minor))
-
-    def approved_by(self, supervisor: int) -> Basket:
-        if self.order is None:
-            return replace(self, supervisor=supervisor)
-        return replace(self, order=replace(self.order, supervisor=supervisor))
 
     def is_same_order(self, intent: Intent) -> bool:
         """Return True if this basket looks like the intent's order entered again."""
@@ -395,26 +389,6 @@ def _decode_optional_fields(
             return b"", None, decode_supplement(supplement), decode_adjustment(adjustment)
         case _:
             raise StorageError("an unfinished tap in this device's store has invalid optional fields")
-
-
-def new_basket(
-    operation: Operation,
-    amount_minor: int,
-    nonce: bytes,
-    begun_ms: int,
-    *,
-    about: bytes = b"",
-    card: bytes = b"",
-    products: PricedOrder | None = None,
-    cashier: int = 0,
-) -> Basket:
-    """Build the basket for a newly entered order. `nonce` is 16 fresh random bytes."""
-    if products is not None:
-        return next_basket(CheckoutOrder(nonce, products.to_order(begun_ms, cashier), summary=products.summary))
-    if operation is not Operation.SALE:
-        return Basket(operation, amount_minor, nonce, about, card, cashier=cashier)
-    order = order_for_amount(amount_minor, nonce, begun_ms, cashier)
-    return Basket(operation, amount_minor, order.tap_id, about, card, order=order)
 
 
 def next_basket(order: CheckoutOrder, amount_minor: int | None = None) -> Basket:

@@ -11,8 +11,8 @@ import trio
 from mesh.core.kinds import Operation
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.ticket import CreditPart
-from reader.orders.intent import Basket, new_basket
-from reader.orders.order import CheckoutOrder
+from reader.orders.intent import Basket, next_basket
+from reader.orders.order import CheckoutOrder, order_for_amount
 from reader.orders.pricing import PricedOrder
 from reader.orders.recorded_top_up import RecordedTopUp
 from reader.payments.handler import Pay
@@ -45,16 +45,16 @@ class NewOrder:
     credit: CreditPart | None = None
 
     def to_basket(self, nonce: bytes, begun_ms: int) -> Basket:
-        basket = new_basket(
-            self.operation,
-            self.amount_minor,
-            nonce,
-            begun_ms,
-            about=self.about,
-            card=self.card,
-            products=self.products,
-            cashier=self.cashier,
-        ).approved_by(self.supervisor)
+        """`nonce` is 16 fresh random bytes, and `begun_ms` is Unix time."""
+        basket = Basket(self.operation, self.amount_minor, nonce, self.about, self.card)
+        if self.products is not None:
+            order = CheckoutOrder(nonce, self.products.to_order(begun_ms, self.cashier), summary=self.products.summary)
+            basket = next_basket(replace(order, supervisor=self.supervisor))
+        elif self.operation is Operation.SALE:
+            order = order_for_amount(self.amount_minor, nonce, begun_ms, self.cashier)
+            basket = replace(basket, tap_id=order.tap_id, order=replace(order, supervisor=self.supervisor))
+        else:
+            basket = replace(basket, cashier=self.cashier, supervisor=self.supervisor)
         return replace(
             basket,
             note=self.note,

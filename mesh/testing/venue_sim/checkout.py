@@ -21,13 +21,14 @@ from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.wristband import SimWristband
 from mesh.testing.virtual.store import MemoryStore
 from reader.card import BLANK_SLOT
-from reader.orders.intent import Intent, OpenIntent, decode_open_intents, new_basket, next_basket
+from reader.orders.intent import Intent, OpenIntent, decode_open_intents, next_basket
 from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import split_intent_rows
 from reader.payments.handler import Pay
 from reader.register.own_sales import newest_first, restore_sales_state
 from reader.tap import checkout as product
 from reader.tap import events
+from reader.tap.commands import NewOrder
 from reader.tap.machine import ORDER_TIMEOUT_S, TapState
 from reader.tap.phases import Armed
 from reader.tap.ports import JournalTransaction, ReaderIdentity
@@ -105,9 +106,8 @@ class SimCheckout:
 
     def ring_up(self, operation: Operation, amount_minor: int, about: bytes = b"") -> bytes:
         """Start a wristband order and return its tap id."""
-        order = new_basket(
-            operation, amount_minor, self._rng.randbytes(NONCE_BYTES), self._process.wall_ms(), about=about
-        )
+        nonce = self._rng.randbytes(NONCE_BYTES)
+        order = NewOrder(operation, amount_minor, about).to_basket(nonce, self._process.wall_ms())
         self._post(events.Arm(order))
         return order.tap_id
 

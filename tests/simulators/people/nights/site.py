@@ -15,9 +15,9 @@ from mesh.payments.entries.sale import NONCE_BYTES
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority
 from mesh.testing.virtual.store import MemoryStore
-from reader.orders.intent import new_basket
 from reader.payments.handler import Pay
 from reader.tap import events
+from reader.tap.commands import NewOrder
 from reader.tap.phases import Idle
 from tests.simulators.people.network import Network
 from tests.simulators.people.nights.bars import RELEASES, Bar, Closed
@@ -232,7 +232,7 @@ class Site(Network):
     def sell(self, reader: Reader, operation: Operation, amount: int, chip: Chip | None) -> None:
         """Sell or top up. Without a wristband, the guest pays cash."""
         bar, before, night = reader.bar, self.last_record, reader.bar.shown_night()
-        bar.enter(events.Arm(new_basket(operation, amount, self._rng.randbytes(NONCE_BYTES), 0)))
+        bar.enter(events.Arm(NewOrder(operation, amount).to_basket(self._rng.randbytes(NONCE_BYTES), 0)))
         screens = bar.enter(Pay(PaymentMethod.CASH)) if chip is None else bar.present(chip)
         if any(isinstance(screen, events.Green | events.OrderSettled) for screen in screens):
             head = bar.process.logs.heads[Lane.MONEY]

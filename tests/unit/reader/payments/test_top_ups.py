@@ -9,11 +9,11 @@ from mesh.payments.entries.supplement import Supplement
 from reader.display.lines import fields
 from reader.display.panel_parts import Choice
 from reader.display.panels import steady_panel
-from reader.orders.intent import new_basket
 from reader.payments import top_ups
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.tap import events
+from reader.tap.commands import NewOrder
 from reader.tap.events import TapNotice
 from reader.tap.machine import ORDER_TIMEOUT_S
 from tests.support.register.checkout import EUR, Counter, greens, notices, reds
@@ -39,7 +39,7 @@ def assert_paid_by_card_once(bar: Counter) -> None:
 def test_tap_follows_a_supplement_and_has_no_receipt(world, bar, operation):
     chip = world.chip(0)
     world.round_cash_to(5)
-    bar.happens(events.Arm(new_basket(operation, 2002, b"n" * 16, 0, cashier=7)))
+    bar.happens(events.Arm(NewOrder(operation, 2002, cashier=7).to_basket(b"n" * 16, 0)))
     assert steady_panel(bar.machine, EUR, Abilities()).choices == ("card", Choice.CANCEL)
     bar.happens(Pay(CARD))
     assert notices(bar.hold(chip)) == [TapNotice.AT_TERMINAL]

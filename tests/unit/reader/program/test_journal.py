@@ -12,11 +12,12 @@ from mesh.payments.entries.sale import SaleBody, decode_sale
 from mesh.payments.entries.tap_body import TapBody
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.running.device import open_device
-from reader.orders.intent import Intent, OpenIntent, decode_intent, new_basket, next_basket
+from reader.orders.intent import Intent, OpenIntent, decode_intent, next_basket
 from reader.orders.order import CheckoutOrder, OrderPayment, order_for_amount
 from reader.payments.refunds import plan_refund
 from reader.program.journal import open_journal
 from reader.tap import checkout
+from reader.tap.commands import NewOrder
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 
 VENUE = Venue()
@@ -82,7 +83,7 @@ async def test_receipt_numbers_and_lines_continue_across_restarts_and_voids(dire
             journal = await open_journal(device)
             last = journal.sales_state.last_sale
             for receipt, operation in enumerate(operations, journal.sales_state.receipt + 1):
-                order = new_basket(operation, 650, bytes([len(sales)]) * 16, 1_780_000_000_000)
+                order = NewOrder(operation, 650).to_basket(bytes([len(sales)]) * 16, 1_780_000_000_000)
                 if operation is Operation.VOID:
                     assert last is not None
                     order = next_basket(plan_refund(last, order.tap_id))

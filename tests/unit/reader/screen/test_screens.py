@@ -10,7 +10,6 @@ import trio.testing
 from mesh.core.kinds import Operation
 from mesh.payments.entries.payment_methods import PaymentMethod
 from reader.display.panel_parts import Choice
-from reader.orders.intent import new_basket
 from reader.orders.order_id import nonce_with_id
 from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
@@ -20,6 +19,7 @@ from reader.screen.outcomes import Outcome
 from reader.screen.page_protocol import OutcomeQuery, PageCommand, PageProtocolError, parse_page_message
 from reader.screen.touch_queue import TOUCHES_WAITING_MAX, TouchQueue
 from reader.tap import events
+from reader.tap.commands import NewOrder
 from tests.support.register.checkout import EUR
 
 ANNA, BEN = "0/anna", "1/ben"
@@ -41,7 +41,7 @@ class Bar:
 
     def order(self, screen, order_id, amount_minor, amends=b""):
         nonce = nonce_with_id(bytes([next(self._nonces)]) * 16, order_id)
-        self.do(screen, events.Arm(new_basket(Operation.SALE, amount_minor, nonce, 0), amends))
+        self.do(screen, events.Arm(NewOrder(Operation.SALE, amount_minor).to_basket(nonce, 0), amends))
 
     def tap(self, balance_minor):
         self.show(self.counter.hold(self.world.chip(balance_minor)))
