@@ -158,16 +158,17 @@ def open_slot(data: bytes, keys_by_id: KeysById, card_mac_key: bytes | None = No
     """Parse, verify and classify one slot (rule 1). Never raises."""
     if not any(data):
         return Slot(SlotState.BLANK, data, None)
-    if len(data) == MAC_RECORD_BYTES:
-        return _open_packed(data, card_mac_key)
-    if len(data) != SIGNED_RECORD_BYTES or not any(data[RECORD_BYTES:]):
+    is_packed = len(data) == MAC_RECORD_BYTES
+    if not is_packed and (len(data) != SIGNED_RECORD_BYTES or not any(data[RECORD_BYTES:])):
         return Slot(SlotState.BROKEN, data, None)
     try:
         record = decode_record(data[:RECORD_BYTES])
     except BadWristbandRecord:
         return Slot(SlotState.BROKEN, data, None)
-    if record.version != RECORD_VERSION:
+    if record.version != (PACKED_VERSION if is_packed else RECORD_VERSION):
         return Slot(SlotState.BROKEN, data, None)
+    if is_packed:
+        return _open_packed(data, record, card_mac_key)
     keys = keys_by_id(record.reader)
     if not keys:
         return Slot(SlotState.UNKNOWN_WRITER, data, record)
@@ -175,13 +176,7 @@ def open_slot(data: bytes, keys_by_id: KeysById, card_mac_key: bytes | None = No
     return Slot(SlotState.VALID if is_signed else SlotState.BROKEN, data, record)
 
 
-def _open_packed(data: bytes, card_mac_key: bytes | None) -> Slot:
-    try:
-        record = decode_record(data[:RECORD_BYTES])
-    except BadWristbandRecord:
-        return Slot(SlotState.BROKEN, data, None)
-    if record.version != PACKED_VERSION:
-        return Slot(SlotState.BROKEN, data, None)
+def _open_packed(data: bytes, record: WristbandRecord, card_mac_key: bytes | None) -> Slot:
     if card_mac_key is None:
         return Slot(SlotState.UNKNOWN_WRITER, data, record)
     return Slot(SlotState.VALID if has_valid_mac(card_mac_key, data) else SlotState.BROKEN, data, record)
@@ -322,12 +317,7 @@ def _resolve_two_valid(first: Slot, second: Slot) -> CardView:
 
 def _resolve_one_valid(valid: Slot, other: Slot, *, idle: int) -> CardView:
     assert valid.record is not None
-    if (
-        other.state is SlotState.UNKNOWN_WRITER
-        and other.record is not None
-        and not is_child(valid.record, other.record)
-        and is_child(other.record, valid.record)
-    ):
+    if other.state is SlotState.UNKNOWN_WRITER and other.record is not None and is_child(other.record, valid.record):
         return UnreadableWristband(other.record)
     return ValidWristband(valid.record, valid.sealed, idle=idle, previous=None, is_torn=_needs_erase(other))
 

@@ -105,7 +105,9 @@ def _pay(state: TapState, request: Pay, context: TapContext) -> Transition:
     if basket is None:
         return state, (Show(Amber(TapNotice.NOTHING_TO_PAY)),)
     if basket.order is None or basket.order.top_up is not None:
-        return _pay_top_up(state, basket, request, context)
+        if (step := top_ups.pay_top_up(request, basket, _payment_context(context))) is None:
+            return state, (Show(Amber(TapNotice.NOTHING_TO_PAY)),)
+        return _apply_decision(state, basket, step, context)
     order, handler = basket.order, HANDLERS[request.method]
     basket = next_basket(order)  # Notices state the amount due, even if `part` has limited the armed tap.
     if removal := spent_vouchers.remove_spent_vouchers(state, order, context):
@@ -123,13 +125,6 @@ def _pay(state: TapState, request: Pay, context: TapContext) -> Transition:
     decision = handler.pay(request, order, _payment_context(context, earlier))
     if isinstance(decision, OrderPayment):
         return _add_payment(state, order, decision, context, request.amount_minor or 0)
-    return _apply_decision(state, basket, decision, context)
-
-
-def _pay_top_up(state: TapState, basket: Basket, request: Pay, context: TapContext) -> Transition:
-    decision = top_ups.pay_top_up(request, basket, _payment_context(context))
-    if decision is None:
-        return state, (Show(Amber(TapNotice.NOTHING_TO_PAY)),)
     return _apply_decision(state, basket, decision, context)
 
 

@@ -140,7 +140,7 @@ _CARD_RESULTS: Final = (events.CardCharged, events.CardNotCharged)
 
 
 def _stays(phase: type[Phase], *event_types: type[Event]) -> Mapping[type[Event], frozenset[type[Phase]]]:
-    """Build table rows for events that only produce a notice."""
+    """Build table rows for events that never leave the phase."""
     return {event: frozenset({phase}) for event in event_types}
 
 
@@ -183,24 +183,16 @@ TRANSITIONS: Final[Mapping[type[Phase], Mapping[type[Event], frozenset[type[Phas
     Acknowledging: {events.GreenShown: frozenset({Idle, Armed})},
     Aborting: {events.AbortDurable: frozenset({Idle, Armed, IntentPending})},
     ConfirmingServed: {
-        Arm: frozenset({ConfirmingServed}),
         Cancel: frozenset({Aborting}),
-        VoidLast: frozenset({ConfirmingServed}),
         Served: frozenset({Committing}),
         NotServed: frozenset({Aborting}),
-        InvalidCommand: frozenset({ConfirmingServed}),
-        WristbandRead: frozenset({ConfirmingServed}),
-        **_stays(ConfirmingServed, Pay, *_CARD_RESULTS),
+        **_stays(ConfirmingServed, Arm, VoidLast, InvalidCommand, WristbandRead, Pay, *_CARD_RESULTS),
     },
     Unfinished: {
         Arm: frozenset({Idle, Armed, Unfinished}),
         Cancel: frozenset({Aborting, Committing, Idle, Armed}),
-        VoidLast: frozenset({Unfinished}),
-        Served: frozenset({Unfinished}),
-        NotServed: frozenset({Unfinished}),
-        InvalidCommand: frozenset({Unfinished}),
         WristbandRead: frozenset({Unfinished, Writing, Committing, Aborting, ConfirmingServed}),
-        **_stays(Unfinished, Pay, *_CARD_RESULTS),
+        **_stays(Unfinished, VoidLast, Served, NotServed, InvalidCommand, Pay, *_CARD_RESULTS),
     },
     AwaitingTerminal: {
         events.CardCharged: frozenset({Idle, Armed}),

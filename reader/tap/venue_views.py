@@ -40,7 +40,7 @@ from mesh.payments.views.wristbands.caps import TillTotals
 from mesh.payments.views.wristbands.carry import inherits_from
 from mesh.payments.views.wristbands.replacements import held_back_minor
 from mesh.payments.views.wristbands.standing import WristbandStanding
-from reader.card import BLANK_HASH, BlankWristband, CardView, ValidWristband, read_card
+from reader.card import BLANK_HASH, BlankWristband, ValidWristband, read_card
 from reader.tap.ports import TapVenue
 from reader.wristbands.account_usage import deducted_minor, is_excess_suspect, unsettled_debits, usable_after
 from reader.wristbands.authorisation import PresentedWristband
@@ -248,23 +248,11 @@ def inspect_wristband(
     if terms is None:
         return PresentedWristband(b"", view, None)
     card = card_id(terms.card_id_key, uid, serial)
-    origin = _record_of_view(view)
     standing, settlement = None, UNKNOWN_SETTLEMENT
-    if origin is not None:
-        digest, parent, writer = origin
-        standing = venue.standing(card, digest, parent, tap_id, writer)
-    if isinstance(view, ValidWristband):
+    if isinstance(view, BlankWristband):
+        standing = venue.standing(card, BLANK_HASH, NO_PARENT, tap_id, None)
+    elif isinstance(view, ValidWristband):
+        writer = view.record.reader if view.record.version == RECORD_VERSION else None
+        standing = venue.standing(card, record_hash(view.record.encode()), view.record.parent, tap_id, writer)
         settlement = venue.settlement_status(card, view.record)
     return PresentedWristband(card, view, standing, settlement, venue.till_totals)
-
-
-def _record_of_view(view: CardView) -> tuple[bytes, bytes, bytes | None] | None:
-    """Return the current record's hash, parent and signer's key id, or None if the wristband is unreadable."""
-    match view:
-        case ValidWristband(record=record):
-            writer = record.reader if record.version == RECORD_VERSION else None
-            return record_hash(record.encode()), record.parent, writer
-        case BlankWristband():
-            return BLANK_HASH, NO_PARENT, None
-        case _:
-            return None
