@@ -60,14 +60,6 @@ class WifiOptions:
         return {key: str(value) for key, value in values.items() if value is not None}
 
 
-@dataclass(frozen=True, slots=True)
-class AccessPoint:
-    """A checked configuration: the network interface, and the text of its hostapd.conf."""
-
-    radio: str
-    hostapd: str
-
-
 def find_radio(machine: Machine) -> str | None:
     """Return the present name of the access point's radio, or None if there is none or it is unplugged."""
     if RESERVATION.is_made(machine):
@@ -88,7 +80,7 @@ def plan_access_point(
     taken: set[str | None],
     may_replace: bool,
     may_disconnect: bool,
-) -> AccessPoint:
+) -> radios.RadioPlan:
     """Check the options against the machine, without changing it. Omitted options keep their earlier values."""
     values = options.hostapd_values() | ({} if country is None else {"country_code": country})
     radio = RESERVATION.choose(
@@ -105,16 +97,15 @@ def plan_access_point(
             "the access point needs --wifi-password, the same on every board, and --wifi-country, such as DE. "
             "Nothing was changed"
         )
-    return AccessPoint(radio, _set_values(existing or deploy_file("access-point", "wlan0.conf"), values))
+    return radios.RadioPlan(radio, _set_values(existing or deploy_file("access-point", "wlan0.conf"), values))
 
 
-def install(machine: Machine, access_point: AccessPoint, language: str) -> list[str]:
+def install(machine: Machine, access_point: radios.RadioPlan, language: str) -> list[str]:
     """Write the configuration and the poster, and start the access point. Return its units."""
     language = language if language in LANGUAGES else "en"
-    machine.write(POSTER, render_poster(access_point.hostapd, load_catalogue(language), language), private=True)
-    _configure(machine, access_point.hostapd, RESERVATION.name)
-    RESERVATION.make(machine, access_point.radio)
-    _start(machine)
+    machine.write(POSTER, render_poster(access_point.configuration, load_catalogue(language), language), private=True)
+    _configure(machine, access_point.configuration, RESERVATION.name)
+    RESERVATION.start(machine, access_point.radio, units(machine))
     return units(machine)
 
 
@@ -127,8 +118,7 @@ def repair(machine: Machine) -> None:
     if radio is None:
         machine.systemctl("reenable", _UNIT)
     else:
-        RESERVATION.make(machine, radio)
-        _start(machine)
+        RESERVATION.start(machine, radio, units(machine))
 
 
 def uninstall(machine: Machine) -> None:
@@ -164,14 +154,6 @@ def _configure(machine: Machine, hostapd: str, name: str) -> None:
     machine.write_for(part, _DNSMASQ, _set_values(dnsmasq, {"interface": name}))
     machine.write_for(part, f"/etc/systemd/system/{_UNIT}", deploy_file("access-point", _UNIT).replace("wlan0", name))
     machine.write_for(part, _drop_in_file(name), _HOSTAPD_DROP_IN)
-
-
-def _start(machine: Machine) -> None:
-    with machine.pending_restart(RESERVATION.part) as has_changed:
-        if has_changed:
-            machine.systemctl("daemon-reload")
-        for unit in units(machine):
-            machine.start(unit, anew=has_changed)
 
 
 def _configured_name(machine: Machine) -> str | None:

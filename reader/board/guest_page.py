@@ -39,7 +39,6 @@ ExecStartPre=-/usr/bin/find {directory} -maxdepth 1 -type f -name {file}* -exec 
 
 def set_up(machine: Machine, settings: Path, domain: str | None, database: str | None) -> None:
     """Start the page now and at every boot, or raise `BoardError`. Repeating this is harmless."""
-    machine.require_usable()
     with machine.exclusively():
         device = None if database else find_device(machine)
         ledger = str(database if device is None else device.directory / _LEDGER_FILE)

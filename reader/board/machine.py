@@ -231,7 +231,8 @@ class Machine:
 
     @contextmanager
     def exclusively(self) -> Iterator[None]:
-        """Keep other board commands out, and give new files their default permissions."""
+        """Check the machine, keep other board commands out, and give new files their default permissions."""
+        self.require_usable()
         umask = os.umask(0o022)
         try:
             self.write("/run/tapmesh-board/lock", "", private=True)

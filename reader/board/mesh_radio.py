@@ -55,14 +55,6 @@ class MeshOptions:
     radio: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class MeshRadio:
-    """A checked configuration: the network interface, and the text for wpa_supplicant."""
-
-    radio: str
-    configuration: str
-
-
 def is_chosen(machine: Machine) -> bool:
     return RESERVATION.is_made(machine)
 
@@ -79,7 +71,7 @@ def plan_mesh_radio(
     taken: set[str | None],
     may_replace: bool,
     may_disconnect: bool,
-) -> MeshRadio:
+) -> radios.RadioPlan:
     """Check the options against the machine, without changing it. Omitted options keep their earlier values."""
     password = _saved(machine, "sae_password")
     if options.password is not None:
@@ -104,18 +96,15 @@ def plan_mesh_radio(
         raise BoardError("the mesh needs --wifi-country, such as DE. Nothing was changed")
     frequency = _CHANNEL_0_MHZ + _CHANNEL_STEP_MHZ * (options.channel or _DEFAULT_CHANNEL)
     kept_frequency = None if options.channel else _saved(machine, "frequency")
-    return MeshRadio(radio, _TEMPLATE.format(country=country, frequency=kept_frequency or frequency, password=password))
+    text = _TEMPLATE.format(country=country, frequency=kept_frequency or frequency, password=password)
+    return radios.RadioPlan(radio, text)
 
 
-def install(machine: Machine, mesh: MeshRadio) -> None:
+def install(machine: Machine, mesh: radios.RadioPlan) -> None:
     """Write the configuration, and join the mesh."""
     machine.write_for(RESERVATION.part, _CONFIGURATION, mesh.configuration, private=True)
     machine.write_for(RESERVATION.part, f"/etc/systemd/system/{UNIT}", deploy_file("network", UNIT))
-    RESERVATION.make(machine, mesh.radio)
-    with machine.pending_restart(RESERVATION.part) as has_changed:
-        if has_changed:
-            machine.systemctl("daemon-reload")
-        machine.start(UNIT, anew=has_changed)
+    RESERVATION.start(machine, mesh.radio, [UNIT])
 
 
 def uninstall(machine: Machine) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -17,6 +17,14 @@ from reader.board.network_manager import WIFI, saved_connections
 
 _KERNEL_NAME: Final = re.compile(r"wlan\d+")
 _COUNTRIES: Final = "/usr/share/zoneinfo/iso3166.tab"
+
+
+@dataclass(frozen=True, slots=True)
+class RadioPlan:
+    """A checked configuration: the network interface, and the text for hostapd or wpa_supplicant."""
+
+    radio: str
+    configuration: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +92,7 @@ class Reservation:
             )
         return radio
 
-    def make(self, machine: Machine, radio: str) -> None:
+    def _make(self, machine: Machine, radio: str) -> None:
         """Take a radio from NetworkManager and rename it, now and whenever it appears."""
         if radio == self.name and self.find(machine) == radio:
             return
@@ -105,6 +113,15 @@ class Reservation:
                 f"{radio} could not be renamed to {self.name} ({problem}). Reboot, then repeat this command"
             )
         machine.say(f"The Wi-Fi adapter {radio} ({address}) is now called {self.name}, and serves only {self.title}.")
+
+    def start(self, machine: Machine, radio: str, units: Iterable[str]) -> None:
+        """Reserve a radio and start its units, anew if their configuration has changed."""
+        self._make(machine, radio)
+        with machine.pending_restart(self.part) as has_changed:
+            if has_changed:
+                machine.systemctl("daemon-reload")
+            for unit in units:
+                machine.start(unit, anew=has_changed)
 
     def cancel(self, machine: Machine, radio: str | None) -> None:
         """Return the radio, if it is plugged in, to NetworkManager."""

@@ -11,7 +11,6 @@ from reader.board.machine import Machine
 
 
 def repair(machine: Machine) -> None:
-    machine.require_usable()
     with machine.exclusively():
         if not machine.path(BOARD_SETTINGS).exists() or not (device := find_device(machine)).is_enrolled:
             return

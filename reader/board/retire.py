@@ -26,7 +26,6 @@ _NEXT = "For the next event, run: sudo tapmesh board setup CODE"
 
 def retire(machine: Machine, *, with_ledger: bool = False, force: bool = False) -> None:
     """Retire the board's device, or raise :class:`BoardError` and leave it running."""
-    machine.require_usable()
     with machine.exclusively():
         device = find_device(machine)
         if not device.exists:

@@ -60,7 +60,6 @@ class SetupRequest:
 
 def set_up(machine: Machine, request: SetupRequest) -> bool:
     """Set the board up and report on it. Return True if it is ready."""
-    machine.require_usable()
     with machine.exclusively():
         device = find_device(machine)
         if not device.exists and request.code is None and request.gives_network_back:

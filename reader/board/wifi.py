@@ -6,9 +6,9 @@ import re
 from dataclasses import dataclass, field
 
 from reader.board import access_point, mesh_radio, radios
-from reader.board.access_point import AccessPoint, WifiOptions
+from reader.board.access_point import WifiOptions
 from reader.board.machine import BoardError, Machine
-from reader.board.mesh_radio import MeshOptions, MeshRadio
+from reader.board.mesh_radio import MeshOptions
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,8 +25,8 @@ class WifiRequest:
 
 @dataclass(frozen=True, slots=True)
 class WifiPlan:
-    access_point: AccessPoint | None
-    mesh: MeshRadio | None
+    access_point: radios.RadioPlan | None
+    mesh: radios.RadioPlan | None
 
 
 def plan_wifi(machine: Machine, request: WifiRequest, *, has_access_point: bool, has_mesh: bool) -> WifiPlan:
