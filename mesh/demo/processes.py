@@ -63,7 +63,7 @@ class ChildProcess:
     listener: Listener
     output: list[OutputLine] = field(default_factory=list)
     errors: bytearray = field(default_factory=bytearray)
-    _changed: trio.Event = field(default_factory=trio.Event)
+    _changed: trio.lowlevel.ParkingLot = field(default_factory=trio.lowlevel.ParkingLot)
     _ended: bool = False
 
     async def read_output(self) -> None:
@@ -78,7 +78,7 @@ class ChildProcess:
                 if len(rest) > _LINE_BYTES_MAX:
                     raise DemoFailed(f"{self.name} printed an overlong line")
         self._ended = True
-        self._wake()
+        self._changed.unpark_all()
 
     async def _collect_stderr(self, stream: trio.abc.ReceiveStream) -> None:
         async for data in stream:
@@ -92,11 +92,7 @@ class ChildProcess:
         parsed = OutputLine(trio.current_time(), fields)
         self.output.append(parsed)
         self.listener(self, parsed)
-        self._wake()
-
-    def _wake(self) -> None:
-        self._changed.set()
-        self._changed = trio.Event()
+        self._changed.unpark_all()
 
     @property
     def stderr(self) -> str:
@@ -122,7 +118,7 @@ class ChildProcess:
                 found = next((line for line in self.output[since:] if matches(line)), None)
                 if found is not None or self._ended:
                     return found
-                await self._changed.wait()
+                await self._changed.park()
         return None
 
     async def send_line(self, line: str) -> int:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from mesh.cli import main as tapmesh
-from mesh.shell.system.files import replace_path
+from mesh.shell.system.files import replace_file
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 _HOUR_MS: Final = 3_600_000
@@ -20,9 +20,7 @@ _HOUR_MS: Final = 3_600_000
 
 def set_clock_offset(clock_file: Path, hours: int) -> None:
     """Atomically set the offset for every process that uses `clock_file`, including running ones."""
-    temporary = clock_file.with_name(f".{clock_file.name}.partial")
-    temporary.write_text(str(hours), encoding="ascii")
-    replace_path(temporary, clock_file)
+    replace_file(clock_file, str(hours).encode("ascii"))
 
 
 def main() -> None:

@@ -66,9 +66,6 @@ SHUTDOWN_SYNC_S_MAX: Final = 5.0
 SHUTDOWN_POLL_S: Final = 0.05
 
 
-class NotReadyToSell(LocalError): ...
-
-
 def identity_of(device: Device) -> ReaderIdentity:
     return ReaderIdentity(device.certificate, device.identity.signer, device.trust)
 
@@ -355,14 +352,14 @@ async def _shut_down(program: Program, machine: TapState) -> None:
 
 
 async def check_readiness(directory: Path, radio: Antenna, output: Output) -> None:
-    """Run the warm-up for `tapmesh reader warm`. Raises :class:`NotReadyToSell` if it finds a problem."""
+    """Run the warm-up for `tapmesh reader warm`. Raises `LocalError` if it finds a problem."""
     try:
         async with open_device(directory) as device:
             result = await warm_up(device, output, radio=radio)
     finally:
         radio.close()
     if result.obstacle is not None:
-        raise NotReadyToSell(f"{result.obstacle}. Nothing was charged: this was a dry run")
+        raise LocalError(f"{result.obstacle}. Nothing was charged: this was a dry run")
 
 
 async def warm_up(device: Device, output: Output, *, radio: Antenna | None) -> WarmUpResult:

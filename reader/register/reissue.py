@@ -36,11 +36,7 @@ from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 from mesh.payments.views.wristbands.reissues import outgoing_reissues, record_after_reissue
-from mesh.payments.views.wristbands.statement import (
-    AccountStatement,
-    records_replaced,
-    wristband_statement,
-)
+from mesh.payments.views.wristbands.statement import AccountStatement, records_replaced, wristband_statement
 from mesh.payments.views.wristbands.witnesses import witnessing_taps
 from reader.display import assistance
 from reader.register.access_codes import Proof, check_manager_pin, check_proof
@@ -200,17 +196,11 @@ def _refuse_if_moved_twice(device: Device, card: bytes) -> None:
 
 async def _record_to_consume(device: Device, card: bytes, statement: AccountStatement) -> bytes:
     """Return the record that the reissue names: the one left by an earlier reissue, or else the newest known."""
-    replaced = await _replaced_records(device, card)
-    return min({record_after_reissue(record) for record in replaced} - replaced, default=statement.newest)
-
-
-async def _replaced_records(device: Device, card: bytes) -> set[bytes]:
-    """Return the records that earlier reissues of this account consumed."""
-    records = set[bytes]()
+    replaced = set[bytes]()
     for move in outgoing_reissues(device.cards.account(card)):
         tap = device.cards.ref(card, move)
-        records.update(records_replaced(await device.read_entry(tap.log_id, tap.seq), tap))
-    return records
+        replaced.update(records_replaced(await device.read_entry(tap.log_id, tap.seq), tap))
+    return min({record_after_reissue(record) for record in replaced} - replaced, default=statement.newest)
 
 
 async def _correct(device: Device, card: bytes, signed_record: bytes, sighted: Sequence[bytes]) -> NewOrder:

@@ -80,7 +80,7 @@ class TabletEndpoint:
         self._tablets = {tablet.number: tablet for tablet in _load_tablets(directory)}
         self.on_unpaired: Callable[[int], None] = lambda number: None
         """Callback with which the page server closes an unpaired tablet's connections."""
-        self.forget: Callable[[int], Awaitable[None]] = lambda number: trio.lowlevel.checkpoint()
+        self.forget: Callable[[int], Awaitable[None]] = _forget_nothing
         """Callback with which the register forgets the cashiers and orders of a tablet's screens."""
 
     def paired(self) -> list[Tablet]:
@@ -148,6 +148,10 @@ async def open_tablets(
     tls = partial(self_signed_context, directory / CERTIFICATE_FILE, name=name)
     site = await open_site(endpoint, "--tablets", lambda text: report(f"tablets: {text}"), tls)
     return TabletEndpoint(directory, site.listeners, urlsplit(site.url).netloc, report)
+
+
+async def _forget_nothing(number: int) -> None:
+    await trio.lowlevel.checkpoint()
 
 
 def _key_file_name(number: int) -> str:

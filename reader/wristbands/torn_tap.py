@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from enum import Enum
 
-from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, parent_field, record_hash
+from mesh.payments.entries.wristband_record import RECORD_BYTES, parent_field, record_hash
 from reader.card import BlankWristband, CardView, ValidWristband, record_of
 from reader.orders.intent import Intent
 
@@ -30,27 +30,20 @@ class TornTapVerdict(Enum):
 
 def resolve(intent: Intent, view: CardView) -> TornTapVerdict:
     """Apply the table above. The caller has checked that this is the intent's wristband."""
-    match view:
-        case BlankWristband():
-            return TornTapVerdict.UNCLEAR if intent.witness else TornTapVerdict.NOT_WRITTEN
-        case ValidWristband(record=record, previous=previous):
-            return _resolve_records(intent, record, previous)
-        case _:
-            return TornTapVerdict.UNCLEAR
-
-
-def _resolve_records(intent: Intent, record: WristbandRecord, previous: WristbandRecord | None) -> TornTapVerdict:
-    written = record_of(intent.written)
+    if isinstance(view, BlankWristband) and not intent.witness:
+        return TornTapVerdict.NOT_WRITTEN
+    if not isinstance(view, ValidWristband):
+        return TornTapVerdict.UNCLEAR
+    record, written = view.record, record_of(intent.written)
     read = intent.witness[:RECORD_BYTES]
     if record.encode() == read:
         return TornTapVerdict.NOT_WRITTEN
     if record == written:
         return TornTapVerdict.WRITTEN
-    chain = [record] if previous is None else [record, previous]
-    parent_of_written = written.parent
+    chain = [record] if view.previous is None else [record, view.previous]
     hash_of_written = record_hash(intent.written)
     if any(link == written or link.parent == parent_field(link.version, hash_of_written) for link in chain):
         return TornTapVerdict.MOVED_ON
-    if any(link.parent == parent_of_written and link.seq == written.seq for link in chain):
+    if any(link.parent == written.parent and link.seq == written.seq for link in chain):
         return TornTapVerdict.SPENT_ELSEWHERE
     return TornTapVerdict.UNCLEAR
