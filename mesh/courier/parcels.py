@@ -53,11 +53,6 @@ class ChunkName:
     last_seq: int
     tip: bytes
 
-    @property
-    def start(self) -> tuple[bytes, int]:
-        """The position of the first entry, shared by all versions of a growing chunk."""
-        return self.log_id, self.first_seq
-
     def __str__(self) -> str:
         return f"{self.log_id.hex()}.{self.first_seq}.{self.last_seq}.{self.tip.hex()}"
 
