@@ -128,13 +128,9 @@ def _effect(result: VariantResult) -> dict[str, Any]:
 def _times(quantiles: figures.Quantiles) -> dict[str, dict[str, float | bool | None]]:
     return {
         name: {"seconds": None if isinf(value) else round(value, 3), "never": value == inf}
-        for name, value in _named(quantiles)
+        for name, value in quantiles._asdict().items()
     }
 
 
 def _numbers(quantiles: figures.Quantiles) -> dict[str, int]:
-    return {name: round(value) for name, value in _named(quantiles)}
-
-
-def _named(quantiles: figures.Quantiles) -> tuple[tuple[str, float], ...]:
-    return ("p50", quantiles.p50), ("p99", quantiles.p99), ("worst", quantiles.worst)
+    return {name: round(value) for name, value in quantiles._asdict().items()}

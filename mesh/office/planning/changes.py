@@ -9,7 +9,8 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
-from math import ceil, fsum
+from math import ceil
+from statistics import fmean
 from typing import Final
 
 from mesh.limits import PLAN_COURIERS_MAX, PLAN_HORIZON_S
@@ -200,9 +201,7 @@ def describe_round(courier: CourierRoute) -> str:
 def _slowest_zones(plan: VenuePlan, samples: Sequence[CloneSample]) -> list[PlannedZone]:
     """Return the zones most involved in the slowest detections, plus a gateway zone that has outages."""
     slowest = sorted(samples, key=lambda sample: -sample.every_reader_s)[: ceil(len(samples) * SLOWEST_FRACTION)]
-    counted: Counter[str] = Counter()
-    for sample in slowest:
-        counted.update({sample.first_zone, sample.second_zone, sample.last_zone})
+    counted = Counter(zone for one in slowest for zone in {one.first_zone, one.second_zone, one.last_zone})
     ranked = sorted(plan.zones, key=lambda zone: -counted[zone.name])
     hubs = [zone for zone in ranked if zone.gateway and (zone.outage is not None or zone.blackout is not None)]
     return list(dict.fromkeys([*ranked[:ZONES_TO_CHANGE], *hubs[:1]]))
@@ -230,14 +229,10 @@ def _summarise(text: str, samples: Sequence[CloneSample]) -> VariantResult:
         every_reader_s=Quantiles.of(sample.every_reader_s for sample in samples),
         spent_minor=Quantiles.of(sample.spent_minor for sample in samples),
         to_gateway_s=Quantiles.of(sample.settled_s for sample in samples),
-        every_reader_mean_s=_mean([sample.every_reader_s for sample in samples]),
-        to_gateway_mean_s=_mean([sample.settled_s for sample in samples]),
+        # Unlike `sum`, `fmean` rounds identically in Python 3.11 and 3.12.
+        every_reader_mean_s=fmean(min(sample.every_reader_s, PLAN_HORIZON_S) for sample in samples),
+        to_gateway_mean_s=fmean(min(sample.settled_s, PLAN_HORIZON_S) for sample in samples),
     )
-
-
-def _mean(values: Sequence[float]) -> float:
-    # Unlike `sum`, `fsum` rounds identically in Python 3.11 and 3.12.
-    return fsum(min(value, PLAN_HORIZON_S) for value in values) / len(values)
 
 
 def _rank(result: VariantResult) -> tuple[float, float]:

@@ -12,7 +12,9 @@ As in `mesh.payments.views.wristbands.view`, a reader declines:
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from dataclasses import dataclass
+from itertools import accumulate
 from math import ceil, inf
 from typing import Final
 
@@ -95,15 +97,8 @@ def _draw_reader_zones(plan: VenuePlan, seed: int) -> tuple[str, str]:
     at_first = min(int(first * plan.readers), plan.readers - 1)
     at_second = min(int(second * (plan.readers - 1)), plan.readers - 2)
     at_second += at_second >= at_first
-    return _zone_of(plan, at_first), _zone_of(plan, at_second)
-
-
-def _zone_of(plan: VenuePlan, reader: int) -> str:
-    for zone in plan.zones:
-        if reader < zone.readers:
-            return zone.name
-        reader -= zone.readers
-    raise AssertionError("reader index out of range")
+    ends = list(accumulate(zone.readers for zone in plan.zones))
+    return plan.zones[bisect_right(ends, at_first)].name, plan.zones[bisect_right(ends, at_second)].name
 
 
 def _first_replica_s(plan: VenuePlan, zone: str, arrivals: list[float]) -> float:

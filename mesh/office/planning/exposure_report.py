@@ -10,10 +10,10 @@ from typing import Any, Final
 from rich.console import Console
 from rich.table import Table
 
-from mesh.office.planning.exposure import LIMITS, CloneExposure, ExposureFactor, HalvingResult
+from mesh.office.planning.exposure import LIMITS, CloneExposure, ExposureFactor
 from mesh.office.planning.exposure_plot import terminal_plot
 from mesh.office.planning.plan import format_length
-from mesh.office.planning.report import format_amount, new_table, print_plot_and_text
+from mesh.office.planning.report import new_table, print_plot_and_text
 from mesh.office.planning.stolen import CashSource, StolenDeviceExposure
 from mesh.payments.formats.currency import Currency
 from mesh.remedies import advise, option
@@ -24,8 +24,6 @@ BOUND: Final = advise(
     "settlement service run current software, and count tills as readers.",
     option(" For likely figures, run 'tapmesh plan'."),
 )
-_NOT_TERMS: Final = (ExposureFactor.VELOCITY, ExposureFactor.NOTICED)
-"""Factors that do not change the bound. Only the JSON report lists them."""
 
 
 def show(
@@ -190,31 +188,33 @@ def as_json(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Cur
 def _scenario_table(exposure: CloneExposure, currency: Currency) -> Table:
     table = new_table(f"Maximum loss from clones, in {currency.code}", "Isolated groups", "Per wristband", "Total")
     for scenario in exposure.situations:
-        each = scenario.exposure_minor // exposure.threat.wristbands
-        table.add_row(
-            scenario.name,
-            str(scenario.parts),
-            format_amount(currency, each),
-            format_amount(currency, scenario.exposure_minor),
-        )
+        amounts = scenario.exposure_minor // exposure.threat.wristbands, scenario.exposure_minor
+        table.add_row(scenario.name, str(scenario.parts), *map(currency.format_plain, amounts))
     amounts = exposure.threat.reimbursement_cap_minor, exposure.threat.reimbursements_minor
-    table.add_row("plus reimbursements", "", *(format_amount(currency, amount) for amount in amounts))
+    table.add_row("plus reimbursements", "", *map(currency.format_plain, amounts))
     return table
 
 
 def _factor_table(exposure: CloneExposure, currency: Currency) -> Table:
     table = new_table("Effect of halving one factor, with every reader alone", "Current value", "Loss if halved")
+    threat, money = exposure.threat, currency.format_plain
+    terms = {  # The other factors do not change the bound. Only the JSON report lists them.
+        ExposureFactor.BALANCE: money(threat.balance_minor or 0),
+        ExposureFactor.CEILING: money(threat.limits.ceiling_minor),
+        ExposureFactor.CAP: money(threat.per_tap_cap_minor),
+        ExposureFactor.TAPS: str(threat.taps),
+        ExposureFactor.WRISTBANDS: str(threat.wristbands),
+    }
     for halving in exposure.halvings:
-        if halving.factor not in _NOT_TERMS:
-            now = _current_value(halving, exposure, currency)
-            table.add_row(halving.factor.value, now, format_amount(currency, halving.exposure_minor))
+        if halving.factor in terms:
+            table.add_row(halving.factor.value, terms[halving.factor], money(halving.exposure_minor))
     return table
 
 
 def _theft_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
     table = new_table("Maximum purchases with one stolen device", "Taps", "Per tap", "Total")
     for chip in stolen.chips:
-        amounts = format_amount(currency, stolen.tap_minor), format_amount(currency, stolen.exposure_minor)
+        amounts = currency.format_plain(stolen.tap_minor), currency.format_plain(stolen.exposure_minor)
         table.add_row(f"{chip.value} wristbands: {chip.written_by}", str(stolen.taps), *amounts)
     return table
 
@@ -222,25 +222,6 @@ def _theft_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
 def _cash_table(stolen: StolenDeviceExposure, currency: Currency) -> Table:
     table = new_table("Maximum cash payouts of forged balances", "Tills", "Per payout", "Total")
     for source in CashSource:
-        amounts = (
-            format_amount(currency, stolen.payout_minor(source)),
-            format_amount(currency, stolen.cash_minor(source)),
-        )
-        table.add_row(source.value, str(stolen.tills), *amounts)
+        amounts = stolen.payout_minor(source), stolen.cash_minor(source)
+        table.add_row(source.value, str(stolen.tills), *map(currency.format_plain, amounts))
     return table
-
-
-def _current_value(halving: HalvingResult, exposure: CloneExposure, currency: Currency) -> str:
-    threat, limits = exposure.threat, exposure.threat.limits
-    match halving.factor:
-        case ExposureFactor.BALANCE:
-            assert threat.balance_minor is not None, "BALANCE is a factor only if a balance was assumed"
-            return format_amount(currency, threat.balance_minor)
-        case ExposureFactor.CEILING:
-            return format_amount(currency, limits.ceiling_minor)
-        case ExposureFactor.CAP:
-            return format_amount(currency, threat.per_tap_cap_minor)
-        case ExposureFactor.TAPS:
-            return str(limits.taps_max)
-        case _:
-            return str(threat.wristbands)

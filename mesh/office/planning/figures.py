@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from math import ceil, fsum, inf
-from typing import Final
+from math import ceil, inf
+from statistics import fmean
+from typing import Final, NamedTuple
 
 from mesh.office.planning.clone import CloneSample, sample_seed, simulate_clone
 from mesh.office.planning.plan import VenuePlan
@@ -17,8 +18,7 @@ WINDOW_S: Final = 3600.0
 """Money in transit is reported relative to the revenue of this period at the peak rate."""
 
 
-@dataclass(frozen=True, slots=True)
-class Quantiles:
+class Quantiles(NamedTuple):
     """Nearest-rank quantiles. Values may be `inf`."""
 
     p50: float
@@ -48,18 +48,15 @@ class CloneFigures:
 
     @classmethod
     def of(cls, samples: Sequence[CloneSample]) -> CloneFigures:
-        def quantiles(value: Callable[[CloneSample], float]) -> Quantiles:
-            return Quantiles.of(map(value, samples))
-
         return cls(
             clones=len(samples),
             refused_at_once=sum(sample.refused_at_once for sample in samples) / len(samples),
             never_everywhere=sum(sample.every_reader_s == inf for sample in samples) / len(samples),
-            first_bar_s=quantiles(lambda sample: sample.first_bar_s),
-            both_bars_s=quantiles(lambda sample: sample.both_bars_s),
-            every_reader_s=quantiles(lambda sample: sample.every_reader_s),
-            taps=quantiles(lambda sample: sample.taps),
-            spent_minor=quantiles(lambda sample: sample.spent_minor),
+            first_bar_s=Quantiles.of(sample.first_bar_s for sample in samples),
+            both_bars_s=Quantiles.of(sample.both_bars_s for sample in samples),
+            every_reader_s=Quantiles.of(sample.every_reader_s for sample in samples),
+            taps=Quantiles.of(sample.taps for sample in samples),
+            spent_minor=Quantiles.of(sample.spent_minor for sample in samples),
         )
 
 
@@ -145,6 +142,5 @@ def money_figures(plan: VenuePlan, samples: Sequence[CloneSample]) -> MoneyFigur
 
 def _in_transit_fraction(delays_s: Iterable[float]) -> float:
     """Apply Little's law: at a steady rate, E[min(delay, window)] / window of the window's revenue is in transit."""
-    fractions = [min(delay_s, WINDOW_S) / WINDOW_S for delay_s in delays_s]
-    # Unlike `sum`, `fsum` rounds identically in Python 3.11 and 3.12.
-    return fsum(fractions) / len(fractions)
+    # Unlike `sum`, `fmean` rounds identically in Python 3.11 and 3.12.
+    return fmean(min(delay_s, WINDOW_S) / WINDOW_S for delay_s in delays_s)

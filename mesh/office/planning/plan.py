@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from mesh import limits
@@ -211,19 +212,18 @@ def _check_name(name: str, index: int) -> None:
 
 
 def _check_outage(name: str, outage: OutagePattern, index: int, key: str) -> None:
+    invalid = partial(BadPlan, table="zone", index=index, key=key)
     written = f"{format_length(outage.down_s)}/{format_length(outage.every_s)}"
     if outage.every_s < CYCLE_S_MIN:
         message = f"zone {name!r} has an {key} every {format_length(outage.every_s)}: write at least "
-        raise BadPlan(f"{message}{format_length(CYCLE_S_MIN)} after the slash", table="zone", index=index, key=key)
+        raise invalid(f"{message}{format_length(CYCLE_S_MIN)} after the slash")
     if not 0 < outage.down_s <= outage.every_s:
-        message = f"zone {name!r} cannot be down {written}: the duration must fit into the interval, as in 6m/40m"
-        raise BadPlan(message, table="zone", index=index, key=key)
+        raise invalid(f"zone {name!r} cannot be down {written}: the duration must fit into the interval, as in 6m/40m")
     if 0 < outage.every_s - outage.down_s < CONTACT_SETUP_S * 5:
-        message = (
+        raise invalid(
             f"zone {name!r} is down {written}: that leaves less than {format_length(CONTACT_SETUP_S * 5)} to exchange "
             f"anything. Write {format_length(outage.every_s)}/{format_length(outage.every_s)} for always"
         )
-        raise BadPlan(message, table="zone", index=index, key=key)
 
 
 def _check_zone_names(names: tuple[str, ...], known: list[str], table: str, index: int, key: str) -> None:

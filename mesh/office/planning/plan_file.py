@@ -192,15 +192,16 @@ class _Table:
 
 
 _TOP: Final = ("currency", "seed", "samples", "money", "thief", "offline", "copies", "zone", "network", "courier")
+_ZONE: Final = ("name", "readers", "gateway", "metered", "outage", "blackout")
 _MONEY: Final = ("balance", "per_tap_cap", "sale", "sales_per_reader_minute")
 
 
 def _parse_draft(values: Mapping[str, Any]) -> PlanDraft:
     top = _Table(values, _TOP)
-    money = _Table(_single_table(values, "money"), _MONEY, "money")
-    thief = _Table(_single_table(values, "thief"), ("pace", "travel"), "thief")
-    offline = _Table(_single_table(values, "offline"), ("ceiling", "taps", "velocity"), "offline")
-    copies = _Table(_single_table(values, "copies"), ("wristbands", "noticed", "revoked"), "copies")
+    money = _single_table(values, "money", _MONEY)
+    thief = _single_table(values, "thief", ("pace", "travel"))
+    offline = _single_table(values, "offline", ("ceiling", "taps", "velocity"))
+    copies = _single_table(values, "copies", ("wristbands", "noticed", "revoked"))
     return PlanDraft(
         ceiling=offline.amount("ceiling") if "ceiling" in offline.values else None,
         limits=_limits(offline),
@@ -209,10 +210,7 @@ def _parse_draft(values: Mapping[str, Any]) -> PlanDraft:
             copies.duration("noticed", "1h"),
             copies.duration("revoked") if "revoked" in copies.values else None,
         ),
-        zones=tuple(
-            _zone(table)
-            for table in _table_array(values, "zone", ("name", "readers", "gateway", "metered", "outage", "blackout"))
-        ),
+        zones=tuple(map(_zone, _table_array(values, "zone", _ZONE))),
         networks=tuple(table.zones("zones") for table in _table_array(values, "network", ("zones",))),
         couriers=tuple(
             CourierRoute(_round(table), table.duration("every"), table.duration("stay", "1m"))
@@ -229,9 +227,7 @@ def _parse_draft(values: Mapping[str, Any]) -> PlanDraft:
 
 def _limits(table: _Table) -> ConfiguredLimits:
     taps = table.number("taps") if "taps" in table.values else None
-    if "velocity" not in table.values:
-        return ConfiguredLimits(offline_taps_max=taps)
-    velocity_taps, window_s = table.parse("velocity", parse_velocity)
+    velocity_taps, window_s = table.parse("velocity", parse_velocity) if "velocity" in table.values else (None, None)
     return ConfiguredLimits(offline_taps_max=taps, velocity_taps_max=velocity_taps, velocity_window_s=window_s)
 
 
@@ -258,11 +254,11 @@ def _bounded_number(table: _Table, key: str, default: int, maximum: int) -> int:
     return value
 
 
-def _single_table(values: Mapping[str, Any], name: str) -> Mapping[str, object]:
+def _single_table(values: Mapping[str, Any], name: str, keys: tuple[str, ...]) -> _Table:
     value = values.get(name, {})
     if not isinstance(value, dict):
         raise BadPlan(f"{name} must be a table: write [{name}] on a line of its own, and its keys below", key=name)
-    return value
+    return _Table(value, keys, name)
 
 
 def _table_array(values: Mapping[str, Any], name: str, keys: tuple[str, ...]) -> list[_Table]:

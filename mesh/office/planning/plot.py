@@ -9,7 +9,7 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from math import floor, inf, log10
+from math import inf, log10
 from pathlib import Path
 from typing import Any, Final
 
@@ -77,11 +77,6 @@ def require_plot_file(path: Path) -> None:
         raise LocalError(f"{path} cannot be written: there is no directory {path.resolve().parent}. Nothing was done")
 
 
-def save_plot(analysis: PlanAnalysis, path: Path) -> None:
-    """Write a self-contained SVG, replacing any existing file."""
-    write_svg(_chart(analysis), path)
-
-
 def write_svg(chart: Any, path: Path) -> None:
     """Write a leather chart, or raise `LocalError`."""
     svg: str = chart.to_svg(width=960, height=540)
@@ -92,7 +87,8 @@ def write_svg(chart: Any, path: Path) -> None:
         raise LocalError(f"{path} cannot be written: {error.strerror}") from error
 
 
-def _chart(analysis: PlanAnalysis) -> Any:
+def save_plot(analysis: PlanAnalysis, path: Path) -> None:
+    """Write a self-contained SVG, replacing any existing file."""
     import leather  # noqa: PLC0415 - only this plot needs it
 
     drawn = curves(analysis)
@@ -109,7 +105,7 @@ def _chart(analysis: PlanAnalysis) -> Any:
     for curve in drawn:
         corners = [(max(0.0, min(at - low, high - low)), percent) for at, percent in _step_points(curve, low, high)]
         chart.add_line(corners, name=curve.name, stroke_color=curve.stroke, width=3)
-    return chart
+    write_svg(chart, path)
 
 
 def _step_points(curve: Curve, low: float, high: float) -> list[tuple[float, float]]:
@@ -133,9 +129,6 @@ def _range(drawn: Sequence[Curve]) -> tuple[float, float]:
 
 def _format_tick(seconds: float) -> str:
     """Format a duration with about two significant digits."""
-    for unit_s, unit in ((3600, "h"), (60, "m"), (1, "s")):
-        if seconds >= unit_s or unit_s == 1:
-            value = seconds / unit_s
-            digits = max(0, 1 - floor(log10(value)))
-            return f"{value:.{min(digits, 1)}f}{unit}"
-    raise AssertionError("the last unit has no upper bound")
+    unit_s, unit = (3600, "h") if seconds >= 3600 else (60, "m") if seconds >= 60 else (1, "s")
+    value = seconds / unit_s
+    return f"{value:.{1 if log10(value) < 1 else 0}f}{unit}"

@@ -15,7 +15,6 @@ from mesh.office.planning.analysis import PlanAnalysis, warnings
 from mesh.office.planning.figures import Quantiles
 from mesh.office.planning.plan import CONTACT_SETUP_S, format_length
 from mesh.office.planning.plot import terminal_plot
-from mesh.payments.formats.currency import Currency
 
 
 def show(analysis: PlanAnalysis, console: Console) -> None:
@@ -69,19 +68,19 @@ def _clone_table(analysis: PlanAnalysis) -> Table:
     for name, figures in groups:
         table.add_row(f"{name} ({figures.clones:,})", "", "", "", style="bold")
         table.add_row("  at the first tap", _percent(figures.refused_at_once), "", "")
-        table.add_row("  by one bar", *_quantile_cells(figures.first_bar_s))
-        table.add_row("  by both bars", *_quantile_cells(figures.both_bars_s))
-        table.add_row("  by every reader", *_quantile_cells(figures.every_reader_s))
-        table.add_row("  taps accepted", *_quantile_cells(figures.taps, lambda value: f"{value:.0f}"))
-        spent = _quantile_cells(figures.spent_minor, partial(format_amount, currency))
+        table.add_row("  by one bar", *map(format_length, figures.first_bar_s))
+        table.add_row("  by both bars", *map(format_length, figures.both_bars_s))
+        table.add_row("  by every reader", *map(format_length, figures.every_reader_s))
+        table.add_row("  taps accepted", *(f"{taps:.0f}" for taps in figures.taps))
+        spent = (currency.format_plain(round(amount)) for amount in figures.spent_minor)
         table.add_row(f"  amount spent, {currency.code}", *spent, end_section=True)
     return table
 
 
 def _money_table(analysis: PlanAnalysis) -> Table:
     table = new_table("Time until a sale is synced", "Median", "p99", "Worst")
-    table.add_row("to a gateway", *_quantile_cells(analysis.money.to_gateway_s))
-    table.add_row("to a second device", *_quantile_cells(analysis.money.second_copy_s))
+    table.add_row("to a gateway", *map(format_length, analysis.money.to_gateway_s))
+    table.add_row("to a second device", *map(format_length, analysis.money.second_copy_s))
     return table
 
 
@@ -171,14 +170,6 @@ def _explain_changes(analysis: PlanAnalysis) -> list[str]:
     if comparison.clones < len(analysis.samples):
         paragraphs.append(f"Causes and changes are compared on the first {comparison.clones:,} clones.")
     return paragraphs
-
-
-def _quantile_cells(quantiles: Quantiles, format_value: Callable[[float], str] = format_length) -> tuple[str, str, str]:
-    return format_value(quantiles.p50), format_value(quantiles.p99), format_value(quantiles.worst)
-
-
-def format_amount(currency: Currency, amount_minor: float) -> str:
-    return currency.format_plain(round(amount_minor))
 
 
 def _typical(quantiles: Quantiles) -> str:
