@@ -6,9 +6,9 @@ show money that the logs do not. A used wristband is therefore reset only when t
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Final
 
+from mesh.office.payouts.planning import entry_reader
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.night.assemble import night_report
@@ -39,7 +39,7 @@ class ResetPolicy:
             return None
         if self.event_obstacle is not None:
             return self.event_obstacle
-        payable = assess_payable(views, card, self._read_entry)
+        payable = assess_payable(views, card, entry_reader(self._holdings))
         if payable.amount_minor:
             return f"the guest is owed {self._currency.format(payable.amount_minor)}"
         if payable.holds:
@@ -55,6 +55,3 @@ class ResetPolicy:
         cards = self._holdings.views.cards
         is_cancelled = bool(cards.given_up_by(record_hash[:HASH_PREFIX_BYTES]))
         return cards.writes(card, record_hash) or (is_cancelled and not cards.has_aborted_credit(card))
-
-    def _read_entry(self, log_id: bytes, seq: int) -> Iterator[bytes]:
-        return (entry for batch in self._holdings.batches(log_id, seq, seq) for entry in batch.entries)

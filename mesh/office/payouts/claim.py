@@ -78,8 +78,7 @@ def seal_claim(claim: Claim, public_key: bytes, seed: bytes) -> bytes:
 
 def encode_claim(claim: Claim) -> bytes:
     """A claim without an email address has version 1, which every office can read."""
-    payee = claim.payee
-    details = None if payee is None else [payee.name, payee.account, payee.bic, payee.address]
+    details = encode_payee(claim.payee)
     fields: list[Value] = [claim.id, claim.wristband, claim.time_ms, details, claim.corrects, claim.contested]
     return encode([2, *fields, claim.email] if claim.email else [1, *fields])
 
@@ -106,8 +105,6 @@ def decode_claim(data: bytes) -> Claim:
                 except BadPayee as error:
                     raise BadClaim(f"the claim's details are invalid: {error}") from error
                 return Claim(claim_id, wristband, time_ms, payee, corrects, contested, email)
-        case _:
-            pass
     raise BadClaim("the claim is malformed")
 
 
@@ -116,6 +113,10 @@ def without_corrected(claims: Iterable[Claim]) -> list[Claim]:
     ordered = sorted(claims, key=lambda claim: (claim.time_ms, claim.id))
     latest = {(claim.wristband, claim.original): claim for claim in ordered}
     return [claim for claim in ordered if latest[claim.wristband, claim.original] is claim]
+
+
+def encode_payee(payee: Payee | None) -> Value:
+    return None if payee is None else [payee.name, payee.account, payee.bic, payee.address]
 
 
 def _decode_payee(details: object) -> Payee | None:

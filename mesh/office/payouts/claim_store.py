@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import json
 import secrets
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import asdict
 from pathlib import Path
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from mesh.core.bundle_key import seal_for
 from mesh.office.payouts.claim import SEED_BYTES, ClaimKey
@@ -40,16 +40,14 @@ class ClaimStore:
         self._file, self.key = file, key
 
     def ids(self) -> set[bytes]:
-        return {cast("bytes", claim_id) for (claim_id,) in self._file.read("SELECT id FROM claim")}
+        return set(self._column("SELECT id FROM claim"))
 
     def unrejected_ids(self) -> set[bytes]:
-        rows = self._file.read("SELECT id FROM claim WHERE decision IS NOT ?", [Decision.REJECTED.value])
-        return {cast("bytes", claim_id) for (claim_id,) in rows}
+        return set(self._column("SELECT id FROM claim WHERE decision IS NOT ?", [Decision.REJECTED.value]))
 
     def expected_on_page(self) -> set[bytes]:
         """Return the ids of the page's claims, except those that are known to have been erased there."""
-        rows = self._file.read("SELECT id FROM claim WHERE from_page AND NOT is_withdrawn")
-        return {cast("bytes", claim_id) for (claim_id,) in rows}
+        return set(self._column("SELECT id FROM claim WHERE from_page AND NOT is_withdrawn"))
 
     def load(self) -> list[StoredClaim]:
         """Decrypt all claims."""
@@ -73,47 +71,40 @@ class ClaimStore:
     def add(self, sealed_claims: Iterable[tuple[bytes, bytes]], *, from_page: bool) -> None:
         """Store valid sealed claims by id. A claim that is already stored keeps its decision."""
         rows = [(claim_id, sealed, from_page) for claim_id, sealed in sealed_claims]
-        with self._file.transaction():
-            update = "ON CONFLICT DO UPDATE SET sealed = excluded.sealed"
-            self._file.db.executemany(f"INSERT INTO claim VALUES (?, ?, ?, NULL, 0) {update}", rows)
+        upsert = "INSERT INTO claim VALUES (?, ?, ?, NULL, 0) ON CONFLICT DO UPDATE SET sealed = excluded.sealed"
+        self._write(upsert, rows)
 
     def decide(self, decisions: Iterable[tuple[bytes, Decision]]) -> None:
         rows = [(decision.value, claim_id) for claim_id, decision in decisions]
-        with self._file.transaction():
-            self._file.db.executemany("UPDATE claim SET decision = ? WHERE id = ?", rows)
+        self._write("UPDATE claim SET decision = ? WHERE id = ?", rows)
 
     def withdraw(self, ids: Iterable[bytes]) -> None:
         """Reject claims that have been erased on the page. They can still be chosen afterwards."""
         rows = [(Decision.REJECTED.value, claim_id) for claim_id in ids]
-        with self._file.transaction():
-            self._file.db.executemany("UPDATE claim SET decision = ?, is_withdrawn = 1 WHERE id = ?", rows)
+        self._write("UPDATE claim SET decision = ?, is_withdrawn = 1 WHERE id = ?", rows)
 
     def erase(self, ids: Iterable[bytes]) -> None:
         """Delete claims, and overwrite the space that they took."""
-        with self._file.transaction():
-            self._file.db.executemany("DELETE FROM claim WHERE id = ?", [(claim_id,) for claim_id in ids])
+        self._write("DELETE FROM claim WHERE id = ?", [(claim_id,) for claim_id in ids])
 
     def payers(self) -> list[Payer]:
         """Return the current payer, then the earlier ones, which are needed to export their runs again."""
-        rows = self._file.read("SELECT sealed FROM payer ORDER BY rowid DESC")
-        return [Payer(**json.loads(self.key.decrypt(cast("bytes", sealed)))) for (sealed,) in rows]
+        rows = self._column("SELECT sealed FROM payer ORDER BY rowid DESC")
+        return [Payer(**json.loads(self.key.decrypt(sealed))) for sealed in rows]
 
     def set_payer(self, payer: Payer) -> None:
         sealed = seal_for(json.dumps(asdict(payer)).encode(), self.key.public_key, secrets.token_bytes(SEED_BYTES))
-        with self._file.transaction():
-            self._file.db.execute("INSERT INTO payer VALUES (?)", (sealed,))
+        self._write("INSERT INTO payer VALUES (?)", [(sealed,)])
 
     def unfinished_exports(self) -> set[bytes]:
         """Return the ids of the runs that this office may have released without writing their files."""
-        return {cast("bytes", run) for (run,) in self._file.read("SELECT run FROM unfinished_export")}
+        return set(self._column("SELECT run FROM unfinished_export"))
 
     def begin_exports(self, runs: Iterable[bytes]) -> None:
-        with self._file.transaction():
-            self._file.db.executemany("INSERT OR IGNORE INTO unfinished_export VALUES (?)", [(run,) for run in runs])
+        self._write("INSERT OR IGNORE INTO unfinished_export VALUES (?)", [(run,) for run in runs])
 
     def finish_exports(self, runs: Iterable[bytes]) -> None:
-        with self._file.transaction():
-            self._file.db.executemany("DELETE FROM unfinished_export WHERE run = ?", [(run,) for run in runs])
+        self._write("DELETE FROM unfinished_export WHERE run = ?", [(run,) for run in runs])
 
     def printed_codes(self) -> dict[bytes, bytes]:
         return dict(
@@ -121,8 +112,7 @@ class ClaimStore:
         )
 
     def find_printed_code(self, digest: bytes) -> list[bytes]:
-        rows = self._file.read("SELECT wristbands FROM printed_code WHERE digest = ?", [digest])
-        return [cast("bytes", wristbands) for (wristbands,) in rows]
+        return self._column("SELECT wristbands FROM printed_code WHERE digest = ?", [digest])
 
     def count_printed_codes(self) -> int:
         ((count,),) = self._file.read("SELECT count(*) FROM printed_code")
@@ -130,20 +120,25 @@ class ClaimStore:
 
     def add_printed_codes(self, codes: Mapping[bytes, bytes]) -> None:
         """A row replaces those with the same code or the same chip."""
-        with self._file.transaction():
-            self._file.db.executemany("INSERT OR REPLACE INTO printed_code VALUES (?, ?)", list(codes.items()))
+        self._write("INSERT OR REPLACE INTO printed_code VALUES (?, ?)", list(codes.items()))
 
     def codes_version(self) -> str | None:
         """Return the version of the printed codes that this office last sent to the guest page."""
-        return next((cast("str", version) for (version,) in self._file.read("SELECT version FROM sent_codes")), None)
+        return next(iter(self._column("SELECT version FROM sent_codes")), None)
 
     def set_codes_version(self, version: str) -> None:
-        with self._file.transaction():
-            self._file.db.execute("INSERT OR REPLACE INTO sent_codes (rowid, version) VALUES (1, ?)", (version,))
+        self._write("INSERT OR REPLACE INTO sent_codes (rowid, version) VALUES (1, ?)", [(version,)])
 
     def remove_printed_codes(self) -> None:
         with self._file.transaction():
             self._file.db.execute("DELETE FROM printed_code")
+
+    def _column(self, sql: str, values: Sequence[bytes | str] = ()) -> list[Any]:
+        return [value for (value,) in self._file.read(sql, values)]
+
+    def _write(self, sql: str, rows: Sequence[tuple[bytes | str | int, ...]]) -> None:
+        with self._file.transaction():
+            self._file.db.executemany(sql, rows)
 
 
 @contextmanager

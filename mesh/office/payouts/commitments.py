@@ -6,7 +6,7 @@ import hmac
 from typing import Final
 
 from mesh.core.codec import Value, encode
-from mesh.office.payouts.claim import CLAIM_ID_BYTES, Claim
+from mesh.office.payouts.claim import CLAIM_ID_BYTES, Claim, encode_payee
 from mesh.office.payouts.payee import Payee
 from mesh.office.payouts.payer import Payer
 
@@ -20,17 +20,13 @@ class Commitments:
         self._key = hmac.digest(root_seed, _KEY_DOMAIN, "sha256")
 
     def payee(self, run: bytes, claim: Claim) -> bytes:
-        return self._hash("payee", run, claim.id, claim.wristband, _details(claim.payee))
+        return self._hash("payee", run, claim.id, claim.wristband, encode_payee(claim.payee))
 
     def payer(self, run: bytes, payer: Payer) -> bytes:
         return self._hash("debtor", run, payer.name, payer.iban, payer.bic)
 
     def imported_claim_id(self, wristband: bytes, payee: Payee | None, attempt: int) -> bytes:
-        return self._hash("claim", wristband, _details(payee and payee.canonical()), attempt)[:CLAIM_ID_BYTES]
+        return self._hash("claim", wristband, encode_payee(payee and payee.canonical()), attempt)[:CLAIM_ID_BYTES]
 
     def _hash(self, *fields: Value) -> bytes:
         return hmac.digest(self._key, encode(list(fields)), "sha256")
-
-
-def _details(payee: Payee | None) -> Value:
-    return None if payee is None else [payee.name, payee.account, payee.bic, payee.address]

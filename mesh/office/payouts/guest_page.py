@@ -153,12 +153,9 @@ class GuestPageClient:
     def _parse_claim(self, item: object) -> tuple[bytes, bytes]:
         match item:
             case {"id": str(claim_id), "sealed": str(sealed)}:
-                try:
+                with suppress(ValueError):
                     return bytes.fromhex(claim_id), base64.b64decode(sealed, validate=True)
-                except ValueError as error:
-                    raise self._invalid_response() from error
-            case _:
-                raise self._invalid_response()
+        raise self._invalid_response()
 
     def _request(self, method: str, route: str, body: str | None = None) -> object:
         url = urlsplit(self._address)

@@ -122,10 +122,8 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     unfinished = Counter[bytes]()
     for top_up in unfinished_top_ups(views):
         unfinished[top_up.tap.card] += top_up.tap.amount_minor
-    stale, overcharged = (
-        {one.body.card for one in stale_adjustments(holdings.views, holdings.batches, views.tickets)},
-        Counter[bytes](),
-    )
+    stale = {one.body.card for one in stale_adjustments(views, holdings.batches, views.tickets)}
+    overcharged = Counter[bytes]()
     for one in (one for one in all_duplicates(views.tickets) if one.open_minor < 0):
         overcharged[holders_of(views.cards, one.load.body.card)[-1]] += one.refundable_minor
     groups = by_wristband(claims)

@@ -104,13 +104,8 @@ def _read_list(data: bytes, note: Note) -> tuple[list[Return], str]:
         if not found and total_subject(next(filter(str.strip, cells))) is not None:
             skipped.add(AS_TOTAL, line)
         else:
-            rows.append(
-                (
-                    line,
-                    found,
-                    [bare[1].zfill(32) if bare and cell == reference else cell for cell in map(str.strip, cells)],
-                )
-            )
+            padded = [bare[1].zfill(32) if bare and cell == reference else cell for cell in map(str.strip, cells)]
+            rows.append((line, found, padded))
     skipped.report(note)
     headings = [*map(words_of, sheet.names), *[""] * max((len(row[2]) - len(sheet.names) for row in rows), default=0)]
     columns = [(heading, {cell_at(row[2], index) for row in rows}) for index, heading in enumerate(headings)]

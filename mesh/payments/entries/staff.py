@@ -118,8 +118,6 @@ def decode_supervisors(body: bytes) -> tuple[bytes, frozenset[int]]:
             numbers = frozenset(number for number in listed if is_int_in(number, 1, UINT32_MAX))
             if sorted(numbers) == listed:
                 return digest, numbers
-        case _:
-            pass
     raise BadStaff("a SUPERVISORS body must be [digest, ascending cashier numbers]")
 
 
