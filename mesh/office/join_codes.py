@@ -72,14 +72,6 @@ class JoinOffice:
     authority: Authority
     welcome: bytes
 
-    @property
-    def key_path(self) -> Path:
-        return self.authority.directory / WELCOME_KEY_FILE
-
-    @property
-    def certificate_path(self) -> Path:
-        return self.authority.directory / WELCOME_FILE
-
     def lines(self) -> list[join.JoinSheetLine]:
         """Return the latest code record for each name."""
         return read_code_records(self.authority)
@@ -114,23 +106,15 @@ class JoinOffice:
 
     def withdraw(self, name: str, now_s: float) -> None:
         """Void the unused code for a name, or raise `Refusal`."""
-        for record in self.lines():
-            if (
-                record.place.name == name
-                and join.code_status(record, self.authority.active_devices(), now_s) is join.JoinCodeStatus.OPEN
-            ):
-                self._write_sheet([join.JoinSheetLine(record.place, None, None)])
-                return
-        hint = option("; 'tapmesh venue codes' lists them")
-        raise Refusal(f"there is no unused code for {name!r}", hint, ". Nothing was changed")
+        record = next((one for one in self.lines() if one.place.name == name), None)
+        if not record or join.code_status(record, self.authority.active_devices(), now_s) != join.JoinCodeStatus.OPEN:
+            hint = option("; 'tapmesh venue codes' lists them")
+            raise Refusal(f"there is no unused code for {name!r}", hint, ". Nothing was changed")
+        self._void([record.place])
 
     def void_codes(self, name: str) -> None:
         """Void every code for a name. A used code would otherwise become valid again when the name is released."""
-        records = [
-            record for record in self.lines() if same_device_name(record.place.name, name) and record.digest is not None
-        ]
-        if records:
-            self._write_sheet([join.JoinSheetLine(record.place, None, None) for record in records])
+        self._void([one.place for one in self.lines() if one.digest and same_device_name(one.place.name, name)])
 
     def free_name(self, certificate: DeviceCertificate) -> bool:
         """Void a device's join code, then release its name. Return False if it was already released."""
@@ -141,14 +125,13 @@ class JoinOffice:
     def void_unused(self) -> tuple[str, ...]:
         """Void every code that no known device has used, and return the affected names."""
         holders = self.authority.active_devices()
-        records = [
-            record
-            for record in self.lines()
-            if record.digest is not None and join.find_name_holder(record.place, holders) is None
-        ]
-        if records:
-            self._write_sheet([join.JoinSheetLine(record.place, None, None) for record in records])
-        return tuple(sorted(record.place.name for record in records))
+        unused = [one.place for one in self.lines() if one.digest and not join.find_name_holder(one.place, holders)]
+        self._void(unused)
+        return tuple(sorted(place.name for place in unused))
+
+    def _void(self, places: Sequence[join.DeviceAssignment]) -> None:
+        if places:
+            self._write_sheet([join.JoinSheetLine(place, None, None) for place in places])
 
     def _write_sheet(self, records: list[join.JoinSheetLine]) -> None:
         directory = self.authority.directory / SHEETS_DIRECTORY

@@ -17,7 +17,7 @@ from mesh import limits
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.enrolment import EnrolmentRequest, parse_request
 from mesh.errors import LocalError, PeerError, StorageError
-from mesh.office.join_codes import JoinOffice, open_office, read_code_records
+from mesh.office.join_codes import WELCOME_FILE, WELCOME_KEY_FILE, JoinOffice, open_office, read_code_records
 from mesh.office.venue import enrol, repeat_response
 from mesh.payments.formats import join
 from mesh.payments.formats.join_guard import GuardAction, JoinGuard
@@ -200,7 +200,7 @@ async def serve_joins(
     office = open_office(venue)
     office.authority.require_up_to_date()
     server = JoinServer(venue, office, output)
-    context = office_context(office.certificate_path, office.key_path)
+    context = office_context(office.authority.directory / WELCOME_FILE, office.authority.directory / WELCOME_KEY_FILE)
     listeners = await _listen(options.listen, options.interface)
     port: int = listeners[0].socket.getsockname()[1]
     async with trio.open_nursery() as nursery:

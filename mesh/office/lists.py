@@ -153,10 +153,8 @@ def _row_keys(rows: Iterable[PriceRow | Product]) -> Iterator[str]:
 
 def _product(row: PriceRow, number: int, numbers: Mapping[str, int]) -> Product:
     deposit = numbers[row.deposit.casefold()] if row.deposit else 0
-    simple = Product(number, row.name, row.category, row.price_minor, row.rate)
-    return replace(
-        simple, away_rate=row.away_rate, deposit=deposit, staff_minor=row.staff_minor, hours=row.hours, bars=row.bars
-    )
+    extras = row.away_rate, deposit, row.staff_minor, row.hours, row.bars
+    return Product(number, row.name, row.category, row.price_minor, row.rate, *extras)
 
 
 # -- Staff -------------------------------------------------------------------------------------------------------------

@@ -38,13 +38,9 @@ def changed_details(
     """Apply what was typed for a trader, or raise `LocalError`. None keeps a detail, and "-" removes it."""
 
     def parse(field: str, text: str | None, kept: str) -> str:
-        return (
-            kept
-            if text is None
-            else ""
-            if text == "-"
-            else _normalise(field, SETTINGS[field].parse(config.currency, text))
-        )
+        if text is None:
+            return kept
+        return "" if text == "-" else _normalise(field, SETTINGS[field].parse(config.currency, text))
 
     new = TraderDetails(
         old.name, parse("seller_address", address, old.address), parse("vat_number", vat_number, old.vat_number)

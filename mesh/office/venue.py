@@ -143,7 +143,7 @@ async def enrol(
     certificate = authority.sign_request(request, roles)
     if zone is not None:
         open_office(venue).list_enrolled(DeviceAssignment(certificate.name, roles, zone))
-    return certificate, await _build_response(venue, authority, certificate)
+    return certificate, make_response(authority.root, certificate, await build_bootstrap(venue))
 
 
 async def repeat_response(venue: Path, name: str) -> tuple[DeviceCertificate, bytes]:
@@ -151,12 +151,8 @@ async def repeat_response(venue: Path, name: str) -> tuple[DeviceCertificate, by
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     for certificate in authority.active_devices():
         if certificate.name == name:
-            return certificate, await _build_response(venue, authority, certificate)
+            return certificate, make_response(authority.root, certificate, await build_bootstrap(venue))
     raise NotIssued(f"no device named {name!r} is enrolled in {venue}; 'tapmesh venue show' lists the known devices")
-
-
-async def _build_response(venue: Path, authority: Authority, certificate: DeviceCertificate) -> bytes:
-    return make_response(authority.root, certificate, await build_bootstrap(venue))
 
 
 async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:

@@ -81,9 +81,7 @@ class _ClockOrder:
                 if start is not None and log.log_id not in self._closed:
                     yield from self._last_before_anchor(log, log.successors(start.id), start.time_ms)
             opened = [log for log in logs if log.log_id not in self._linked and self._was_opened_meanwhile(log)]
-            if all(
-                later.listed_head(earlier.log_id) for earlier, later in pairwise(opened)
-            ):  # Otherwise one is forged.
+            if all(new.listed_head(old.log_id) for old, new in pairwise(opened)):  # Otherwise one is forged.
                 for log in opened:
                     yield from self._last_before_anchor(log, log.trunk(), log.genesis.time_ms)
 

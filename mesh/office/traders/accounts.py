@@ -50,10 +50,8 @@ class Accounts:
             places = product((one.number for one in reader.nights), ("", *book.bars.history(register.name)))
             if names is None or any(self._likely_holder(register, *place) in names for place in places):
                 for name, bar in reader.read(register, partial(self._holder, register)):
-                    holder, likely = (
-                        self._holder(register, bar.night, name),
-                        self._likely_holder(register, bar.night, name),
-                    )
+                    holder = self._holder(register, bar.night, name)
+                    likely = self._likely_holder(register, bar.night, name)
                     (bars[holder] if holder else self.own_bars).append(bar)
                     if holder is None and bar.figures.lines and likely:
                         self.namesakes.append(UnassignedNamesake(register, min(bar.night, self._last_night), likely))

@@ -9,6 +9,7 @@ from __future__ import annotations
 from binascii import hexlify
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from pathlib import Path
@@ -37,7 +38,7 @@ from mesh.office.traders.statement import (
 )
 from mesh.office.traders.top_up_credits import as_adjustment
 from mesh.payments.archive.container import ZipType, create_signed_zip, open_signed_zip
-from mesh.payments.archive.logs import archived_log_ids, log_member, read_log
+from mesh.payments.archive.logs import archived_log_ids, log_member, read_log, read_range
 from mesh.payments.entries.fields import BODY, KIND
 from mesh.payments.entries.manager_adjustment import MANAGER_ADJUSTMENT, ManagerAdjustment
 from mesh.payments.entries.night import CloseBody, decode_close
@@ -199,12 +200,7 @@ class _EvidenceLogs:
         is_own = str(author.serial) == bar.serial and bar.bar.startswith(author.name)
         if not (is_own and author.roles & SELLING and genesis.lane is lane):
             raise BadStatement(f"log {log} is not a {lane.name.lower()} log of {bar.bar}")
-        found = []
-        for batch in read_log(self._archive, bytes.fromhex(log)):
-            first, last = max(first_seq, batch.first_seq), min(last_seq, batch.last_seq)
-            if first <= last:
-                found.append(batch.front(last - batch.first_seq + 1).tail(first - batch.first_seq))
-        return found
+        return list(read_range(self._archive, bytes.fromhex(log), first_seq, last_seq))
 
     def adjustments(self, log: str) -> Iterator[tuple[tuple[str, int, str], ManagerAdjustment | TopUpCredit]]:
         """Yield a log's adjustments and top-up credits, each after its log, seq and id. Only a manager may sign any."""
@@ -293,7 +289,5 @@ def _read_close(reference: CloseReference, bar: BarNight, logs: _EvidenceLogs) -
 def _aborted_taps(excerpt: Excerpt) -> Iterator[bytes]:
     for _, fields in excerpt.rows():
         if fields[KIND] == Kind.ABORT:
-            try:
+            with suppress(PeerError):
                 yield decode_abort(fields[BODY]).tap_id
-            except PeerError:
-                continue

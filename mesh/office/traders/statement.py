@@ -128,7 +128,7 @@ class Contents:
 
     @property
     def digest(self) -> bytes:
-        return hashlib.sha256(_encode(self)).digest()
+        return hashlib.sha256(encode_statement(self)).digest()
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,11 +168,7 @@ def amounts_by_night(
     }
 
 
-def encode_statement(statement: Statement) -> bytes:
-    return _encode(statement)
-
-
-def _encode(value: Statement | Contents) -> bytes:
+def encode_statement(value: Statement | Contents) -> bytes:
     return (json.dumps(asdict(value, dict_factory=_stored_fields), ensure_ascii=False, indent=1) + "\n").encode()
 
 

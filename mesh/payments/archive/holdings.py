@@ -24,7 +24,7 @@ from mesh.core.tables import Tables
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_KIND_MAX
 from mesh.payments.archive.container import BadArchive
-from mesh.payments.archive.logs import archived_log_ids, read_log
+from mesh.payments.archive.logs import archived_log_ids, read_log, read_range
 from mesh.payments.archive.manifest import EARLIER_GAPS_MAX, Manifest, WithheldEntry
 from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.views.config.document import VenueConfig, VenueConfigView
@@ -95,10 +95,7 @@ class ArchiveHoldings:
         return self.views.receipts.safe_seq(log_id)
 
     def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
-        for batch in read_log(self._archive, log_id):
-            first, last = max(first_seq, batch.first_seq), min(last_seq, batch.last_seq)
-            if first <= last:
-                yield batch.front(last - batch.first_seq + 1).tail(first - batch.first_seq)
+        return read_range(self._archive, log_id, first_seq, last_seq)
 
     def _load_log(self, log_id: bytes) -> None:
         links: list[_Link] = []

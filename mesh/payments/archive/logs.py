@@ -71,6 +71,13 @@ def read_log(archive: ZipFile, log_id: bytes) -> Iterator[EntryBatch]:
         yield from _split_into_chains(log_id, page)
 
 
+def read_range(archive: ZipFile, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
+    for batch in read_log(archive, log_id):
+        first, last = max(first_seq, batch.first_seq), min(last_seq, batch.last_seq)
+        if first <= last:
+            yield batch.front(last - batch.first_seq + 1).tail(first - batch.first_seq)
+
+
 def _read_lines(archive: ZipFile, log_id: bytes) -> Iterator[bytes]:
     with archive.open(log_member(log_id)) as member:
         lines = BufferedReader(cast("RawIOBase", member), _LINE_BYTES_MAX)  # Its own `readline` is much slower.

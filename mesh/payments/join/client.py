@@ -14,6 +14,7 @@ from __future__ import annotations
 import secrets
 import shutil
 from collections.abc import Callable
+from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
@@ -107,12 +108,10 @@ async def join_venue(
                 break
             for endpoint in endpoints:
                 try:
-                    result = await _try_endpoint(endpoint, code, directory, token, report)
+                    if result := await _try_endpoint(endpoint, code, directory, token, report):
+                        return result
                 except (WrongOffice, ConnectionLost) as error:
                     last_error = error
-                else:
-                    if result is not None:
-                        return result
     if last_error is not None:
         raise last_error
     raise NoOffice(
@@ -127,23 +126,14 @@ async def _try_endpoint(
 ) -> JoinResult | None:
     """Join through one address, or return None if it is unreachable."""
     report(f"Contacting the office at {endpoint}")
-    stream = await _connect(endpoint)
-    if stream is None:
-        return None
-    try:
-        await stream.open()
-        return await _join(stream, code, directory, token)
-    finally:
-        await stream.aclose()
-
-
-async def _connect(endpoint: Endpoint) -> JoinStream | None:
     try:
         with trio.fail_after(HANDSHAKE_S_MAX):
-            stream = await trio.open_tcp_stream(endpoint.host, endpoint.port)
+            connection = await trio.open_tcp_stream(endpoint.host, endpoint.port)
     except (OSError, trio.TooSlowError):
         return None
-    return JoinStream(trio.SSLStream(stream, device_context()))
+    async with aclosing(JoinStream(trio.SSLStream(connection, device_context()))) as stream:
+        await stream.open()
+        return await _join(stream, code, directory, token)
 
 
 async def _join(stream: JoinStream, code: JoinCode, directory: Path, token: TokenUri | None) -> JoinResult:
