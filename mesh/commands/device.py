@@ -100,7 +100,7 @@ def set_aside(directory: Path) -> None:
     """
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the venue's root certificate"))
     result = quarantine_replica(directory, root)
-    entries, logs = format_count(result.salvaged.entries, "entry", "entries"), format_count(result.salvaged.logs, "log")
+    entries, logs = format_count(result.salvaged_entries, "entry", "entries"), format_count(result.salvaged_logs, "log")
     echo(f"Recovered {entries} of {logs} into a new replica.db. Other devices will send the rest.")
     echo("Restart this device to resume selling.")
     echo(f"The damaged file is now {result.path.name}.")

@@ -19,7 +19,7 @@ from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.running.device import open_device
-from mesh.payments.storage.quarantine import NothingToQuarantine, SalvageCounts, quarantine_replica
+from mesh.payments.storage.quarantine import NothingToQuarantine, quarantine_replica
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.damage import StoreMissing, open_own_store
 from mesh.shell.storage.store import BatchStore, Durability
@@ -179,7 +179,7 @@ def test_new_replica_has_each_log_up_to_its_first_damage(tmp_path: Path, damage:
     with closing(apsw.Connection(str(directory / REPLICA))) as database:
         database.execute(f"{damage} AND log = 1")
     done = quarantine_replica(directory, venue.root)
-    assert done.salvaged == SalvageCounts(1 + (carried > 0), 9 + carried)
+    assert (done.salvaged_logs, done.salvaged_entries) == (1 + (carried > 0), 9 + carried)
     with closing(BatchStore(directory / REPLICA, Durability.PROCESS)) as store:
         assert [log.branches[0].head.seq + 1 for log in store.logs()] == [*([carried] if carried else []), 9]
 

@@ -7,7 +7,7 @@ the device is running. Other packages add checks through the entry point group `
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from functools import cached_property, partial
 from pathlib import Path
@@ -16,7 +16,6 @@ from typing import Any, Final, TypeAlias
 from mesh.core.kinds import Role
 from mesh.core.revocation import Revocations
 from mesh.errors import LocalError, StorageError, TapmeshError
-from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.running.sealed_keys import load_link_seed
 from mesh.payments.service.settings import DeviceSettings, SettingValue, read_settings
 from mesh.payments.service.status_socket import live_status
@@ -74,14 +73,6 @@ class StoreSummary:
     is_retired: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class _SettingsWithFlags(DeviceSettings):
-    flags: Mapping[str, SettingValue] = field(default_factory=dict)
-
-    def value(self, key: str) -> SettingValue | None:
-        return self.flags[key] if key in self.flags else DeviceSettings.value(self, key)
-
-
 @dataclass
 class ExaminedDevice:
     """The device under examination. Its properties are cached, and return errors instead of raising them."""
@@ -103,10 +94,9 @@ class ExaminedDevice:
     @cached_property
     def settings(self) -> DeviceSettings | LocalError:
         try:
-            files = read_settings(self.directory)
+            return replace(read_settings(self.directory), flags=self.flags)
         except LocalError as error:
             return error
-        return _SettingsWithFlags(files.values, files.sources, self.flags)
 
     @cached_property
     def stored(self) -> StoreSummary | TapmeshError:
@@ -116,6 +106,10 @@ class ExaminedDevice:
             return _summarise_stores(self.directory, self.identity)
         except TapmeshError as error:
             return error
+
+    @property
+    def config(self) -> VenueConfig | None:
+        return self.stored.config if isinstance(self.stored, StoreSummary) else None
 
     @cached_property
     def running(self) -> str | None:
@@ -164,10 +158,7 @@ def _summarise_stores(directory: Path, identity: Identity) -> StoreSummary:
             set(others.values()),
             max(times, key=lambda entry: entry.time_ms, default=None),
             bool(keyring.missing()),
-            any(
-                entry.body.type is SignOffType.RETIRED and entry.body.serial == own_serial
-                for entry in views.closes.sign_offs()
-            ),
+            views.closes.is_retired(own_serial),
         )
 
 

@@ -19,7 +19,7 @@ from typing import Final
 
 import apsw
 
-from mesh.core.kinds import Role
+from mesh.core.kinds import SELLING
 from mesh.core.text import format_count, printable
 from mesh.errors import LocalError, StorageError, TapmeshError
 from mesh.payments.doctor.checks import (
@@ -61,7 +61,6 @@ _STATUS_TIMEOUT_S: Final = 10.0
 _NAMES_SHOWN: Final = 8
 _FSYNC_TRIES: Final = 32
 _FSYNC_BYTES: Final = 4096
-_OFFLINE_ROLES: Final = (Role.READER, Role.TILL)
 _DISTRIBUTION: Final = re.compile(r"[A-Za-z0-9._-]+")
 
 
@@ -107,8 +106,7 @@ def check_settings(device: ExaminedDevice) -> list[Diagnosis]:
     if isinstance(settings, LocalError):
         return [from_error("settings", settings)]
     zone = settings.text("zone")
-    stored = device.stored
-    document = stored.config if isinstance(stored, StoreSummary) else None
+    document = device.config
     zones = () if document is None else document.zones
     facts: dict[str, Json] = {"zone": zone, "zones": list(zones)}
     if not isinstance(device.identity, Identity) or not device.is_in_mesh:
@@ -168,7 +166,7 @@ def check_venue(device: ExaminedDevice) -> list[Diagnosis]:
     known = stored.devices.all()
     facts: dict[str, Json] = {"devices_known": len(known), "logs_of": sorted(stored.authors), "entries": stored.entries}
     if document is None:
-        sells = device.has_role(*_OFFLINE_ROLES)
+        sells = device.has_role(*SELLING)
         text = f"no venue configuration: {stored.config_problem}" + (
             "; without it no tap is accepted offline" if sells else ""
         )

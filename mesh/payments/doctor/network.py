@@ -9,9 +9,9 @@ from __future__ import annotations
 import queue
 import secrets
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -120,8 +120,7 @@ def _probe_saved(prober: Prober, interfaces: Sequence[str] | None) -> dict[str, 
 
 def _configured_zone(device: ExaminedDevice, requested: str | None, identity: Identity) -> str | None:
     with suppress(UnknownZone):
-        config = None if isinstance(device.stored, TapmeshError) else device.stored.config
-        return choose_zone(requested, config, identity.certificate)
+        return choose_zone(requested, device.config, identity.certificate)
     return None
 
 
@@ -204,7 +203,9 @@ def survey_network(
 
     The device's own name is not announced, because it may be running. Raises `MDNS_ERRORS` if mDNS is unavailable.
     """
-    with _mdns(local_addresses) as announcer, _mdns(local_addresses) as listener:
+    with ExitStack() as stack:
+        stack.callback(close_mdns, announcer := open_mdns(local_addresses))
+        stack.callback(close_mdns, listener := open_mdns(local_addresses))
         names: queue.Queue[str] = queue.Queue(DISCOVERED_NAMES_MAX)
         probe = f"{secrets.token_hex(8)}.{PROBE_TYPE}"
 
@@ -272,12 +273,3 @@ def _probe_all(prober: Prober, configured: Sequence[str], found: Sequence[PeerFo
             if any(result.is_usable for result in results.values()):
                 break
     return results
-
-
-@contextmanager
-def _mdns(local_addresses: Sequence[OwnAddress]) -> Iterator[Zeroconf]:
-    zeroconf = open_mdns(local_addresses)
-    try:
-        yield zeroconf
-    finally:
-        close_mdns(zeroconf)

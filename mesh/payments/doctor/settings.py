@@ -9,7 +9,7 @@ from typing import Final
 import click
 
 from mesh.errors import LocalError, TapmeshError
-from mesh.payments.doctor.checks import ExaminedDevice, StoreSummary
+from mesh.payments.doctor.checks import ExaminedDevice
 from mesh.payments.service.preflight import Preflight, load_preflight
 from mesh.payments.service.program import require_zone_name
 from mesh.payments.service.settings import SETTING_SPECS, DeviceSettings, SettingSpec, SettingType, SettingValue
@@ -38,8 +38,8 @@ def invalid_settings(directory: Path, settings: DeviceSettings) -> dict[str, str
 def default_zone(directory: Path) -> str | None:
     """Return the zone that the venue configuration gives a device without a `zone` setting."""
     device = ExaminedDevice(directory, None, 0.0)
-    if isinstance(identity := device.identity, Identity) and isinstance(stored := device.stored, StoreSummary):
-        return None if stored.config is None else stored.config.zone_of(identity.certificate.name)
+    if isinstance(device.identity, Identity) and device.config is not None:
+        return device.config.zone_of(device.identity.certificate.name)
     return None
 
 
@@ -58,9 +58,9 @@ def _validate(spec: SettingSpec, value: SettingValue, directory: Path, preflight
 
 def _require_known_zone(zone: str, directory: Path) -> None:
     require_zone_name(zone)
-    stored = ExaminedDevice(directory, None, 0.0).stored
-    if isinstance(stored, StoreSummary) and stored.config is not None and zone not in stored.config.zones:
-        raise LocalError(f"{zone!r} is not in the venue configuration (zones: {', '.join(stored.config.zones)})")
+    config = ExaminedDevice(directory, None, 0.0).config
+    if config is not None and zone not in config.zones:
+        raise LocalError(f"{zone!r} is not in the venue configuration (zones: {', '.join(config.zones)})")
 
 
 def _require_ipv4(text: str) -> None:

@@ -14,8 +14,8 @@ from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
 from mesh.errors import LocalError
 from mesh.payments.formats.currency import Currency
-from mesh.payments.storage.stored_state import StoredState, fold_stores
-from mesh.payments.storage.stores import Stores, read_surviving, require_store
+from mesh.payments.storage.stored_state import StoredState, read_surviving_state
+from mesh.payments.storage.stores import require_store
 from mesh.payments.views.monitoring.lost_devices import RecoveryReport, RecoveryView
 
 
@@ -34,17 +34,13 @@ class LostDeviceHistory:
 def recover_history(directory: Path, name: str | None) -> LostDeviceHistory:
     """Recover the history of the devices called `name`, which defaults to that of the device in `directory`."""
     require_store(directory)
-
-    def read(stores: Stores) -> LostDeviceHistory:
-        with fold_stores(stores) as state:
-            return _recover(stores, state, state.certificate.name if name is None else name)
-
-    return read_surviving(directory, read)[0]
+    return read_surviving_state(directory, lambda state: _recover(state, name))
 
 
-def _recover(stores: Stores, state: StoredState, wanted: str) -> LostDeviceHistory:
+def _recover(state: StoredState, name: str | None) -> LostDeviceHistory:
     state.fold_money()
-    views, own, directory = state.views, state.certificate, stores.directory
+    views, own, directory = state.views, state.certificate, state.stores.directory
+    wanted = own.name if name is None else name
     recovered = RecoveryView(views.cards, views.devices, views.root)
     for log_id, genesis in state.geneses.items():
         recovered.open_log(log_id, genesis)
@@ -58,7 +54,5 @@ def _recover(stores: Stores, state: StoredState, wanted: str) -> LostDeviceHisto
             f"no other device named {wanted!r} is known in {directory} (known devices: {others or 'none'}). If it lost "
             "its disk, sync this device with the others first. Use --of to select another device"
         )
-    document = views.venue.document()
-    currency = None if document is None else document.currency
     names = {log_id: genesis.certificate.name for log_id, genesis in state.geneses.items()}
-    return LostDeviceHistory(wanted, recovered.recover(serials), currency, names, stores.problems)
+    return LostDeviceHistory(wanted, recovered.recover(serials), views.venue.currency(), names, state.stores.problems)

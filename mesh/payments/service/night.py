@@ -12,8 +12,8 @@ from typing import Any
 from mesh.core.kinds import Role
 from mesh.payments.entries.health import disk_faults
 from mesh.payments.service.status_socket import live_status
-from mesh.payments.storage.stored_state import fold_stores, open_stored_state
-from mesh.payments.storage.stores import DAMAGE_ADVICE, DAMAGE_CODE, Stores, read_surviving
+from mesh.payments.storage.stored_state import StoredState, open_stored_state, read_surviving_state
+from mesh.payments.storage.stores import DAMAGE_ADVICE, DAMAGE_CODE
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.faults import LocalState, StoredHoldings
 from mesh.payments.views.night.report import NightReport, Problem, Severity
@@ -46,14 +46,12 @@ def read_night(directory: Path, night: NightChoice | None = None, *, closing: bo
             return reporter.report(night, night_only=night is not None, closing=closing)
     now_ms, live = unix_ms(), live_status(directory)
 
-    def read(stores: Stores) -> NightReport:
-        with fold_stores(stores) as state:
-            state.fold_money()
-            return _reporter(directory, state, now_ms, live).report(
-                night, night_only=night is not None, closing=closing
-            )
+    def read(state: StoredState) -> tuple[NightReport, list[str]]:
+        state.fold_money()
+        reporter = _reporter(directory, state, now_ms, live)
+        return reporter.report(night, night_only=night is not None, closing=closing), state.stores.problems
 
-    report, damage = read_surviving(directory, read)
+    report, damage = read_surviving_state(directory, read)
     if not damage:
         return report
     problems = (Problem(DAMAGE_CODE, Severity.BLOCKING, report.observer.name, text, DAMAGE_ADVICE) for text in damage)

@@ -254,17 +254,13 @@ ProgramBody = Callable[[Program], Awaitable[None]]
 PrepareHook = Callable[[Device, Output], Awaitable[object]]
 
 
-async def _nothing_to_prepare(device: Device, output: Output) -> None:
-    """The default `prepare` hook."""
-
-
 def run_program(
     options: ProgramOptions,
     body: ProgramBody,
     *,
     role: Role | None = None,
     emit_ready: bool = True,
-    prepare: PrepareHook = _nothing_to_prepare,
+    prepare: PrepareHook | None = None,
     output: Output | None = None,
     one_shot: bool = False,
 ) -> None:
@@ -296,7 +292,7 @@ async def _run(
     *,
     role: Role | None,
     ready: bool,
-    prepare: PrepareHook,
+    prepare: PrepareHook | None,
     one_shot: bool,
 ) -> None:
     require_network(role, network=options.network)
@@ -313,7 +309,8 @@ async def _run(
             device.node.zone = zone
         else:
             check_zone(device, zone, output)
-        await prepare(device, output)
+        if prepare is not None:
+            await prepare(device, output)
         if not device.certificate.roles & SELLING:  # A new log would make a closed bar count as open.
             await announce_upgrade(device)
         network = Network(
@@ -500,15 +497,9 @@ def require_zone_name(zone: str) -> None:
 def check_zone(device: Device, zone: str, output: Output) -> None:
     """Raise :class:`UnknownZone` for an invalid name, and warn about a zone that the venue does not define."""
     require_zone_name(zone)
-    zones = _zones(device)
-    if zones and zone not in zones:
+    if (config := device.venue.document()) is not None and zone not in (zones := config.zones):
         text = (
             f"zone {zone!r} is not in the venue configuration ({', '.join(zones)}): if it is a typing error, this "
             f"device is missing from its zone in reports"
         )
         output.emit("note", text, text=text)
-
-
-def _zones(device: Device) -> tuple[str, ...]:
-    document = device.venue.document()
-    return () if document is None else document.zones

@@ -20,7 +20,7 @@ import re
 import tomllib
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -111,9 +111,13 @@ class DeviceSettings:
 
     values: Mapping[str, SettingValue]
     sources: Mapping[str, Path]
+    flags: Mapping[str, SettingValue] = field(default_factory=dict)
+    """Values from a command line, which override all others."""
 
     def value(self, key: str) -> SettingValue | None:
         """Return the value from the environment, or else from the files."""
+        if key in self.flags:
+            return self.flags[key]
         spec = _BY_KEY[key]
         raw = os.environ.get(spec.variable)
         if not raw:

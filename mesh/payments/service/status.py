@@ -25,8 +25,8 @@ from mesh.payments.running.alerts import quota_alerts, revocation_alerts
 from mesh.payments.running.device import Device
 from mesh.payments.service.catch_up import backlog_alert, backlog_fields
 from mesh.payments.service.notice_text import author_name, roles
-from mesh.payments.storage.stored_state import StoredState, fold_stores
-from mesh.payments.storage.stores import DAMAGE_ADVICE, DAMAGE_CODE, Stores, read_surviving
+from mesh.payments.storage.stored_state import StoredState, read_surviving_state
+from mesh.payments.storage.stores import DAMAGE_ADVICE, DAMAGE_CODE
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 from mesh.payments.views.night.liveness import Liveness
@@ -110,7 +110,7 @@ class StatusReporter:
         at_risk = MoneyAtRisk()
         for log in self._device.node.own_replicas():
             if self._device.node.frontier.logs[log.log_id].genesis.lane is Lane.MONEY:
-                at_risk += await self._sum_unreplicated(log, self._safe_seq(log))
+                at_risk += await self._sum_unreplicated(log)
         return at_risk
 
     def _safe_seq(self, log: OwnLogReplicas) -> int:
@@ -126,13 +126,12 @@ class StatusReporter:
         for log in logs:
             lane = self._device.node.frontier.logs[log.log_id].genesis.lane
             if lane is Lane.MONEY:
-                at_risk += await self._sum_unreplicated(log, self._safe_seq(log))
+                at_risk += await self._sum_unreplicated(log)
             log_fields.append(_own_log(log, lane, self._device.views.receipts.safe_seq(log.log_id)))
-        document = self._device.venue.document()
-        return _own_fields(at_risk, None if document is None else document.currency, self._now_ms(), log_fields)
+        return _own_fields(at_risk, self._device.venue.currency(), self._device.surroundings.unix_ms(), log_fields)
 
-    async def _sum_unreplicated(self, log: OwnLogReplicas, safe_seq: int) -> MoneyAtRisk:
-        cached = self._cache.get(log.log_id)
+    async def _sum_unreplicated(self, log: OwnLogReplicas) -> MoneyAtRisk:
+        cached, safe_seq = self._cache.get(log.log_id), self._safe_seq(log)
         if cached is None or cached.safe_seq != safe_seq:
             cached = self._cache[log.log_id] = _CachedTotals(safe_seq, safe_seq, MoneyAtRisk())
         while cached.last_seq < log.head_seq:
@@ -162,9 +161,6 @@ class StatusReporter:
             "entries": missing.entries,
             "from": [names[link] for link in missing.offered_by if link in names],
         }
-
-    def _now_ms(self) -> int:
-        return self._device.surroundings.unix_ms()
 
 
 def night_fields(night: ReaderNight | None) -> dict[str, Json]:
@@ -275,11 +271,10 @@ def _own_fields(
 
 def _stopped_readers(views: DeviceViews) -> dict[str, Json]:
     """Describe the readers that shut down cleanly, and their unfinished taps, whose outcome is unknown."""
-    document, ended = views.venue.document(), views.ends.ended(views.trust.counts)
+    currency, ended = views.venue.currency(), views.ends.ended(views.trust.counts)
     unfinished = sorted(
         ((reader, tap) for reader in ended for tap in reader.unfinished), key=lambda pair: -pair[1].amount_minor
     )
-    currency = None if document is None else document.currency
     named: list[Json] = [
         {
             "device": reader.device.name,
@@ -370,25 +365,19 @@ def _disk_usage(directory: Path) -> int:
 def status_on_disk(directory: Path, now_ms: int) -> dict[str, Json]:
     """Compute the status of a stopped device from its files, read-only. Damage is a warning with `DAMAGE_CODE`."""
     read_device_certificates(directory)  # Explains a directory that has no device.
-
-    def read(stores: Stores) -> dict[str, Json]:
-        with fold_stores(stores) as state:
-            return _stored_status(stores, state, now_ms)
-
-    return read_surviving(directory, read)[0]
+    return read_surviving_state(directory, partial(_stored_status, now_ms=now_ms))
 
 
-def _stored_status(stores: Stores, state: StoredState, now_ms: int) -> dict[str, Json]:
-    directory, root, certificate = stores.directory, stores.root, state.certificate
+def _stored_status(state: StoredState, now_ms: int) -> dict[str, Json]:
+    directory, root, certificate = state.stores.directory, state.stores.root, state.certificate
     at_risk, own_logs = MoneyAtRisk(), []
     for log_id, log in sorted(state.own.items()):
         lane, acknowledged_seq = state.geneses[log_id].lane, state.views.receipts.safe_seq(log_id)
         own_logs.append(_own_log(OwnLogReplicas(log_id, log.branches[-1].head.seq, -1, -1, ()), lane, acknowledged_seq))
         if lane is Lane.MONEY:
             at_risk += sum_money_at_risk(state.own_entries(log_id, acknowledged_seq + 1))
-    document = state.views.venue.document()
-    own = _own_fields(at_risk, None if document is None else document.currency, now_ms, own_logs)
-    alerts = [Alert(DAMAGE_CODE, text, DAMAGE_ADVICE, blocking=True) for text in stores.problems]
+    own = _own_fields(at_risk, state.views.venue.currency(), now_ms, own_logs)
+    alerts = [Alert(DAMAGE_CODE, text, DAMAGE_ADVICE, blocking=True) for text in state.stores.problems]
     alerts += quota_alerts(state.quotas, state.views.trust.revocations, certificate.serial)
     alerts += revocation_alerts(certificate, state.views.trust.revocations, directory)
     ledger: dict[str, Json] = {}

@@ -150,26 +150,20 @@ class StatusClient:
             raise self._error("the request timed out") from error
         except OSError as error:
             raise self._error(_HUNG_UP) from error
-        try:
-            document = json.loads(line)
-        except ValueError as error:
-            raise self._error("its response is not a status document") from error
-        if not isinstance(document, dict) or document.get("event") != "status":
-            raise self._error("its response is not a status document")
-        return document
+        with suppress(ValueError):
+            if isinstance(document := json.loads(line), dict) and document.get("event") == "status":
+                return document
+        raise self._error("its response is not a status document")
 
     def _read_line(self) -> bytes:
-        parts, size = [], 0
-        while True:
-            part = self._socket.recv(_READ_BYTES)
-            parts.append(part)
-            size += len(part)
-            if not part:
-                raise self._error(_HUNG_UP)
+        line = bytearray()
+        while part := self._socket.recv(_READ_BYTES):
+            line += part
             if part.endswith(b"\n"):
-                return b"".join(parts)
-            if size > limits.STATUS_ANSWER_BYTES_MAX:
+                return bytes(line)
+            if len(line) > limits.STATUS_ANSWER_BYTES_MAX:
                 raise self._error("its response is too large")
+        raise self._error(_HUNG_UP)
 
     def _error(self, reason: str) -> NoStatusResponse:
         return NoStatusResponse(

@@ -7,7 +7,7 @@ peer had sent it, so an isolated device can keep selling.
 from __future__ import annotations
 
 import re
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -30,17 +30,12 @@ class NothingToQuarantine(LocalError):
 
 
 @dataclass(frozen=True, slots=True)
-class SalvageCounts:
-    logs: int = 0
-    entries: int = 0
-
-
-@dataclass(frozen=True, slots=True)
 class QuarantineResult:
     """The damaged file's new path, and how much was recovered from it."""
 
     path: Path
-    salvaged: SalvageCounts
+    salvaged_logs: int
+    salvaged_entries: int
 
 
 def quarantine_replica(directory: Path, root: VenueRoot) -> QuarantineResult:
@@ -54,22 +49,19 @@ def quarantine_replica(directory: Path, root: VenueRoot) -> QuarantineResult:
             raise NothingToQuarantine(
                 f"{path} does not exist; the next start creates it and syncs it from other devices"
             )
-        if _is_intact(path, root):
+        with suppress(StoreDamaged):  # An I/O error propagates, because it is no reason to quarantine a file.
+            check_store(path, root)
             raise NothingToQuarantine(
                 f"{path} is intact: every entry is readable and correctly linked. Nothing was changed"
             )
-        used_numbers = [
-            int(found[1])
-            for name in directory.iterdir()
-            if (found := QUARANTINED_NAME.fullmatch(name.name)) is not None
-        ]
+        used_numbers = [int(found[1]) for one in directory.iterdir() if (found := QUARANTINED_NAME.fullmatch(one.name))]
         quarantined = path.with_name(f"{path.name}.damaged-{max(used_numbers, default=0) + 1}")
         new = path.with_name(f"{path.name}.new")
         for leftover in directory.glob(f"{new.name}*"):
             leftover.unlink()  # From an interrupted attempt.
         copy_surviving(path, new, root, only_prefixes=True)
         with closing(BatchStore(new, Durability.POWER_CUT)) as store:
-            salvaged = SalvageCounts(len(store.logs()), store.size()[0])
+            result = QuarantineResult(quarantined, len(store.logs()), store.size()[0])
         import_saved_bootstrap(directory, new, root)
         # Move the WAL first: a quarantined database without it would be silently stale, while a lone WAL is harmless.
         for suffix in ("-wal", ""):
@@ -79,13 +71,4 @@ def quarantine_replica(directory: Path, root: VenueRoot) -> QuarantineResult:
         path.with_name(path.name + "-shm").unlink(missing_ok=True)
         new.rename(path)
         sync_directory(directory)
-    return QuarantineResult(quarantined, salvaged)
-
-
-def _is_intact(path: Path, root: VenueRoot) -> bool:
-    """An I/O error propagates, because it is no reason to quarantine a file."""
-    try:
-        check_store(path, root)
-    except StoreDamaged:
-        return False
-    return True
+    return result

@@ -7,12 +7,12 @@ it. The views of wristbands, sales and vouchers lack those until :meth:`StoredSt
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis, parse_genesis, validate_batch
@@ -25,7 +25,7 @@ from mesh.core.tables import Tables
 from mesh.device.coverage import Coverage
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.payments.storage.stores import Stores, open_stores
+from mesh.payments.storage.stores import Stores, open_stores, read_surviving
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import fold_closes, fold_distrust, is_bulk_log
 from mesh.payments.views.night.provisional import Finality, WaitReason, find_finality
@@ -36,6 +36,7 @@ from mesh.shell.storage.loading import explain_log_damage
 from mesh.shell.storage.replay import LogReplay, drop_shorter_copies, plan_replays, require_all_logs
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, StoredLog, forked_branches
 
+_Result = TypeVar("_Result")
 _RECENT_ENTRIES: Final = 512
 """This many entries at the end of an acknowledgement log usually supersede the others (docs/spec/settlement.md)."""
 _SEARCHED_ENTRIES_MAX: Final = 20_000
@@ -48,7 +49,7 @@ class StoredState:
 
     def __init__(self, stores: Stores, tables: Tables | None = None) -> None:
         """Open the logs, and apply the forks, the revocations in own.db and the checkpoint in `tables`."""
-        self._stores = stores
+        self.stores = stores
         self._replays: dict[bytes, LogReplay] = {}
         self.logs: dict[bytes, StoredLog] = {}
         self.geneses: dict[bytes, Genesis] = {}
@@ -87,7 +88,7 @@ class StoredState:
 
     @cached_property
     def certificate(self) -> DeviceCertificate:
-        return read_device_certificates(self._stores.directory)[1]
+        return read_device_certificates(self.stores.directory)[1]
 
     @property
     def entries(self) -> int:
@@ -109,7 +110,7 @@ class StoredState:
         if finality.is_provisional and all(one.reason is WaitReason.NOT_SETTLED for one in finality.awaited):
             self._fold_acknowledgements(ENTRY_SEQ_MAX)
             finality = find_finality(self, night)
-        return replace(finality, is_provisional=True, is_damaged=True) if self._stores.problems else finality
+        return replace(finality, is_provisional=True, is_damaged=True) if self.stores.problems else finality
 
     def held_seq(self, log_id: bytes) -> int:
         """Return the last seq up to which the log is stored without a gap, or -1."""
@@ -141,7 +142,7 @@ class StoredState:
             genesis = parse_genesis(log.genesis, self.views.root)
         self.logs[log.log_id], self.geneses[log.log_id], self._replays[log.log_id] = log, genesis, replay
         if replay.store.path.name == OWN_FILE:  # Damage splits the device's own branch into several.
-            self.own[log.log_id] = log if self._stores.problems else replace(log, branches=log.branches[:1])
+            self.own[log.log_id] = log if self.stores.problems else replace(log, branches=log.branches[:1])
         self.views.open_log(log.log_id, genesis)
         for fork in forked_branches(log.branches):
             self.views.trust.contest(log.log_id, fork.from_seq)
@@ -149,7 +150,7 @@ class StoredState:
     def fold_all_but_money(self) -> StoredState:
         for replay in self._replays.values():
             with _explain_damage(replay):
-                self._read_log(self._stores.files[replay.store.path.name], replay)
+                self._read_log(self.stores.files[replay.store.path.name], replay)
         return self
 
     def _read_log(self, store: BatchStore, replay: LogReplay) -> None:
@@ -214,3 +215,13 @@ def open_stored_state(directory: Path, *, passive: bool = False) -> Iterator[Sto
     """Read a device's directory, or raise `StoreDamaged`. See `StoreFile` for `passive`."""
     with open_stores(directory, passive=passive) as stores, fold_stores(stores, passive=passive) as state:
         yield state
+
+
+def read_surviving_state(directory: Path, read: Callable[[StoredState], _Result]) -> _Result:
+    """Like :func:`read_surviving`, with the stores folded. `StoredState.stores` lists any damage."""
+
+    def fold_and_read(stores: Stores) -> _Result:
+        with fold_stores(stores) as state:
+            return read(state)
+
+    return read_surviving(directory, fold_and_read)[0]

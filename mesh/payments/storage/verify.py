@@ -81,7 +81,6 @@ class _LogWalk:
     """The state of one log's verification."""
 
     rows: SourceFile
-    root: VenueRoot
     log_id: bytes
     genesis: Genesis | None
     report: VerificationReport
@@ -156,7 +155,7 @@ def _verify_file(
                 continue
             logs[number] = entry_id(genesis)[:LOG_ID_BYTES], genesis
         log_id, genesis = logs[number]
-        walk = _LogWalk(rows, cutoffs.root, log_id, None, report, cutoffs, pool, lambda done: on_progress(done, total))
+        walk = _LogWalk(rows, log_id, None, report, cutoffs, pool, lambda done: on_progress(done, total))
         _verify_genesis(walk, genesis)
         _walk_log(walk, branches[number], places[number])
         report.add(sorted(walk.findings, key=lambda finding: -1 if finding.seq is None else finding.seq))
@@ -179,7 +178,7 @@ def _verify_genesis(walk: _LogWalk, genesis: bytes) -> None:
         walk.add_finding(0, Blame.FILE, "the genesis entry does not match the log id")
         return
     try:
-        walk.genesis = parse_genesis(genesis, walk.root)
+        walk.genesis = parse_genesis(genesis, walk.cutoffs.root)
         verify_signature(genesis, walk.genesis.certificate.log_key)
     except PeerError as error:
         walk.add_finding(0, Blame.AUTHOR, f"the genesis entry is not valid for this venue: {error}")
@@ -227,7 +226,8 @@ def _walk_branch(walk: _LogWalk, branch: BranchRow | None, places: list[BatchPla
     chain = _ChainCursor(0, None) if branch is None else _ChainCursor(branch.from_seq, branch.prev)
     if branch is not None and branch.from_seq == 0:
         chain.prev = NO_PREV
-    for batch in _batches(_read_branch(walk, chain, places)):
+    entries = _read_branch(walk, chain, places)
+    while batch := list(islice(entries, _BATCH_ENTRIES)):
         _check_signatures(walk, chain, batch)
         walk.report.entries += len(batch)
         walk.on_progress(walk.report.entries)
@@ -305,7 +305,7 @@ def _check_signatures(walk: _LogWalk, chain: _ChainCursor, batch: list[_LinkedEn
         for seq in chain.bad_signatures:
             walk.add_finding(seq, Blame.AUTHOR, "BAD SIGNATURE, though the device signed later entries on top of it")
         chain.bad_signatures.clear()
-        violation = validation_error(entry, genesis, walk.root)
+        violation = validation_error(entry, genesis, walk.cutoffs.root)
         if violation is not None:
             walk.add_finding(entry.seq, Blame.AUTHOR, violation)
 
@@ -327,8 +327,3 @@ def _is_signed(entry: Entry, key: bytes) -> bool:
     except PeerError:
         return False
     return True
-
-
-def _batches(entries: Iterator[_LinkedEntry]) -> Iterator[list[_LinkedEntry]]:
-    while batch := list(islice(entries, _BATCH_ENTRIES)):
-        yield batch

@@ -163,6 +163,9 @@ class VenueConfigView:
         """Return the configuration, or None if there is no valid one. :meth:`problem` gives the reason."""
         return self._current().document
 
+    def currency(self) -> Currency | None:
+        return None if (config := self.document()) is None else config.currency
+
     def bars(self) -> Bars:
         """Return the bars, or none if there is no valid configuration."""
         return NO_BARS if (config := self.document()) is None else config.bars
