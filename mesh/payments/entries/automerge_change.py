@@ -105,10 +105,7 @@ def _count_rows(column: _Cursor, kind: int) -> int:
     """Count a column's rows without expanding it."""
     rows = 0
     while column.remaining and kind != _RAW:
-        if kind == _BOOLEAN:
-            rows += column.unsigned()
-        else:
-            rows += _read_run_length(column, kind)
+        rows += column.unsigned() if kind == _BOOLEAN else _read_run_length(column, kind)
         if rows > DOCUMENT_CHANGE_OPERATIONS_MAX:
             raise ChangeTooBig(f"a change has at most {DOCUMENT_CHANGE_OPERATIONS_MAX} operations")
     return rows
@@ -123,7 +120,7 @@ def _read_run_length(column: _Cursor, kind: int) -> int:
         if kind == _STRING:
             column.sized(DOCUMENT_KEY_BYTES_MAX)
         else:
-            column.skip_number()
+            column.unsigned()
     return abs(length)
 
 
@@ -166,9 +163,6 @@ class _Cursor:
         """A signed LEB128 number of at most ten bytes."""
         value, bits, negative = self._number()
         return value - (1 << bits) if negative else value
-
-    def skip_number(self) -> None:
-        self._number()
 
     def _number(self) -> tuple[int, int, bool]:
         """Return the value, its width in bits, and whether its sign bit is set."""

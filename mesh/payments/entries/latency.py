@@ -5,7 +5,7 @@ Histograms give the quantiles. Tail latency is explained from the slowest tap of
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -91,9 +91,7 @@ def attribute_delay(tap: TapTimes, usual: Mapping[Measure, float]) -> tuple[Meas
 def _largest_excess(
     measures: Sequence[Measure], tap: TapTimes, medians: Mapping[Measure, float]
 ) -> tuple[Measure, float]:
-    excesses: Iterable[tuple[Measure, float]] = (
-        (measure, tap.durations_us.get(measure, 0) - medians.get(measure, 0)) for measure in measures
-    )
+    excesses = ((measure, tap.durations_us.get(measure, 0) - medians.get(measure, 0)) for measure in measures)
     return max(excesses, key=lambda pair: pair[1])
 
 

@@ -167,11 +167,10 @@ def decode_latency(body: bytes) -> LatencyBody:
     """Decode and validate a LATENCY body, or raise `PeerError`."""
     match decode_array(body, bytes_max=LATENCY_BODY_BYTES_MAX):
         case [int(version), list(measures), slowest] if version == LATENCY_VERSION:
-            pass
+            bins = {measure: _parse_bins(flat) for measure, flat in _parse_measures(measures)}
+            return LatencyBody(bins, _parse_slowest(slowest))
         case _:
             raise BadLatency("a LATENCY body must be [1, histograms, slowest tap]")
-    pairs = _parse_measures(measures)
-    return LatencyBody({measure: _parse_bins(flat) for measure, flat in pairs}, _parse_slowest(slowest))
 
 
 def decode_total_bins(body: bytes) -> dict[int, int]:

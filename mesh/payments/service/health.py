@@ -48,7 +48,7 @@ async def publish_health(device: Device) -> NoReturn:
         await device.precedence.yield_to_tap()
         with device.views.changing:
             reported = device.views.health.of(device.certificate.serial)
-        published, faults = Health(0, "", ()) if reported is None else reported.health, device.faults.current()
+        published, faults = reported or Health(0, "", ()), device.faults.current()
         needed = _AMOUNT_TOKENS_MIN if _without_amounts(faults) == _without_amounts(published.faults) else 1
         if faults != published.faults and tokens >= needed and not device.usage(Lane.TELEMETRY).is_exceeded:
             tokens -= 1

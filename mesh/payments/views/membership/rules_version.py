@@ -8,6 +8,7 @@ could start.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.errors import PeerError
@@ -22,11 +23,8 @@ class RulesView:
 
     def fold(self, author: DeviceCertificate, body: bytes) -> None:
         """Add an entry. A malformed one is ignored."""
-        try:
-            newest = decode_rules(body)
-        except PeerError:
-            return
-        self._known[author.serial] = max(newest, self.known(author.serial))
+        with suppress(PeerError):
+            self._known[author.serial] = max(decode_rules(body), self.known(author.serial))
 
     def known(self, serial: int) -> int:
         """Return the newest version that the device has reported, or `RULES_INITIAL`."""

@@ -2,19 +2,12 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind
 from mesh.core.revocation import encode_serial
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.health import Health, decode_health
-
-
-class ReportedHealth(NamedTuple):
-    health: Health
-    signed_ms: int
 
 
 class HealthView:
@@ -34,7 +27,7 @@ class HealthView:
             author = encode_serial(genesis.certificate.serial)
             self._newest[author] = max(entry, self._newest.get(author) or entry)
 
-    def of(self, serial: int) -> ReportedHealth | None:
+    def of(self, serial: int) -> Health | None:
         """Return a device's newest report, or None if it has never had a fault."""
         newest = self._newest.get(encode_serial(serial))
-        return None if newest is None else ReportedHealth(decode_health(newest[2]), newest[1])
+        return None if newest is None else decode_health(newest[2])

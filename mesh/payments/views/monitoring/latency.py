@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -48,13 +49,10 @@ class LatencyView:
         if not genesis.certificate.roles & SELLING:
             return
         for seq, (fields, identifier) in enumerate(zip(run.fields, run.ids, strict=True), run.first_seq):
-            if fields[KIND] != Kind.LATENCY or identifier in self._entries:
-                continue
-            try:
-                body = decode_latency(fields[BODY])
-            except PeerError:
-                continue
-            self._entries[identifier] = _LatencyEntry(run.log_id, seq, genesis.certificate, body)
+            if fields[KIND] == Kind.LATENCY and identifier not in self._entries:
+                with suppress(PeerError):
+                    body = decode_latency(fields[BODY])
+                    self._entries[identifier] = _LatencyEntry(run.log_id, seq, genesis.certificate, body)
 
     def readers(self, counts: IsTrusted) -> list[ReaderLatency]:
         """Return the statistics of each device that has measured taps, ordered by name."""

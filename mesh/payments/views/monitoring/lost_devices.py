@@ -162,15 +162,12 @@ class RecoveryView:
         times = [fields[TIME_MS] for fields in run.fields]
         known = [time for time in (log.first_time_ms, log.last_time_ms) if time is not None]
         log.first_time_ms, log.last_time_ms = min(times + known), max(times + known)
-        match log.genesis.lane:
-            case Lane.MONEY:
-                self._fold_taps(run, log.author)
-            case Lane.CONTROL:
-                for fields in run.fields:
-                    if fields[KIND] in ACKNOWLEDGEMENT_KINDS:
-                        self._fold_acknowledgement(fields)
-            case Lane.TELEMETRY:
-                pass
+        if log.genesis.lane is Lane.MONEY:
+            self._fold_taps(run, log.author)
+        elif log.genesis.lane is Lane.CONTROL:
+            for fields in run.fields:
+                if fields[KIND] in ACKNOWLEDGEMENT_KINDS:
+                    self._fold_acknowledgement(fields)
 
     def _fold_taps(self, batch: EntryBatch, author: LogAuthor) -> None:
         taps = [fields for fields in batch.fields if fields[KIND] == Kind.TAP]

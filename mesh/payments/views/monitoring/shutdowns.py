@@ -8,6 +8,7 @@ loss. A restart of the reader supersedes its END entries.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 
 from mesh.core.certificate import DeviceCertificate
@@ -42,14 +43,11 @@ class ShutdownsView:
 
     def fold(self, log_id: bytes, seq: int, identifier: bytes, author: DeviceCertificate, body: bytes) -> None:
         """Add an END entry. It is ignored if it is malformed or not from a selling device."""
-        if not author.roles & SELLING:
-            return
-        try:
-            end = decode_end(body)
-        except PeerError:
-            return
-        # Two entries at one seq are a fork and both untrusted, so it does not matter which is kept.
-        self._ends.setdefault(log_id, {})[seq] = identifier, author, end
+        if author.roles & SELLING:
+            with suppress(PeerError):
+                end = decode_end(body)
+                # Two entries at one seq are a fork and both untrusted, so it does not matter which is kept.
+                self._ends.setdefault(log_id, {})[seq] = identifier, author, end
 
     def ended(self, counts: Callable[[bytes, int, bytes], bool]) -> list[StoppedReader]:
         """Return the stopped readers, ordered by name. `counts(log_id, seq, entry_id)` is True for trusted entries."""

@@ -41,10 +41,8 @@ def adjusted_takings(logs: LogExtents, adjustments: Iterable[NightAdjustment]) -
 
 
 def sum_adjustments(adjustments: Sequence[NightAdjustment], night: int | None) -> AdjustedTotals:
-    bodies, in_scope = (
-        [one.body for one in adjustments],
-        [one.body for one in adjustments if night in {None, one.night}],
-    )
+    bodies = [one.body for one in adjustments]
+    in_scope = [one.body for one in adjustments if night in {None, one.night}]
     return AdjustedTotals(
         sales_minor=sum(body.sales_minor for body in in_scope),
         top_ups_minor=sum(body.top_ups_minor for body in in_scope),

@@ -6,7 +6,6 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UpdateType
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.report import PendingUpdate, Presence, Problem, Severity, ZoneBacklog
@@ -28,11 +27,7 @@ def backlogs_section(
 ) -> tuple[tuple[ZoneBacklog, ...], list[Problem]]:
     """Return the backlog of each zone, and a problem for each zone that lacks an update."""
     observed = {serial: device.zone for serial, device in presence.items() if device.zone}
-    backlogs = _find_backlogs(holdings.views, observed, holdings.certificate.serial)
-    return backlogs, [problem for backlog in backlogs if (problem := _problem(backlog)) is not None]
-
-
-def _find_backlogs(views: DeviceViews, observed: Mapping[int, str], observer: int) -> tuple[ZoneBacklog, ...]:
+    views, observer = holdings.views, holdings.certificate.serial
     zones = locate_devices(views, observed)
     bars: defaultdict[str | None, set[str]] = defaultdict(set)
     updates: defaultdict[str | None, list[PendingUpdate]] = defaultdict(list)
@@ -43,7 +38,8 @@ def _find_backlogs(views: DeviceViews, observed: Mapping[int, str], observer: in
         for zone in {*item.zones, *(zones.get(bar.serial) for bar in item.bars)}:
             updates[zone].append(PendingUpdate(item.update.type.value, wristband, zone in item.zones))
     ordered = sorted(updates, key=lambda zone: (zone is None, zone))
-    return tuple(ZoneBacklog(zone, tuple(sorted(bars[zone])), tuple(updates[zone])) for zone in ordered)
+    backlogs = tuple(ZoneBacklog(zone, tuple(sorted(bars[zone])), tuple(updates[zone])) for zone in ordered)
+    return backlogs, list(filter(None, map(_problem, backlogs)))
 
 
 def _problem(backlog: ZoneBacklog) -> Problem | None:

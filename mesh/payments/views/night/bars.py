@@ -173,10 +173,8 @@ class BarDescription:
         if part.write_off is None or (part.write_off.is_for_good and 0 < part.current_night < self.night):
             return None
         reason = f" ({part.write_off.reason})" if part.write_off.reason else ""
-        text, remedy = (
-            f"{self._name} is written off{reason}{self._at_least}.",
-            f"If it turns up, its sales still count: start it or, if it is revoked, {LOAD_REVOKED}.",
-        )
+        text = f"{self._name} is written off{reason}{self._at_least}."
+        remedy = f"If it turns up, its sales still count: start it or, if it is revoked, {LOAD_REVOKED}."
         return replace(self._blocking("written_off", text, remedy), severity=Severity.WARNING)
 
     def _or_write_off(self, step: str, condition: str) -> str:

@@ -54,10 +54,10 @@ def fault_problems(
             presence, offset_ms = section.devices[device.serial], section.clock_offsets_ms[device.serial]
             heard_ms = None if presence.is_active else presence.heard_ms
             age = "" if heard_ms is None else f" Last contact: {wording.clock(heard_ms)}."
-            for fault in reported.health.faults:
-                text, remedy = _describe(device, fault, reported.health.directory, offset_ms, wording)
+            for fault in reported.faults:
+                text, remedy = _describe(device, fault, reported.directory, offset_ms, wording)
                 # A new revision may mean that the fault cleared unseen. But free space changes all the time.
-                occurrence = "" if fault.code in _SPACE_CODES else f"{reported.health.revision} {fault.detail}"
+                occurrence = "" if fault.code in _SPACE_CODES else f"{reported.revision} {fault.detail}"
                 yield Problem(fault.code, Severity.WARNING, device.name, text + age, remedy, occurrence=occurrence)
     serials = {device.serial for device in section.in_use}
     for usage in local.quotas:
@@ -72,7 +72,7 @@ def _own_problems(
     """The observer's program and its disk are more current than its last entry."""
     own, status = holdings.certificate, live or {}
     reported = holdings.views.health.of(own.serial)
-    faults, directory = ((), "") if reported is None else (reported.health.faults, reported.health.directory)
+    faults, directory = ((), "") if reported is None else (reported.faults, reported.directory)
     if "faults" in status:
         faults = tuple(Fault(one["code"], one["amount"], one["detail"]) for one in status["faults"])
     if local.disk is not None:

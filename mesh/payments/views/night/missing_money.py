@@ -15,7 +15,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from mesh.core.kinds import Role
-from mesh.payments.entries.end import UnfinishedTap
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
@@ -168,19 +167,12 @@ def doubted_devices(missing: Mapping[int | None, MissingMoney], index: NightInde
 
 
 def _unfinished_amounts(views: DeviceViews) -> set[tuple[int, bytes, int]]:
-    """Return the device serial, wristband and amount of each unfinished tap."""
-    return {(serial, tap.card, tap.amount_minor) for serial, tap in _unfinished_taps(views)}
-
-
-def _unfinished_taps(views: DeviceViews) -> Iterator[tuple[int, UnfinishedTap]]:
     """Yield the taps that devices reported as unfinished. An archive of 73e99c44 disregards those before a restart."""
     if views.closes.is_inferred:
-        stopped = views.ends.ended(views.trust.counts)
-        return ((reader.device.serial, tap) for reader in stopped for tap in reader.unfinished)
-    serials = (device.serial for device in views.devices.all())
-    return (
-        (serial, tap) for serial in serials for end in views.closes.shutdowns(serial) for tap in end.body.unfinished
-    )
+        ends = [(reader.device, reader.unfinished) for reader in views.ends.ended(views.trust.counts)]
+    else:
+        ends = [(one, end.body.unfinished) for one in views.devices.all() for end in views.closes.shutdowns(one.serial)]
+    return {(device.serial, tap.card, tap.amount_minor) for device, taps in ends for tap in taps}
 
 
 def _proven_records(source: WristbandSource, card: bytes) -> list[WitnessedRecord]:

@@ -101,10 +101,8 @@ def _observer_problem(
         code, text = "observer_cut_off", f"{own.name} is not connected to any device, {effect}"
         remedy = "Check its network, or get this report from another device. The bars may still be selling."
     elif catch_up := live.get("catch_up"):
-        code, text = (
-            "observer_behind",
-            f"{own.name} is syncing ({catch_up['percent']}%), so this report is not current.",
-        )
+        code = "observer_behind"
+        text = f"{own.name} is syncing ({catch_up['percent']}%), so this report is not current."
         remedy = "Wait until it is up to date."
     else:
         return None

@@ -18,6 +18,7 @@ from mesh.payments.entries.tap_body import decode_taps
 from mesh.payments.entries.tap_validation import TapRejection, author_of, validate_taps
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.record import merge_heads
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.sales.log_order import money_logs_by_id
 from mesh.payments.views.sales.running_totals import Run, Totals, add_up, read_movements
@@ -69,10 +70,8 @@ class _LogReader:
             self._rejected.setdefault(log_id, []).append(seq)
         self._nonces: dict[int, set[bytes]] = {}
         """The sales that each register has had so far. It may sign one again after a restore."""
-        self._carried: dict[bytes, int] = {}
-        for phone in holdings.views.carried.carrying(lambda log_id, seq: seq <= holdings.settled_seq(log_id)):
-            for log_id, seq in phone.logs:
-                self._carried[log_id] = max(seq, self._carried.get(log_id, 0))
+        phones = holdings.views.carried.carrying(lambda log_id, seq: seq <= holdings.settled_seq(log_id))
+        self._carried = merge_heads(head for phone in phones for head in phone.logs)
 
     def read(self, log_id: bytes) -> MoneyLog:
         settled_seq = self._holdings.settled_seq(log_id)

@@ -40,8 +40,8 @@ def listed_zones(views: DeviceViews) -> dict[int, str]:
 
 def locate_devices(views: DeviceViews, observed: Mapping[int, str]) -> dict[int, str]:
     """Return the zones of bars and gateways by serial, as configured. `observed` overrides their heartbeats."""
-    config, logs = views.venue.document(), sorted(views.heartbeats.logs(), key=lambda log: (log.time_ms, log.log_id))
-    zones = listed_zones(views) | {log.device.serial: log.newest.zone for log in logs} | dict(observed)
+    config, heartbeats = views.venue.document(), _last_heartbeats(views)
+    zones = listed_zones(views) | {device.serial: last.zone for device, last in heartbeats.items()} | dict(observed)
     spelling = {plain_zone(zone): zone for zone in (*zones.values(), *(() if config is None else config.zones))}
     stationary = (device.serial for device in views.devices.all() if device.roles & {*SELLING, Role.GATEWAY})
     return {serial: spelling[plain_zone(zones[serial])] for serial in stationary if zones.get(serial)}

@@ -22,7 +22,7 @@ from tests.support.replication.network import runs_of
 def reported(device):
     """Return the codes of the published faults, and whether the last heartbeat reports a failed uplink."""
     (log,) = device.views.heartbeats.logs()
-    faults, uplink = device.views.health.of(GATEWAY.certificate.serial).health.faults, log.newest.uplink
+    faults, uplink = device.views.health.of(GATEWAY.certificate.serial).faults, log.newest.uplink
     return [fault.code for fault in faults], uplink is not None and uplink.down_s is not None
 
 
