@@ -27,9 +27,8 @@ from mesh.core.revocation import Revocations, RevocationStatement, parse_revocat
 from mesh.errors import LocalError
 from mesh.limits import REVOCATION_NUMBER_MAX
 from mesh.office.cutoff.effect import CutoffEffect, preview_cutoff
-from mesh.office.cutoff.history import DeviceHistory
+from mesh.office.cutoff.history import DeviceHistory, read_history
 from mesh.office.cutoff.plan import Cutoff, CutoffPlan, CutoffPreset, CutoffRequest, plan_cutoff
-from mesh.office.device_history import read_history
 from mesh.office.join_codes import open_office
 from mesh.office.key_rollout import KeyStatus, key_status
 from mesh.office.manager import open_manager

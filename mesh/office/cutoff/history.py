@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, Protocol
 
 from mesh.core.chain import Genesis, KnownHead
 from mesh.core.entry import NO_PREV, Position, decode_entry
@@ -15,7 +15,10 @@ from mesh.errors import PeerError
 from mesh.payments.entries.end import decode_end
 from mesh.payments.entries.night import decode_close
 from mesh.payments.views.device_views import DeviceViews
+from mesh.replication.frontier import Segment
+from mesh.replication.node import Node
 
+_ENTRIES_PER_READ: Final = 2048
 CLOSING_KINDS: Final = frozenset({Kind.CLOSE, Kind.END})
 CLOCK_TOLERANCE_MS: Final = 60_000
 """The largest step backwards that counts as an ordinary correction of a device's clock."""
@@ -114,12 +117,29 @@ class DeviceHistory:
         return sorted(self.logs.values(), key=lambda log: (len(log.genesis.known_heads), log.genesis.time_ms))
 
 
-def collect_history(views: DeviceViews, logs: Iterable[LogHistory]) -> DeviceHistory:
-    """Add to a device's logs what the ledger has acknowledged of them."""
-    by_id = {log.log_id: log for log in logs}
-    log_ids = by_id.keys() | {head.log_id for log in by_id.values() for head in log.genesis.known_heads}
-    settled = {}
-    for log_id in sorted(log_ids):
-        views.receipts.verify(log_id)
-        settled[log_id] = views.receipts.safe_seq(log_id)
-    return DeviceHistory(by_id, settled)
+class LogSource(Protocol):
+    """An open device, real or simulated."""
+
+    @property
+    def node(self) -> Node: ...
+
+    @property
+    def views(self) -> DeviceViews: ...
+
+    async def read_entries(self, log_id: bytes, segments: Sequence[Segment]) -> list[bytes]: ...
+
+
+async def read_history(source: LogSource, serial: int) -> DeviceHistory:
+    """Return the stored logs of the device with this serial number, and how far each is settled."""
+    trust, stored = source.views.trust, source.node.frontier.logs
+    logs, settled = {}, {}
+    for log_id in sorted(stored.keys() & trust.logs_of(serial)):
+        log = logs[log_id] = LogHistory(log_id, stored[log_id].genesis, trust.contested_from(log_id))
+        for branch in list(stored[log_id].branches.values()):
+            for first in range(branch.from_seq, branch.head.seq + 1, _ENTRIES_PER_READ):
+                last = min(branch.head.seq, first + _ENTRIES_PER_READ - 1)
+                log.add(await source.read_entries(log_id, [Segment(branch.number, first, last)]))
+    for log_id in sorted(logs.keys() | {head.log_id for log in logs.values() for head in log.genesis.known_heads}):
+        source.views.receipts.verify(log_id)
+        settled[log_id] = source.views.receipts.safe_seq(log_id)
+    return DeviceHistory(logs, settled)

@@ -30,10 +30,9 @@ from mesh.payments.entries.fields import BODY, KIND, TIME_MS
 from mesh.payments.running import notices
 from mesh.payments.running.alerts import Faults, quota_alerts, revocation_alerts
 from mesh.payments.running.history import OwnHistory, note_missing_store
-from mesh.payments.running.prover import Prover
+from mesh.payments.running.prover import Prover, load_proofs
 from mesh.payments.running.sealed_keys import load_link_seed, load_wristband_mac_key
 from mesh.payments.running.timekeeper import Timekeeper
-from mesh.payments.storage.stored_proofs import load_proofs
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.membership.chip_keys import ChipKeyring
 from mesh.payments.views.quota_text import quota_advice, quota_problem

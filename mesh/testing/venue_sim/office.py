@@ -12,8 +12,8 @@ from typing import Final
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane
+from mesh.office.cutoff.history import read_history
 from mesh.office.cutoff.plan import plan_cutoff
-from mesh.office.device_history import read_history
 from mesh.payments.running.key_distribution import distribute_keys, rotate
 from mesh.payments.views.config.automerge_document import BadEdit, ConfigEdit, make_change
 from mesh.replication.frontier import Segment

@@ -22,7 +22,7 @@ from mesh.device.outbox import LogTransfer, Outbox
 from mesh.device.own_logs import EntryDraft, LogSlot, OpenLogs
 from mesh.device.writing import deferred_write, heights, write_batches
 from mesh.payments.device.closing import reader_night
-from mesh.payments.storage.stored_proofs import load_proofs
+from mesh.payments.running.prover import load_proofs
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.standing import Conflict
 from mesh.payments.views.wristbands.view import InternPool, WristbandsView

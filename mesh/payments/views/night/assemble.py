@@ -21,6 +21,7 @@ from mesh.payments.views.night.irregularities import (
     exceeded_cap_problems,
     list_conflict_problems,
     reissue_override_problems,
+    ticket_problems,
 )
 from mesh.payments.views.night.losses import outdated_till_problems
 from mesh.payments.views.night.money import EventMoney
@@ -40,7 +41,6 @@ from mesh.payments.views.night.report import (
     Severity,
 )
 from mesh.payments.views.night.scope import NightChoice, scope_kind, select_night
-from mesh.payments.views.night.tickets import ticket_problems
 from mesh.payments.views.night.verdict import Verdict
 from mesh.payments.views.night.wording import Wording
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from mesh.core.kinds import Kind
 from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.cutoff.history import read_history
 from mesh.office.cutoff.plan import CutoffPosition, CutoffPreset, CutoffRequest, plan_cutoff
-from mesh.office.device_history import read_history
 from mesh.office.sign_off import end_event as sign_end_of_event
 from mesh.office.sign_off import sign_off
 from mesh.payments.device.closing import archive_drafts

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from mesh.core.kinds import Kind
 from mesh.errors import LocalError
+from mesh.office.cutoff.history import read_history
 from mesh.office.cutoff.plan import CutoffPreset, plan_cutoff
-from mesh.office.device_history import read_history
 from mesh.office.sign_off import end_event, sign_off
 from mesh.payments.device.closing import archive_drafts
 from mesh.payments.entries.night_mark import SignOffType
