@@ -82,12 +82,7 @@ LIMITS: Final = (
         _COUNT._replace(option_range=(0, ALLOWANCE_PERIOD_MAX), unit="period"),
     ),
     _cap("top_up", "--top-up-cap", "Single top-up", "Maximum amount per top-up."),
-    _cap(
-        "till_top_ups",
-        "--till-top-ups",
-        "Till top-ups per night",
-        "Maximum total of top-ups per till and night.",
-    ),
+    _cap("till_top_ups", "--till-top-ups", "Till top-ups per night", "Maximum total of top-ups per till and night."),
     _cap(
         "credit",
         "--credit-cap",
@@ -95,12 +90,7 @@ LIMITS: Final = (
         "Maximum credit without receipt, up to the top-up cap.",
     ),
     _cap("payout", "--payout-cap", "Single payout", "Maximum amount per payout."),
-    _cap(
-        "till_payouts",
-        "--till-payouts",
-        "Till payouts per night",
-        "Maximum total of payouts per till and night.",
-    ),
+    _cap("till_payouts", "--till-payouts", "Till payouts per night", "Maximum total of payouts per till and night."),
     _cap(
         "bar_returns",
         "--bar-returns",

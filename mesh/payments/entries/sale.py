@@ -220,11 +220,7 @@ def _is_amount(value: Value) -> TypeGuard[int]:
 
 
 def _show(sale: SaleBody) -> dict[str, DisplayValue]:
-    return {
-        "number": sale.number,
-        **show_fields(sale.order),
-        **show_fields(sale, omit=("number", "nonce", "order")),
-    }
+    return {"number": sale.number, **show_fields(sale.order), **show_fields(sale, omit=("number", "nonce", "order"))}
 
 
 def _validate(body: bytes, author: DeviceCertificate) -> str | None:

@@ -13,11 +13,7 @@ from mesh.payments.entries.definition import DisplayValue, EntryDefinition, With
 from mesh.payments.formats.acknowledgement import VerifiedAcknowledgement, verify_acknowledgement
 from mesh.payments.formats.acknowledgement_batch import VerifiedAcknowledgementBatch, verify_acknowledgement_batch
 from mesh.payments.formats.fiscal_mark import VerifiedMark, verify_mark
-from mesh.payments.formats.online_check import (
-    VerifiedCheckResponse,
-    decode_check_request,
-    verify_check_response,
-)
+from mesh.payments.formats.online_check import VerifiedCheckResponse, decode_check_request, verify_check_response
 from mesh.payments.formats.succession import Succession, verify_succession
 
 

@@ -20,10 +20,7 @@ from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout, has_rivals, in_doubt_minor, rivals_of
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import assess_replaced, with_predecessors
-from mesh.payments.views.wristbands.statement import (
-    AccountStatement,
-    wristband_statement,
-)
+from mesh.payments.views.wristbands.statement import AccountStatement, wristband_statement
 
 
 class Hold(StrEnum):

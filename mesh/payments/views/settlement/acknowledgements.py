@@ -28,12 +28,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.signing import Domain
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.payments.formats.acknowledgement import (
-    Acknowledgement,
-    decode_acknowledgement,
-    encode_origin,
-    peek_head,
-)
+from mesh.payments.formats.acknowledgement import Acknowledgement, decode_acknowledgement, encode_origin, peek_head
 from mesh.payments.formats.acknowledgement_batch import AcknowledgedHead, batch_of_one, decode_acknowledgement_batch
 from mesh.payments.formats.settlement_signature import verify_service_statement
 from mesh.payments.formats.succession import verify_succession

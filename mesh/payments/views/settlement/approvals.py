@@ -30,11 +30,7 @@ class ApprovalsView:
     """The approvals for more than 0. `own_logs` is not copied, so the caller can add to it later."""
 
     def __init__(
-        self,
-        checks: OnlineChecksView,
-        cards: WristbandsView,
-        own_logs: AbstractSet[bytes],
-        tables: Tables,
+        self, checks: OnlineChecksView, cards: WristbandsView, own_logs: AbstractSet[bytes], tables: Tables
     ) -> None:
         self._checks, self._cards, self._own_logs = checks, cards, own_logs
         self._is_released: Table[dict[bytes, bool]] = tables.open("approvals")
