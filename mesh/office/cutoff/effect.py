@@ -110,6 +110,8 @@ def wristbands_of(entry: HistoryEntry) -> list[bytes]:
                 return [decode_manager_claim(kind, entry.body).card]
             case kind if kind in PAYOUT_KINDS:
                 return payout_wristbands(decode_payout_body(kind, entry.body))
+            case _:
+                pass
     return []
 
 

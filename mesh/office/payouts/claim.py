@@ -105,6 +105,8 @@ def decode_claim(data: bytes) -> Claim:
                 except BadPayee as error:
                     raise BadClaim(f"the claim's details are invalid: {error}") from error
                 return Claim(claim_id, wristband, time_ms, payee, corrects, contested, email)
+        case _:
+            pass
     raise BadClaim("the claim is malformed")
 
 

@@ -155,6 +155,8 @@ class GuestPageClient:
             case {"id": str(claim_id), "sealed": str(sealed)}:
                 with suppress(ValueError):
                     return bytes.fromhex(claim_id), base64.b64decode(sealed, validate=True)
+            case _:
+                pass
         raise self._invalid_response()
 
     def _request(self, method: str, route: str, body: str | None = None) -> object:

@@ -42,4 +42,6 @@ def decode_holds(data: bytes) -> list[PageHold]:
         match row:
             case [str(reason), int(amount_minor), int(claimed_ms), *_]:
                 holds.append(PageHold(reason, amount_minor, claimed_ms))
+            case _:
+                pass
     return holds

@@ -87,6 +87,8 @@ class Terms:
             match decode_array(data, bytes_max=TERMS_BYTES_MAX):
                 case [1 | 2 as version, str(day), bool(decimal_comma), str(event_name), bytes(payer)]:
                     return cls(date.fromisoformat(day), decimal_comma, event_name, payer, version)
+                case _:
+                    pass
         raise PayoutRefused(f"the run was released by a newer version: upgrade tapmesh. {_NO_FILE}")
 
 

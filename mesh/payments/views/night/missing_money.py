@@ -167,7 +167,10 @@ def doubted_devices(missing: Mapping[int | None, MissingMoney], index: NightInde
 
 
 def _unfinished_amounts(views: DeviceViews) -> set[tuple[int, bytes, int]]:
-    """Yield the taps that devices reported as unfinished. An archive of 73e99c44 disregards those before a restart."""
+    """Return the device serial, wristband and amount of each tap reported as unfinished.
+
+    An archive of 73e99c44 disregards those before a restart.
+    """
     if views.closes.is_inferred:
         ends = [(reader.device, reader.unfinished) for reader in views.ends.ended(views.trust.counts)]
     else:
