@@ -136,17 +136,12 @@ def _sides(tap: ValidTap) -> list[ValidTap]:
     return [tap] if tap.replaced is None else [tap, tap.replaced]
 
 
-def _parse_pair(pair: object) -> tuple[bytes, bytes]:
+def _verify_tap(pair: object, root: VenueRoot) -> SignedTap:
     match pair:
-        case [bytes(genesis), bytes(tap)]:
-            return genesis, tap
+        case [bytes(genesis), bytes(data)]:
+            log = parse_genesis(genesis, root)
         case _:
             raise InvalidProof("each tap of a proof must be [genesis, tap]")
-
-
-def _verify_tap(pair: object, root: VenueRoot) -> SignedTap:
-    genesis, data = _parse_pair(pair)
-    log = parse_genesis(genesis, root)
     author = log.certificate
     entry = decode_entry(data)
     if entry.kind != Kind.TAP or entry.log_id != entry_id(genesis)[:LOG_ID_BYTES]:

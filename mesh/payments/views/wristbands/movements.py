@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from itertools import chain
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Kind, Operation
@@ -103,7 +104,8 @@ def account_history(source: CaseSource, card: bytes) -> AccountHistory:
 
 
 def _tap_movements(source: CaseSource, account: WristbandAccount) -> Iterator[Movement]:
-    taps = sorted((txn for txn in account.counted if txn.operation != CORRECTED and txn.amount_minor), key=_position)
+    taps = [txn for txn in account.counted if txn.operation != CORRECTED and txn.amount_minor]
+    taps.sort(key=attrgetter("log", "seq"))
     while taps:
         first = taps.pop(0)
         activity = Activity.TOP_UP_CORRECTION if _corrects_top_up(source, first) else _ACTIVITIES[first.operation]
@@ -126,10 +128,6 @@ def _tap_movements(source: CaseSource, account: WristbandAccount) -> Iterator[Mo
             is_part_payment=len(parts) < len(sale.tenders),
             taps=parts,
         )
-
-
-def _position(txn: Transaction) -> tuple[int, int]:
-    return txn.log, txn.seq
 
 
 def _corrects_top_up(source: CaseSource, txn: Transaction) -> bool:

@@ -328,10 +328,6 @@ class WristbandsView:
             for signed in account.top_up_credits
         ]
 
-    def _requires_corroboration(self) -> bool:
-        """Return True if the rules of :mod:`.views.wristbands.uncorroborated` are enabled and could matter."""
-        return bool(self.trust.revocations) and self.rules() >= RULES_CORROBORATION
-
     def _transactions(self, card: bytes) -> list[Transaction]:
         stored, (packed, transactions) = self._state.packed.get(card) or b"", self._unpacked
         if stored != packed:
@@ -380,11 +376,9 @@ class WristbandsView:
         """
         account = self.account(card)
         presented = record_hash[:16]
-        uncorroborated = (
-            uncorroborated_revoked_taps(account.history, self._logs.is_revoked)
-            if self._requires_corroboration()
-            else ()
-        )
+        uncorroborated = set[Transaction]()
+        if self.trust.revocations and self.rules() >= RULES_CORROBORATION:
+            uncorroborated = uncorroborated_revoked_taps(account.history, self._logs.is_revoked)
         others = [txn for txn in account.history if txn.tap_id != tap_id and txn not in uncorroborated]
         consumed_by = next((txn for txn in others if txn.consumed == presented), None)
         moved = next((txn for txn in others if txn.operation == MOVED_AWAY), None)
