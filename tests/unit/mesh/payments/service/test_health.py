@@ -32,8 +32,7 @@ async def running(directory, faults=(), free_bytes=lambda directory: 1024 * MIB)
 
 async def published(device, after_s=6):
     await trio.sleep(after_s)
-    reported = device.views.health.of(GATE.certificate.serial)
-    return reported and reported
+    return device.views.health.of(GATE.certificate.serial)
 
 
 def test_disk_is_reported_before_it_is_full_and_a_later_process_clears_it(tmp_path):
