@@ -37,6 +37,8 @@ SYNCED_FILE: Final = "last-sync"
 POLL_S: Final = 0.1
 OBSERVE_S: Final = 0.5
 COMPARE_S: Final = 2.0
+CONNECT_S: Final = 5.0
+"""The links close whenever the sync steps aside. Their absence is reported only after this long."""
 REPUBLISH_S: Final = 60.0
 RESUME_S: Final = 0.7
 """A command opens the manager several times in a row. The sync resumes once it has been free for this long."""
@@ -137,16 +139,18 @@ class BackgroundSync:
                 await trio.sleep_forever()
 
     async def _keep_observing(self, device: Device, uplink: OfficeUplink) -> NoReturn:
+        connected_by = trio.current_time() + CONNECT_S
         while True:
-            await self._observe(device, uplink)
+            await self._observe(device, uplink, is_connecting=trio.current_time() < connected_by)
             await trio.sleep(OBSERVE_S)
 
-    async def _observe(self, device: Device, uplink: OfficeUplink) -> None:
+    async def _observe(self, device: Device, uplink: OfficeUplink, *, is_connecting: bool) -> None:
         now, status = time.time(), device.node.status(trio.current_time())
         peers = status.peers
         self.confirmations.record(device, [peer.peer for peer in peers if peer.in_step])
         if not (peers or uplink.is_connected):
-            self.state = "No device is connected" + (uplink.problem and f". Ledger: {uplink.problem}")
+            state = "Connecting" if is_connecting else "No device is connected"
+            self.state = state + (uplink.problem and f". Ledger: {uplink.problem}")
         elif (backlog := device.node.backlog(trio.current_time())) is not None:
             self.state = f"Catching up: {backlog.percent}%"
         else:
