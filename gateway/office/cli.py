@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+import sys
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from functools import partial
@@ -36,6 +37,8 @@ DEFAULT_PORT: Final = 7470
 """Differs from the port of a register's screen, which may start later on the same machine."""
 NEW_EVENT_DIRECTORY: Final = Path("event")
 CERTIFICATE_FILE: Final = "office.pem"
+_SWITCH_INTERVAL_S: Final = 0.0005
+"""While a snapshot loads, a page waits this long for the interpreter's lock after each of its hundreds of reads."""
 _PEM: Final = click.Path(dir_okay=False, path_type=Path)
 _PORT: Final = click.IntRange(0, 65_535)
 
@@ -91,6 +94,7 @@ def office(  # noqa: PLR0913 - one parameter per option
         raise click.UsageError("--tls-cert needs --share" if tls_cert else "--tls-key needs --tls-cert")
     tls = server_context(tls_cert, tls_key or tls_cert) if tls_cert else None
     share_heap_between_threads()
+    sys.setswitchinterval(_SWITCH_INTERVAL_S)
     host = interface or EVERY_INTERFACE
     network = NetworkSettings(
         Endpoint(host, 0), peers, mdns, None if interface is None else (interface,), is_transient=True

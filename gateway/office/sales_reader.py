@@ -6,7 +6,7 @@ import math
 import time
 from collections.abc import Mapping, Sequence
 from copy import copy
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -53,13 +53,17 @@ class Sales:
     cashier_names: Mapping[int, str]
     bars: Bars
     sellers: Sellers
+    _reports: dict[str, TakingsReport] = field(default_factory=dict)
 
     def select(self, night: str) -> tuple[Period, TakingsReport]:
+        """All browsers share the report, so do not modify it."""
         if (period := self.periods.get(night)) is None:
             raise LocalError(f"night {night!r} has not begun, or its entries have not synced")
-        report = self.index.report(period.scope.night, self.name_of)
-        report.add_adjustments(self.adjustments, period.scope.night)
-        return period, report
+        if night not in self._reports:
+            report = self.index.report(period.scope.night, self.name_of)
+            report.add_adjustments(self.adjustments, period.scope.night)
+            self._reports[night] = report
+        return period, self._reports[night]
 
 
 class SalesReader:

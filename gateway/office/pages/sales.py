@@ -136,7 +136,8 @@ def z_report_page(visit: Visit) -> Page:
         register = next((one for one in replica.holdings.views.devices.all() if str(one.serial) == serial), None)
         if register is None:
             raise LocalError("this register is unknown. Choose one from the list of Z reports")
-        logs = build_journals(JournalSource.of_holdings("the office", replica.holdings), register.name)
+        source = JournalSource.of_holdings("the office", replica.holdings)
+        logs = build_journals(source, register.name, hour_of=lambda time_ms: "")
     for journal in logs.journals:
         days = [daily for daily in journal.days if str(daily.signed.z if daily.signed else 0) == z]
         if days and journal.register.serial == register.serial:

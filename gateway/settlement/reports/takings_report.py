@@ -223,13 +223,16 @@ def takings_rows(
         serial, start_ms, bar = key
         return (math.inf, name_of(serial), serial or 0, bar) if start_ms is None else (start_ms, "", serial or 0, bar)
 
+    # A festival has thousands of rows, in which most cells recur.
+    name_cell, hour_cell = cache(NameCell), cache(format_hour)
+    amount_cell = cache(partial(format_plain_amount, currency=currency))
     for serial, start_ms, bar in sorted(report.bar_hours, key=order):
         name, takings = name_of(serial), report.bar_hours[serial, start_ms, bar]
-        hour = "" if start_ms is None else format_hour(start_ms)
+        hour = "" if start_ms is None else hour_cell(start_ms)
         others = (takings.by_method[method] for method in methods)
         tickets = [takings.ticket_top_ups_minor] * has_tickets
-        amounts = _format_all((*_amounts(takings), *others, *_extras(takings), *tickets), currency)
-        yield [NameCell(name), hour, takings.sales, *amounts, *[NameCell(bar or name)] * bool(report.bars)]
+        amounts = map(amount_cell, (*_amounts(takings), *others, *_extras(takings), *tickets))
+        yield [name_cell(name), hour, takings.sales, *amounts, *[name_cell(bar or name)] * bool(report.bars)]
 
 
 def wristband_rows(posted: dict[bytes, int], unposted: dict[bytes, int], config: VenueConfig) -> Iterator[list[str]]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import astuple, dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from itertools import groupby
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -80,7 +80,7 @@ class CashierTotal:
     """The numbers of deposit items, less those on refund receipts."""
 
     def __add__(self, other: CashierTotal) -> CashierTotal:
-        return CashierTotal(*map(sum, zip(astuple(self), astuple(other), strict=True)))
+        return CashierTotal(*(getattr(self, one.name) + getattr(other, one.name) for one in fields(self)))
 
 
 @dataclass(slots=True)

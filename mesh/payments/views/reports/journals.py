@@ -12,13 +12,15 @@ from functools import partial
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Fields, Genesis
-from mesh.core.entry import Entry, decode_entry
+from mesh.core.entry import Entry
 from mesh.core.kinds import SELLING, Kind
 from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.giveaway import Giveaway, decode_giveaway
 from mesh.payments.entries.table import validation_error
+from mesh.payments.entries.tap_body import decode_taps
+from mesh.payments.entries.tap_validation import TapRejection, author_of, validate_taps
 from mesh.payments.entries.till import ClosingTotals
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.device_views import DeviceViews
@@ -120,9 +122,9 @@ class JournalSource:
     @classmethod
     def of_holdings(cls, name: str, holdings: Holdings) -> JournalSource:
         def entries(log_id: bytes) -> Iterator[Entry]:
-            return (
-                decode_entry(data) for batch in holdings.batches(log_id, 0, ENTRY_SEQ_MAX) for data in batch.entries
-            )
+            for batch in holdings.batches(log_id, 0, ENTRY_SEQ_MAX):
+                for (_, _, seq, prev, time_ms, kind, body), data in zip(batch.fields, batch.entries, strict=True):
+                    yield Entry(log_id, seq, prev, time_ms, kind, body, data)
 
         logs = [SourceLog(log_id, genesis, partial(entries, log_id)) for log_id, genesis in holdings.geneses.items()]
         return cls(name, holdings.certificate, logs, holdings.views)
@@ -229,11 +231,19 @@ class _TrustedEntries:
         for log in money_logs(self.logs):
             stored = log.by_seq()
             self.missing += max(known_seq[log.log_id], *stored, -1) + 1 - len(stored)
+            valid_taps = _valid_taps(stored.values(), log.genesis)
             for seq, entry in sorted(stored.items()):
-                violation = validation_error(entry, log.genesis, self.root)
-                if violation is None and self.trust.counts(log.log_id, seq, entry.id):
+                is_valid = seq in valid_taps or validation_error(entry, log.genesis, self.root) is None
+                if is_valid and self.trust.counts(log.log_id, seq, entry.id):
                     if entry.kind == Kind.GIVEAWAY:
                         self._giveaways.append(entry)
                     yield fields_of(entry)
                 else:
                     self.invalid += 1
+
+
+def _valid_taps(entries: Iterable[Entry], genesis: Genesis) -> set[int]:
+    """Return their seqs. Half of a money log is taps, which are several times cheaper to validate together."""
+    bodies = {entry.seq: entry.body for entry in entries if entry.kind == Kind.TAP}
+    results = validate_taps(decode_taps(list(bodies.values())), author_of(genesis.certificate))
+    return {seq for seq, result in zip(bodies, results, strict=True) if not isinstance(result, TapRejection)}

@@ -131,20 +131,24 @@ def find_top_ups(
     logs = [(log_id, till, index.read(holdings, log_id)) for log_id, till in _till_logs(holdings, query.till)]
     corrections = sorted((*correction, till) for _, till, log in logs for correction in log.corrections)
     corrected = {(till, tap_id): amount_minor for _, _, amount_minor, tap_id, till in corrections}
-    candidates = [
-        (rank, entry_id, log_id, seq, till, tap_id)
-        for log_id, till, log in logs
-        for entry_id, seq, time_ms, amount_minor, tap_id in _ROW.iter_unpack(log.rows)
-        if wanted_minor in (None, amount_minor) or wanted_minor == corrected.get((till, tap_id))
-        if (rank := _rank(time_ms, query)) is not None
-    ]
-    heapq.heapify(candidates)
-    matches: list[TopUpMatch] = []
-    while candidates and len(matches) <= limit:
-        _, entry_id, log_id, seq, till, tap_id = heapq.heappop(candidates)
-        if (match := _look_up(holdings, log_id, seq, entry_id)) is not None:
-            matches.append(replace(match, corrected_minor=corrected.get((till, tap_id))))
-    return TopUpMatches(tuple(matches[:limit]), len(matches) > limit)
+    count = limit + 1
+    while True:
+        candidates = (
+            (rank, entry_id, log_id, seq, till, tap_id)
+            for log_id, till, log in logs
+            for entry_id, seq, time_ms, amount_minor, tap_id in _ROW.iter_unpack(log.rows)
+            if wanted_minor in (None, amount_minor) or wanted_minor == corrected.get((till, tap_id))
+            if (rank := _rank(time_ms, query)) is not None
+        )
+        best = heapq.nsmallest(count, candidates)  # A common amount has 100,000 candidates.
+        matches = [
+            replace(match, corrected_minor=corrected.get((till, tap_id)))
+            for _, entry_id, log_id, seq, till, tap_id in best
+            if (match := _look_up(holdings, log_id, seq, entry_id)) is not None
+        ]
+        if len(matches) > limit or len(best) < count:
+            return TopUpMatches(tuple(matches[:limit]), len(matches) > limit)
+        count *= 2  # Some were malformed.
 
 
 def _till_logs(holdings: Holdings, name: str | None) -> list[tuple[bytes, str]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field, fields
+from operator import attrgetter
 from typing import Final
 
 from mesh.payments.entries.payment_methods import PaymentMethod
@@ -85,7 +86,7 @@ SUMMED_FIELDS: Final = tuple(member.name for member in fields(Takings) if member
 
 def sum_takings(parts: Iterable[Takings]) -> Takings:
     listed = list(parts)
-    total = Takings(**{name: sum(getattr(part, name) for part in listed) for name in SUMMED_FIELDS})
-    for part in listed:
-        total.by_method.update(part.by_method)
+    total = Takings(**{name: sum(map(attrgetter(name), listed)) for name in SUMMED_FIELDS})
+    for by_method in filter(None, map(attrgetter("by_method"), listed)):
+        total.by_method.update(by_method)
     return total

@@ -63,6 +63,18 @@ def test_cancelled_top_up_is_marked_and_malformed_entries_are_skipped():
     assert [match.is_valid for match in find_top_ups(replica, TopUpQuery(amount_minor=500)).best] == [False, True]
 
 
+def test_malformed_entries_do_not_displace_matches():
+    till = LogWriter(TILL)
+    bands = [Wristband(VENUE, number) for number in (8, 9)]
+    for band in bands:
+        tap = band.issue(till, 500)
+        till.time_ms += 1000
+    for _ in range(5):
+        till.append(Kind.TAP, tap.encode()[:30])
+    matches = find_top_ups(Replica([till]), TopUpQuery(amount_minor=500), limit=1)
+    assert [match.card for match in matches.best] == [bands[-1].card] and matches.has_more
+
+
 def test_impossible_time_matches_no_time_of_day():
     till = LogWriter(TILL)
     till.time_ms = 2**52
