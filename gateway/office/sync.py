@@ -139,9 +139,9 @@ class BackgroundSync:
                 await trio.sleep_forever()
 
     async def _keep_observing(self, device: Device, uplink: OfficeUplink) -> NoReturn:
-        connected_by = trio.current_time() + CONNECT_S
+        started = trio.current_time()
         while True:
-            await self._observe(device, uplink, is_connecting=trio.current_time() < connected_by)
+            await self._observe(device, uplink, is_connecting=trio.current_time() - started < CONNECT_S)
             await trio.sleep(OBSERVE_S)
 
     async def _observe(self, device: Device, uplink: OfficeUplink, *, is_connecting: bool) -> None:

@@ -142,7 +142,10 @@ def test_second_office_is_refused(browser):
         pass
 
 
-def test_sync_steps_aside_for_a_command_and_says_so(browser):
+def test_sync_steps_aside_for_a_command_and_says_so(browser, monkeypatch):
+    monkeypatch.setattr("gateway.office.sync.CONNECT_S", 0)
     browser.wait_for("/sync", "No device is connected")
     with lock_directory(browser.office.venue / MANAGER_DIRECTORY):
         assert "Not synced since" in browser.wait_for("/", "Sync is paused").text
+        monkeypatch.setattr("gateway.office.sync.CONNECT_S", DEADLINE_S)
+    browser.wait_for("/sync", "Connecting")
