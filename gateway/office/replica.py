@@ -76,6 +76,18 @@ def store_version(venue: Path) -> object:
     return versions
 
 
+def refresh_delay_s(next_load_in_s: float, load_s: float) -> int:
+    """Return the time until an open page's next update. A large event's snapshots are rare, and its pages expensive.
+
+    An update that would fall within the next load is put off: it would show nothing new, and compete for the CPU.
+
+    >>> refresh_delay_s(0.4, load_s=0.1), refresh_delay_s(15, load_s=4), refresh_delay_s(2, load_s=4)
+    (3, 4, 8)
+    """
+    delay_s = max(REFRESH_S_MIN, round(load_s))
+    return delay_s + round(load_s) if 0 <= delay_s - next_load_in_s < load_s else delay_s
+
+
 class Loader:
     """Keeps the latest snapshot. :meth:`run` needs a thread of its own."""
 
@@ -97,8 +109,8 @@ class Loader:
 
     @property
     def refresh_s(self) -> int:
-        """The interval at which open pages update. A large event's snapshots are rare, and its pages expensive."""
-        return max(REFRESH_S_MIN, round(self._load_cpu_s))
+        """When a page that is served now should update."""
+        return refresh_delay_s(self._rested_at - time.monotonic(), self._load_cpu_s)
 
     @contextmanager
     def read(self, not_before: float, *, with_stores: bool = True) -> Iterator[Replica]:
