@@ -69,8 +69,12 @@ def wristbands(visit: Visit) -> Page:
 
 def _read_state(replica: Replica, card: bytes) -> Fields:
     cards = replica.holdings.views.cards
-    previous = {old.hex(): wristband_number(old) for old in previous_wristbands(cards, card)}
-    return {"previous": previous, "is_blocked": bool(blocking_conflicts(cards.account(card)))}
+    account, previous = cards.account(card), previous_wristbands(cards, card)
+    return {
+        "previous": [(old.hex(), wristband_number(old), one.needs_decision) for old, (_, one) in previous.items()],
+        "carried": [(wristband_number(one.other), one.amount_minor) for one in account.carried],
+        "is_blocked": bool(blocking_conflicts(account)),
+    }
 
 
 def _read_claims(visit: Visit, card: bytes) -> list[tuple[int, str]]:

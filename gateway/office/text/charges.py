@@ -87,7 +87,8 @@ def charge_lines(charge: ChargeDraft) -> Iterator[str]:
         yield "This charge was already in effect, so nothing changed."
     yield f"Charged to the guest's replacement: {money(charge.amount_minor)} in total."
     if netted_minor := charge.replaced.netted_minor:
-        yield f"The guest pays for purchases of {money(netted_minor)} out of a late credit."
+        total = money(charge.amount_minor + netted_minor)
+        yield f"The guest also pays for purchases of {money(netted_minor)} out of a late credit: {total} in all."
     for card, (before, after) in charge.balances.items():
         if before != after:
             yield f"The balance of wristband {wristband_number(card)} goes from {money(before)} to {money(after)}."

@@ -154,7 +154,10 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
         further = {
             ClaimHold.UNDECIDED_CHARGE: payable.held_back_minor,
             ClaimHold.OVERCHARGED: sum(one.overcharged_minor for one in replaced),
-            ClaimHold.NETTED_PURCHASES: sum(one.undecided_netted_minor for one in replaced),
+            # A credit that arrives after a charge causes both holds, for the same money.
+            ClaimHold.NETTED_PURCHASES: sum(
+                max(0, one.undecided_netted_minor - one.overcharged_minor) for one in replaced
+            ),
             ClaimHold.TICKET_OVERCHARGED: overcharged[wristband],
             ClaimHold.UNFINISHED_TOP_UP: unfinished[wristband],
             ClaimHold.EXPIRED: max(0, sum(expired_minor(one) + min(0, one.balance_minor) for one in accounts)),

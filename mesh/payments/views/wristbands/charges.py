@@ -53,7 +53,7 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
     if is_unstated or amount_minor < 0:
         raise CannotResolve(
             f"a late credit pays for purchases of {money(netted_minor)}. Credit those that were a finder's. If all "
-            f"were the guest's, charge an amount of {money(replaced.suggested_minor + netted_minor)}"
+            f"were the guest's, charge an amount of {money(replaced.maximum_minor + netted_minor)}"
         )
     if amount_minor > replaced.maximum_minor:
         raise CannotResolve(

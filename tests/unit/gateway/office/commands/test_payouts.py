@@ -26,6 +26,7 @@ from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
 from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
+from tests.support.office import running_office
 
 
 def test_a_run_is_not_signed_before_the_event_is_over(desk):
@@ -149,6 +150,35 @@ def test_a_run_and_the_night_report_name_a_charge_for_a_voided_purchase(desk):
     trio.run(record_charge, desk.venue, old.card.hex(), None)
     plan = desk.json("run")
     assert (plan["total_minor"], plan["held_back"]) == (57_00, [])
+
+
+@pytest.mark.full
+def test_a_credit_after_a_charge_is_held_back_once_and_explained(desk):
+    event, old = desk.event, desk.event.issue(2, 33_50)
+    event.till.time_ms = event.bar.time_ms + 60_000
+    event.band.reissue(event.till, old, 33_50)
+    old.sell(event.bar, 6_90)
+    event.bar.time_ms += 120_000
+    old.sell(event.bar, 5_80)  # By a finder.
+    desk.receive_logs()
+    desk.import_rows(f"A Guest,{IBAN}")
+    trio.run(record_charge, desk.venue, old.card.hex(), None)
+    before_minor = desk.json("run")["total_minor"]
+    old.top_up(late := event.open(event.till.device), 6_50)
+    store_logs(desk.venue / "manager", late)
+
+    plan = desk.json("run")
+    assert (plan["total_minor"], [one["amount_minor"] for one in plan["held_back"]]) == (before_minor + 70, [5_80])
+    with running_office(desk.venue) as browser:
+        history = browser.get(f"/wristbands?number={event.band.card.hex()}").text
+        assert "Carried over 0.70" in history and "a manager has to decide" in history
+        case = browser.get(f"/cases/show?case={old.card.hex()}")
+        assert "charge an amount of EUR 12.70" in browser.submit(case, "/cases/charge").text
+        preview = browser.submit(case, "/cases/charge", amount="6.90")
+        assert "EUR 6.90 in all" in preview.text
+        browser.submit(preview, "/confirm")
+    plan = desk.json("run")
+    assert (plan["total_minor"], plan["held_back"]) == (before_minor + 6_50, [])
 
 
 def test_money_left_on_a_replaced_wristband_is_paid_only_to_a_chosen_claim(desk):
