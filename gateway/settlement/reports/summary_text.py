@@ -88,7 +88,7 @@ def open_problem(summary: ClosingSummary) -> str:
     if summary.has_obsolete_charge:
         return advise("Some ticket credit was charged, but is valid. To refund it, ", at_office(ChargeDuplicates()))
     if summary.netted_minor or summary.interrupted_minor:
-        return "Guests may be owed more than this. The night report lists what to decide."
+        return "Guests may be owed more than this. The night's warnings say what to decide."
     return ""
 
 

@@ -70,7 +70,8 @@ def payment_warnings(book: TraderBook, payment: Payment, currency: Currency) -> 
         return []
     amount = currency.format(abs(due))
     owed = f"{trader.name} owed the organiser {amount}" if due < 0 else f"{amount} was due to {trader.name}"
-    return [Caution(f"Warning: by the statements so far, {owed}. Check the amount, and who paid whom.")]
+    advice = "Check the amount, and who paid whom. After further sales or corrections, issue a new statement."
+    return [Caution(f"Warning: by the statements so far, {owed}. {advice}")]
 
 
 def amount_fields(amounts: Amounts) -> dict[str, Json]:
