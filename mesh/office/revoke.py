@@ -34,7 +34,7 @@ from mesh.office.key_rollout import KeyStatus, key_status
 from mesh.office.manager import open_manager
 from mesh.office.payouts.runs import released_payouts_beyond, short_id
 from mesh.office.registry_recovery import RegistryRecovery, recover_registry
-from mesh.office.venue import NotIssued
+from mesh.office.venue import NotIssued, publish_certificates
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.running.device import Device
 from mesh.payments.running.key_distribution import KeyRotation, rotate
@@ -245,10 +245,7 @@ async def rotate_bundle_key(venue: Path) -> KeyRotation:
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     async with open_manager(venue) as device:
         await _publish_revocations(authority, device)
-        known = {certificate.serial for certificate in device.devices.all()}
-        for certificate in authority.issued():
-            if certificate.serial not in known:
-                await device.append(Lane.CONTROL, Kind.DEVICE, certificate.der)
+        await publish_certificates(device, authority)
         return await rotate(device)
 
 

@@ -158,21 +158,25 @@ async def repeat_response(venue: Path, name: str) -> tuple[DeviceCertificate, by
 async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
     """Publish pending certificates, retirements and keys, and return the encoded batches of a bootstrap bundle."""
     manager, authority = venue / MANAGER_DIRECTORY, open_authority(venue / AUTHORITY_DIRECTORY)
-    issued = authority.issued()
     async with open_device(manager) as device:
-        known = {certificate.serial for certificate in device.devices.all()}
-        night = night_for_new_device(device.views, device.surroundings.unix_ms())
-        for certificate in issued:
-            if certificate.serial not in known:
-                await inherit_traders(device, certificate, issued)
-                if night > 1 and certificate.roles & SELLING:
-                    await device.append(Lane.CONTROL, Kind.FIRST_NIGHT, FirstNight(certificate.serial, night).encode())
-                await device.append(Lane.CONTROL, Kind.DEVICE, certificate.der)
+        await publish_certificates(device, authority)
         await record_retirements(device, authority)
         await _record_zones(device, authority)
         await distribute_missing_keys(device)
         await distribute_chip_keys(device, authority)
     return export_bootstrap(load_identity(manager))
+
+
+async def publish_certificates(manager: Device, authority: Authority) -> None:
+    """Log the enrolments that the mesh lacks. Each certificate comes last, so an interrupted one is repeated whole."""
+    issued, known = authority.issued(), {certificate.serial for certificate in manager.devices.all()}
+    night = night_for_new_device(manager.views, manager.surroundings.unix_ms())
+    for certificate in issued:
+        if certificate.serial not in known:
+            await inherit_traders(manager, certificate, issued)
+            if night > 1 and certificate.roles & SELLING:
+                await manager.append(Lane.CONTROL, Kind.FIRST_NIGHT, FirstNight(certificate.serial, night).encode())
+            await manager.append(Lane.CONTROL, Kind.DEVICE, certificate.der)
 
 
 async def _record_zones(manager: Device, authority: Authority) -> None:

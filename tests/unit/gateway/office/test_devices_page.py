@@ -7,8 +7,14 @@ import trio
 from click.testing import CliRunner
 
 from mesh.cli import main
+from mesh.core.kinds import Role
+from mesh.office.revoke import rotate_bundle_key
 from mesh.office.settings import new_event_fields
+from mesh.office.traders.book import TraderBook
 from mesh.office.venue import create_venue
+from mesh.payments.service.night import open_holdings
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.identity.enrolment import make_device
 from tests.support.office import running_office
 
 BAR = "/devices/show?device=Bar+1"
@@ -72,6 +78,18 @@ def test_replacement_by_command_keeps_the_zone_and_each_nights_trader(browser, v
         former = browser.wait_for(f"/devices/show?device={fingerprint}", "is retired, but").text
         assert "Replaced by" in former and former.count("is retired, but") == 1 and "no contact" not in former
     assert re.search("10 ?%", browser.get("/traders").text)
+
+
+@pytest.mark.full
+def test_key_rotation_after_an_interrupted_enrolment_keeps_the_trader(venue):
+    with running_office(venue) as browser:
+        browser.submit(browser.get("/traders"), "/traders/assign", trader="Anna", bar="Bar 1", rate="10")
+    tapmesh(venue, "venue", "retire", "Bar 1")
+    request = make_device(venue.with_name("spare"), "Bar 1")
+    spare = open_authority(venue / AUTHORITY_DIRECTORY).sign_request(request, frozenset({Role.READER}))
+    trio.run(rotate_bundle_key, venue)
+    with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
+        assert TraderBook.read(holdings).holder(spare.serial, 1) == "Anna"
 
 
 @pytest.mark.full
