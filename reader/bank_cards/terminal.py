@@ -35,11 +35,10 @@ OnUnclear: TypeAlias = Callable[[], Awaitable[None]]
 
 
 class CardTerminal:
-    """A networked card terminal. `till` is this register's number in the protocol, from 1 to 99."""
+    """A networked card terminal."""
 
-    def __init__(self, address: Endpoint, till: int = 1) -> None:
+    def __init__(self, address: Endpoint) -> None:
         self._address = address
-        self._till = till
 
     async def charge(
         self, amount_minor: int, currency: Currency, *, is_refund: bool = False, on_unclear: OnUnclear | None = None
@@ -61,7 +60,7 @@ class CardTerminal:
                 )
             )
         try:
-            request = PaymentRequest(amount_minor, number, self._till, is_refund).fields()
+            request = PaymentRequest(amount_minor, number, is_refund=is_refund).fields()
             with trio.fail_after(CARD_TERMINAL_DIAL_S_MAX):
                 stream = await trio.open_tcp_stream(self._address.host, self._address.port)
         except LocalError as error:

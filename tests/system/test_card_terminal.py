@@ -119,6 +119,6 @@ async def test_unsupported_currency_is_declined_without_a_request(terminal: Term
     assert terminal.taken() == []
 
 
-async def test_invalid_till_number_is_declined_without_a_request(terminal: Terminal) -> None:
-    assert (await CardTerminal(terminal.address, till=100).charge(650, EUR)).outcome is TerminalOutcome.DECLINED
+async def test_invalid_amount_is_declined_without_a_request(terminal: Terminal) -> None:
+    assert (await charge(terminal, 0)).outcome is TerminalOutcome.DECLINED
     assert terminal.taken() == []
