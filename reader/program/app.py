@@ -13,8 +13,10 @@ import trio
 from mesh.core.log_flags import LogFlag
 from mesh.errors import LocalError
 from mesh.messages import _
+from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.running.rules_version import announce_rules_version
+from mesh.payments.running.sealed_keys import MISSING_KEY_ALERT
 from mesh.payments.service.catch_up import CatchUpReporter
 from mesh.payments.service.notice_text import author_name
 from mesh.payments.service.program import Program
@@ -30,7 +32,6 @@ from reader.program.closing import announce_closing, announce_lost_entries, anno
 from reader.program.disk_check import monitor_disk
 from reader.program.equipment import Equipment, EquipmentOptions, open_equipment
 from reader.program.journal import DeviceJournal, open_journal
-from reader.program.key_check import report_missing_keys
 from reader.program.metrics import collect_register
 from reader.program.night import NightKeeper, resume_night
 from reader.program.requirements import require_selling_role
@@ -299,6 +300,13 @@ class _ReaderApp:
                     self._console.show_help(self._help_rows(), self.tap_loop.machine)
                 case _:
                     await self._input.handle_line(line)
+
+
+def report_missing_keys(device: Device) -> None:
+    """Warn of missing wristband keys. Faults are polled, which also decrypts new keys before a tap needs them."""
+    keyring = device.chip_keyring
+    device.alerts.add_source(lambda: [MISSING_KEY_ALERT] if keyring.missing() else [])
+    device.faults.add_source(lambda: [Fault(FaultCode.KEY_MISSING)] if keyring.missing() else [])
 
 
 def _report_missing_seller(program: Program) -> None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from typing import Final
 
+from gateway.office.confirmations import list_versions
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.list_edit import ListEdit
-from gateway.office.list_status import list_status
 from gateway.office.progress import Progress
 from gateway.office.text.lists import (
     chip_price_lines,
@@ -20,6 +20,7 @@ from gateway.office.text.lists import (
 )
 from mesh.core.device_name import matches_search
 from mesh.core.text import format_count
+from mesh.dashboard.text import natural_order
 from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX, STAFF_CSV_BYTES_MAX, STOCK_CSV_BYTES_MAX
 from mesh.office.list_import import (
@@ -37,7 +38,9 @@ from mesh.office.voucher_batches import batch_ids, load_batch
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.staff import StaffList
 from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.lists.stock import StockPlaces
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _SENDING: Final = "The last table shows which bars have confirmed it."
 _STALE: Final = "The list was changed elsewhere after you opened the form. This preview compares with the newest list."
@@ -64,7 +67,7 @@ def lists(visit: Visit) -> Page:
         sales, places = replica.sales, StockPlaces(views.stock, views.venue.bars(), views.catalogue)
         stock = None if isinstance(sales, Progress) else stock_rows(views, sales.index.quantities_sold(places.key))
         versions = {"prices": _version(views.catalogue.current()), "staff": _version(staff)}
-        status = list_status(visit, views)
+        status = _list_status(visit, views)
     prices = [product_row(one, first, currency)[1:] for first in catalogues[:1] for one in first.products]
     keys = price_table(next(iter(catalogues), None), currency).keys()
     people = [(row["name"], row["supervisor"]) for row in staff_table(staff).rows]
@@ -82,6 +85,13 @@ def lists(visit: Visit) -> Page:
         stock_rows_max=_STOCK_ROWS_SHOWN_MAX,
         batches=[(batch_id, load_batch(visit.venue, batch_id)) for batch_id in batch_ids(visit.venue)],
     )
+
+
+def _list_status(visit: Visit, views: DeviceViews) -> tuple[list[str], list[tuple[str, Collection[str]]]]:
+    """Return the labels of the published lists, and each bar with those that it has not confirmed."""
+    devices, versions = open_authority(visit.venue / AUTHORITY_DIRECTORY).active_devices(), list_versions(views)
+    bars = [(bar.name, labels) for bar, labels in visit.office.sync.confirmations.lacking(views, devices).items()]
+    return list(versions), sorted(bars, key=lambda bar: (not bar[1], natural_order(bar[0])))
 
 
 # -- Prices ------------------------------------------------------------------------------------------------------------

@@ -22,7 +22,7 @@ from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.shell.identity.authority import AuthorityRestored, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import import_bootstrap
-from reader.program.key_check import report_missing_keys
+from reader.program.app import report_missing_keys
 from tests.support.keyed_office import KeyedOffice
 
 ALL = [0, 1, 2, 3, 4]
