@@ -13,13 +13,13 @@ import trio
 from mesh.core.kinds import Role
 from mesh.payments.device.time_source import STEP_MS_MIN
 from mesh.payments.formats.join import is_time_zone_name
+from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.running import clock
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from reader.board.device import OFFICE_CLOCK_FILE, BoardDevice
 from reader.board.machine import Machine
 from reader.board.plan import CLOCK_UNIT
-from reader.orders.local_time import format_local_time
 
 _UNSET_ZONES: Final = frozenset({"UTC", "Etc/UTC"})
 """The default of servers and containers, which says nothing about the event's location."""

@@ -15,6 +15,7 @@ from typing import Final
 from mesh.core.kinds import Operation
 from mesh.messages import _, sentences
 from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.views.register.voucher_number import (
     VOUCHER_DIGITS,
     is_voucher_number,
@@ -23,7 +24,6 @@ from mesh.payments.views.register.voucher_number import (
 )
 from mesh.payments.views.register.vouchers import Redemption
 from reader.messages import type_or_touch
-from reader.orders.local_time import format_local_time
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments import handler
 from reader.payments.abilities import Abilities

@@ -16,6 +16,7 @@ from mesh.core.entry import decode_entry
 from mesh.messages import _, sentences, with_console_text
 from mesh.payments.device.clock_check import TOLERANCE_MS, ClockEvidence, ClockFault, find_clock_fault
 from mesh.payments.device.time_source import is_plausible
+from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.running.clock import ClockNotSet, has_clock_service, has_network_time, read_boot_ms
 from mesh.payments.running.device import Device
 from mesh.payments.running.timekeeper import CHECK_TIME_SERVER, SET_BY_HAND
@@ -23,7 +24,6 @@ from mesh.shell.system.alerts import Alert
 from mesh.shell.system.log_levels import Level
 from mesh.shell.system.output import Json
 from reader.display.panel_parts import Light, Panel
-from reader.orders.local_time import format_local_time
 from reader.register.bar import own_names
 from reader.register.drawer import RegisterError
 from reader.register.own_sales import scan_own_entries
@@ -93,7 +93,7 @@ class RegisterClock:
             raise RegisterError(_("this register gets its time from the internet. Nothing was changed"))
         if not has_clock_service(self._device.surroundings):
             raise RegisterError(_("set this computer's clock in its system settings. Nothing was changed"))
-        authorise(_("Set the clock to {time}").format(time=format_local_time(unix_ms)[:16]))
+        authorise(_("Set the clock to {time}").format(time=format_local_minute(unix_ms)))
         try:
             await self._device.timekeeper.set(unix_ms)
         except ClockNotSet as error:
@@ -143,7 +143,7 @@ class RegisterClock:
         return datetime.fromtimestamp(self._device.surroundings.unix_ms() / 1000, UTC).astimezone()
 
     def _shown(self) -> str:
-        return format_local_time(self._device.surroundings.unix_ms())[:16]
+        return format_local_minute(self._device.surroundings.unix_ms())
 
     def _warning(self, fault: ClockFault) -> str:
         problem = _("This register's clock is wrong: it shows {time}, {reason}.")

@@ -19,10 +19,10 @@ from mesh.payments.entries.receipt_print import COPY_MAX, PrintBody
 from mesh.payments.entries.rules import RULES_BARS
 from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.automerge_document import FiscalCountry
 from mesh.payments.views.config.seller import seller_lines, trader_lines
-from reader.orders.local_time import format_local_time
 from reader.register.bar import trader_at
 from reader.register.drawer import RegisterError
 from reader.register.escpos import encode_receipt

@@ -14,13 +14,13 @@ from typing import Final
 from mesh.errors import LocalError
 from mesh.messages import _, message_of, sentences
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.running.device import Device
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.register.day import BusinessDay
 from mesh.payments.views.register.z_report import ReportHeading, z_report_fields, z_report_lines
 from reader.display.panel_parts import Light, Panel
 from reader.messages import type_or_touch
-from reader.orders.local_time import format_local_time
 from reader.register.drawer import Drawer, RegisterError
 from reader.register.escpos import encode_report
 from reader.register.own_sales import read_carried_totals

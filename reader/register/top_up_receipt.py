@@ -14,6 +14,7 @@ from mesh.messages import _, sentences
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.running.device import Device
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.wristbands.number import wristband_number
@@ -21,7 +22,6 @@ from mesh.shell.system.output import Json
 from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
 from reader.messages import type_or_touch
-from reader.orders.local_time import format_local_time
 from reader.orders.recorded_top_up import RecordedTopUp
 from reader.payments.table import HANDLERS
 from reader.register.access_codes import GuestAccess, guest_access

@@ -16,6 +16,7 @@ from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Role
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.sale import LineKind, SaleBody, decode_sale
+from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.running.device import Device
 from mesh.payments.service.status import StatusReporter
 from mesh.payments.views.lists.stock import StockPlaces, stock_levels_at
@@ -25,7 +26,6 @@ from mesh.payments.views.workplaces import bars_with_sales
 from mesh.replication.backlog import Backlog
 from reader.display.panel_parts import order_choices
 from reader.orders.item_list import AMOUNT
-from reader.orders.local_time import format_local_time
 from reader.orders.order_id import id_in_nonce
 from reader.payments.abilities import Abilities
 from reader.payments.table import offered_payments

@@ -21,7 +21,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.formatting.labels import (
     describe_device,
     format_entries,
-    format_time,
+    format_local_time,
     money_format,
     operation_label,
     total_label,
@@ -62,7 +62,7 @@ def timeline_lines(record: DeviceRecord, around_ms: int | None) -> Iterator[str]
         return
     split = sum(row.time_ms < around_ms for row in rows)
     yield from (_row_line(row, money) for row in rows[max(0, split - _ROWS_AROUND) : split])
-    yield f"  ---- {_time(around_ms)} ----"
+    yield f"  ---- {format_local_time(around_ms)} ----"
     yield from (_row_line(row, money) for row in rows[split : split + _ROWS_AROUND])
     cutoff = cutoff_before(rows, around_ms)
     if cutoff is None:
@@ -80,7 +80,7 @@ def _row_line(row: TimelineRow, money: _Money) -> str:
         (row.is_unlinked, "does not follow the previous log"),
     )
     suffix = "".join(f" [{text}]" for applies, text in notes if applies)
-    return f"  {row.position!s:<19} {_time(row.entry.time_ms)}  {_describe(row.entry, money)}{suffix}"
+    return f"  {row.position!s:<19} {format_local_time(row.entry.time_ms)}  {_describe(row.entry, money)}{suffix}"
 
 
 def _describe(entry: HistoryEntry, money: _Money) -> str:
@@ -242,7 +242,3 @@ def _summarise_transactions(transactions: Sequence[Transaction], money: _Money) 
 
 def _kind(kind: int) -> str:
     return _KIND_NAMES.get(kind) or kind_name(kind).lower().replace("_", " ")
-
-
-def _time(time_ms: int) -> str:
-    return format_time(time_ms, "%Y-%m-%d %H:%M:%S", zone=None)

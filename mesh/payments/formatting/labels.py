@@ -25,6 +25,10 @@ def operation_label(operation: Operation, *, is_void: bool = False) -> str:
     return "first top-up" if operation is Operation.ISSUE else operation.name.lower().replace("_", "-")
 
 
+def format_local_time(time_ms: int) -> str:
+    return format_time(time_ms, "%Y-%m-%d %H:%M:%S", zone=None)
+
+
 def format_local_minute(time_ms: int) -> str:
     return format_time(time_ms, "%Y-%m-%d %H:%M", zone=None)
 
