@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
-from gateway.office.pages.closing import parse_night
+from gateway.office.pages.closing import chosen_night
 from gateway.office.text.adjustments import manual_adjustments, plan_notes, plan_tables, signed_text
 from mesh.core.kinds import SELLING
 from mesh.office.adjustments.expiry import expire_balances, plan_restoration
@@ -45,10 +45,6 @@ def _run(form: Submission, action: Callable[..., AdjustmentPlan], to: str = "/ad
     return Done(signed_text(plan), *(() if plan.adjustments else plan_notes(plan)), to=to)
 
 
-def _night(form: Submission) -> int | None:
-    return parse_night(form.text("night")) if form.text("night") else None
-
-
 def sign_plan(form: Submission, draft: Draft, to: str = "/adjustments") -> Done:
     return _run(form, partial(adjust, draft=draft), to)
 
@@ -67,7 +63,7 @@ def missing_taps(form: Submission) -> Done:
             verdict,
             form.text("wristband"),
             bars[-1] if bars else None,
-            night=_night(form),
+            night=chosen_night(form),
             count_as=count_as,
         )
 
@@ -84,7 +80,7 @@ def paid(form: Submission) -> Done:
 def correct(form: Submission) -> Done:
     source, target = (parse_party(f"{form.text(side)}:{form.text(side + '_name')}") for side in ("from", "to"))
     amount, note = form.text("amount"), form.text("note")
-    return sign_plan(form, lambda holdings: plan_correction(holdings, amount, source, target, note, _night(form)))
+    return sign_plan(form, lambda holdings: plan_correction(holdings, amount, source, target, note, chosen_night(form)))
 
 
 @routes.action("/adjustments/expire", "Finding the unclaimed balances")

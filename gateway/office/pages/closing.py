@@ -47,6 +47,10 @@ def parse_night(text: str) -> int:
     return int(text)
 
 
+def chosen_night(form: Submission) -> int | None:
+    return parse_night(form.text("night")) if form.text("night") else None
+
+
 @routes.page("/closing")
 def closing(visit: Visit) -> Page:
     with visit.replica() as replica:

@@ -9,6 +9,7 @@ from typing import Final
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.adjustments import sign_plan
+from gateway.office.pages.sales import csv_download
 from gateway.office.text import tickets as text
 from mesh.errors import LocalError
 from mesh.limits import TICKET_FILE_BYTES_MAX
@@ -20,7 +21,6 @@ from mesh.office.tickets.orders import load_orders
 from mesh.office.tickets.shop_columns import UNCLEAR
 from mesh.office.tickets.shop_list import BadShopList, ShopList, read_shop_list
 from mesh.office.venue import read_config
-from mesh.payments.formats.csv_export import encode_csv
 
 TICKETS_SHOWN_AT_ONCE_MAX: Final = 2000
 """More of them could take over a second to add up, which then needs a button and a progress page."""
@@ -49,8 +49,8 @@ def add_up(form: Submission) -> Page:
 @routes.page("/tickets/refunds.csv")
 def refunds(visit: Visit) -> Download:
     cancelled, decimal_comma = (bool(visit.query.get(name)) for name in ("cancelled", "decimal_comma"))
-    content = encode_csv(text.refund_rows(load_books(visit.venue), cancelled=cancelled), decimal_comma=decimal_comma)
-    return Download(f"{'cancelled' if cancelled else 'never-loaded'}-credit.csv", "text/csv; charset=utf-8", content)
+    rows = text.refund_rows(load_books(visit.venue), cancelled=cancelled)
+    return csv_download("cancelled-credit" if cancelled else "never-loaded-credit", rows, decimal_comma)
 
 
 @routes.action("/tickets/upload", "Reading the shop's list")

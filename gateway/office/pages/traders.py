@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 import trio
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
-from gateway.office.pages.closing import parse_night
+from gateway.office.pages.closing import chosen_night
 from gateway.office.pages.exports import export_directory, list_exports
 from gateway.office.pages.payouts import parse_day
 from mesh.core.kinds import SELLING
@@ -69,8 +69,8 @@ def amounts_due(form: Submission) -> Page:
 @routes.action("/traders/assign", "Assigning the bars")
 def assign(form: Submission) -> Done:
     bars, nights = form.all("bar"), None
-    if first := form.text("night"):
-        nights = drafts.ALL_NIGHTS[parse_night(first) - 1 :][: 1 if form.flag("one_night") else None]
+    if first := chosen_night(form):
+        nights = drafts.ALL_NIGHTS[first - 1 :][: 1 if form.flag("one_night") else None]
     if form.flag("unassign"):
         if not bars:
             raise LocalError("select at least one bar. Nothing was changed")
@@ -102,7 +102,7 @@ def cancel_payment(form: Submission) -> Done:
 
 @routes.action("/traders/statements", "Computing and writing the statements")
 def issue_statements(form: Submission) -> Done:
-    night = parse_night(form.text("night")) if form.text("night") else None
+    night = chosen_night(form)
     language, decimal_comma = form.text("language"), form.flag("decimal_comma")
     if language not in LANGUAGES:
         raise LocalError(f"choose one of these languages: {', '.join(LANGUAGES)}")
