@@ -10,15 +10,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from gateway.fiscal_trial.rendering import render_time
-from gateway.fiscal_trial.state import (
-    DAY,
-    TrialAccount,
-    TrialState,
-    TrialToken,
-    ValidatedCall,
-    new_id,
-    secret_bytes,
-)
+from gateway.fiscal_trial.state import DAY, TrialAccount, TrialState, TrialToken, ValidatedCall, new_id, secret_bytes
 from gateway.fiscal_trial.wire import TrialApiError, TrialResponse
 
 ANONYMOUS: Final = TrialAccount("", "", "")

@@ -13,13 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
-from gateway.upstreams.address_parts import (
-    ACCOUNTS_PREFIX,
-    ENCODING_HINT,
-    SALES_PREFIX,
-    query_secrets,
-    storage_key,
-)
+from gateway.upstreams.address_parts import ACCOUNTS_PREFIX, ENCODING_HINT, SALES_PREFIX, query_secrets, storage_key
 from gateway.upstreams.settlement import BadUpstream
 from mesh.redaction import redact_address
 

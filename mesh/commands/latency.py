@@ -12,12 +12,7 @@ from typing import Final
 
 import click
 
-from mesh.commands.inspection import (
-    inspection_options,
-    print_json,
-    print_lines,
-    resolve_device_directory,
-)
+from mesh.commands.inspection import inspection_options, print_json, print_lines, resolve_device_directory
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import Lane
 from mesh.errors import LocalError

@@ -8,12 +8,7 @@ import trio
 
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import StorageError
-from mesh.limits import (
-    LATENCY_ENTRY_S_MAX,
-    LATENCY_ENTRY_S_MIN,
-    LATENCY_TAPS_PER_ENTRY,
-    QUOTA_STOP_SHARE,
-)
+from mesh.limits import LATENCY_ENTRY_S_MAX, LATENCY_ENTRY_S_MIN, LATENCY_TAPS_PER_ENTRY, QUOTA_STOP_SHARE
 from mesh.payments.entries.latency_body import summarise_taps
 from mesh.payments.running.device import Device
 from reader.tap.latency_recorder import LatencyRecorder

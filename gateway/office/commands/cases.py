@@ -318,14 +318,7 @@ def _charge(venue: Path, name: str, amount: str | None, *, as_json: bool) -> boo
 @network_options
 @json_option
 def credit_top_up(
-    number: str,
-    amount: str,
-    till: str,
-    count: int,
-    venue: Path,
-    *,
-    as_json: bool,
-    **network: Any,
+    number: str, amount: str, till: str, count: int, venue: Path, *, as_json: bool, **network: Any
 ) -> None:
     """Credit a top-up that is missing because its till was lost or revoked.
 

@@ -10,10 +10,7 @@ from typing import Any, Final
 import click
 
 from gateway.office.commands.adjust import preview_options, review_plan
-from gateway.office.commands.publish import (
-    decide_and_publish,
-    network_options,
-)
+from gateway.office.commands.publish import decide_and_publish, network_options
 from gateway.office.text.adjustments import signed_text
 from gateway.office.text.office_warnings import name_lines
 from mesh.commands.options import venue_option

@@ -9,18 +9,7 @@ from mesh.demo.event import SOUTH
 from mesh.demo.festival.counters import Wristband
 from mesh.demo.festival.festival import Festival
 from mesh.demo.festival.programs import Power
-from mesh.demo.festival.site import (
-    BARS,
-    COURIER,
-    GATEWAY,
-    LEDGER,
-    MAIN_BAR,
-    NETWORKS,
-    REGISTERS,
-    TILL,
-    UPLINK,
-    ZONES,
-)
+from mesh.demo.festival.site import BARS, COURIER, GATEWAY, LEDGER, MAIN_BAR, NETWORKS, REGISTERS, TILL, UPLINK, ZONES
 from mesh.demo.festival.tray import COLOURS, Clone
 
 _ENOUGH_MINOR: Final = 1000
