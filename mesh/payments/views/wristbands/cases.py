@@ -137,10 +137,6 @@ class Branch:
         return self.records[0]
 
     @property
-    def is_empty(self) -> bool:
-        return self.taps[0].transaction.is_stand_in
-
-    @property
     def name(self) -> str:
         return branch_name(self.first_record)
 
