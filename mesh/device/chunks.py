@@ -46,15 +46,14 @@ def split_chunk(chunk: Chunk, bytes_max: int, log_key: bytes) -> list[Chunk]:
 def split_to_limits(batch: EntryBatch) -> Iterator[EntryBatch]:
     """Split entries whose signatures are all valid into batches that peers accept."""
     while batch.entries:
-        sizes = accumulate(len(entry) + _ENTRY_HEAD_BYTES for entry in batch.entries[:BATCH_ENTRIES_MAX])
-        count = bisect_right(list(sizes), BATCH_BYTES_MAX)
+        count = _count_fitting(batch.entries[:BATCH_ENTRIES_MAX], BATCH_BYTES_MAX)
         yield batch.front(count)
         batch = batch.tail(count)
 
 
 def signed_prefix(entries: list[bytes], bytes_max: int, log_key: bytes) -> list[bytes]:
     """Return the longest prefix that ends in a valid signature, and is a single entry or fits in `bytes_max`."""
-    fitting = max(1, bisect_right(list(accumulate(len(entry) + _ENTRY_HEAD_BYTES for entry in entries)), bytes_max))
+    fitting = max(1, _count_fitting(entries, bytes_max))
     return entries[: _signed_length(entries[:fitting], log_key)]
 
 
@@ -68,17 +67,15 @@ def _end_at_valid_signature(
         more = next((found for segment in following if (found := store.read_batch(log_id, segment)) is not None), None)
         if more is not None:
             entries += split_batch(more.count, more.blob)
-        while len(entries) > BATCH_ENTRIES_MAX or _encoded_size(entries) > BATCH_BYTES_MAX:
-            entries.pop()
-        signed = _signed_length(entries, log_key)
+        signed = _signed_length(entries[: _count_fitting(entries[:BATCH_ENTRIES_MAX], BATCH_BYTES_MAX)], log_key)
     if signed == 0:
         return None
     first_seq = chunk.next_seq - chunk.count
     return Chunk(signed, encode_batch(entries[:signed]), first_seq + signed, cut=False)
 
 
-def _encoded_size(entries: Sequence[bytes]) -> int:
-    return sum(len(entry) + _ENTRY_HEAD_BYTES for entry in entries)
+def _count_fitting(entries: Sequence[bytes], bytes_max: int) -> int:
+    return bisect_right(list(accumulate(len(entry) + _ENTRY_HEAD_BYTES for entry in entries)), bytes_max)
 
 
 def _signed_length(entries: Sequence[bytes], log_key: bytes) -> int:

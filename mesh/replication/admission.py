@@ -11,7 +11,7 @@ from collections import OrderedDict
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
-from mesh.core.quota import Quotas, Usage, charged_bytes
+from mesh.core.quota import Quotas, Usage
 from mesh.core.revocation import Revocations
 from mesh.limits import REFUSALS_REMEMBERED_MAX
 from mesh.replication.events import Effect, Note
@@ -64,11 +64,8 @@ class Admission:
             return False
         return not self.quotas.cutoffs(usage.device, log_id)
 
-    def charge(self, genesis: Genesis, batch: EntryBatch, effects: list[Effect]) -> None:
-        """Charge a stored batch to its author. If that exceeds the quota, quarantine its logs and report it once."""
-        self.charge_bytes(genesis, batch.log_id, charged_bytes(batch), effects)
-
-    def charge_bytes(self, genesis: Genesis, log_id: bytes, size_bytes: int, effects: list[Effect]) -> None:
+    def charge(self, genesis: Genesis, log_id: bytes, size_bytes: int, effects: list[Effect]) -> None:
+        """Charge stored bytes to their author. If that exceeds the quota, quarantine its logs and report it once."""
         usage = self.quotas.charge(genesis, log_id, size_bytes)
         device = usage.device
         if usage.is_limited and (report := (device.serial, usage.lane, usage.is_exceeded)) not in self._reported:

@@ -114,8 +114,7 @@ class AntiEntropy:
         self, link_id: int, digest: bytes, quarantine_digest: bytes, now: float, effects: list[Effect]
     ) -> None:
         """Start a comparison of the main or the quarantined logs if their digests differ and one is due."""
-        self._progress.on_digest(link_id, digest)
-        self._progress.on_quarantine_digest(link_id, quarantine_digest)
+        self._progress.on_digest(link_id, digest, quarantine_digest)
         if self._exchange.on_received(link_id, digest, self._frontier.main_digest(), now):
             self._send_buckets(link_id, effects)
         if quarantine_digest == self._frontier.quarantine_digest():

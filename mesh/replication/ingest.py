@@ -22,7 +22,7 @@ from mesh.core.chain import EntryBatch, Genesis, first_bad_signature, parse_gene
 from mesh.core.entry import Position, decode_entry, entry_id
 from mesh.core.fork import check_fork_proof, prove_fork
 from mesh.core.kinds import Kind, Lane
-from mesh.core.quota import branches_allowed
+from mesh.core.quota import branches_allowed, charged_bytes
 from mesh.core.revocation import Revocations, RevocationStatement, parse_revocation
 from mesh.errors import PeerError
 from mesh.limits import (
@@ -67,12 +67,9 @@ def authenticate(batch: EntryBatch, log_key: bytes) -> EntryBatch:
 class _PendingPlacement:
     """A read of the stored entries that a batch overlaps."""
 
+    log_id: bytes
     batch: EntryBatch
     comparison: placement.NeedsComparison
-
-    @property
-    def log_id(self) -> bytes:
-        return self.batch.log_id
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +164,7 @@ class Ingester:
             self.distrust(log.log_id, min(forked_at), effects)
         if priority_of(self.frontier, log) is Priority.CONTROL and (height := log.height or 0) >= _SAMPLE_ENTRIES:
             newest = Segment(0, height - _SAMPLE_ENTRIES + 1, height)
-            self._read_back(_PendingSample(log.log_id), log.log_id, [[newest]], effects)
+            self._read_back(_PendingSample(log.log_id), [[newest]], effects)
 
     def overflows(self, log_id: bytes, seq: int) -> bool:
         """Return True if `seq` is in the untrusted part of a quarantined log that has used up its byte budget."""
@@ -228,7 +225,7 @@ class Ingester:
             case placement.NeedsComparison(candidates):
                 if len(self._pending_reads) < COMPARISONS_MAX:
                     ranges = [candidate.segments for candidate in candidates]
-                    self._read_back(_PendingPlacement(batch, result), batch.log_id, ranges, effects)
+                    self._read_back(_PendingPlacement(batch.log_id, batch, result), ranges, effects)
             case placement.Forks(parent, new, _) if parent.attached:
                 self._add_branch(log, new, parent, effects)
             case placement.Forks(_, new, _):
@@ -267,7 +264,7 @@ class Ingester:
         for fork, parent in log.forks():
             if fork.from_seq == lowest:
                 ranges = [log.path(branch, lowest, lowest) for branch in (parent, fork)]
-                self._read_back(_PendingProof(log.log_id, lowest), log.log_id, ranges, effects)
+                self._read_back(_PendingProof(log.log_id, lowest), ranges, effects)
                 return
 
     def _all_signed(self, log: LogState, batch: EntryBatch, effects: list[Effect]) -> bool:
@@ -294,7 +291,7 @@ class Ingester:
         for detached, branch in self.frontier.possible_forks(log.log_id):
             seq = detached.from_seq
             ranges = [[Segment(branch.number, seq - 1, seq)], [Segment(detached.number, seq, seq)]]
-            self._read_back(_PendingAttachment(log.log_id, detached, branch), log.log_id, ranges, effects)
+            self._read_back(_PendingAttachment(log.log_id, detached, branch), ranges, effects)
 
     def _finish_attachment(
         self, pending: _PendingAttachment, entries: Sequence[Sequence[bytes]], effects: list[Effect]
@@ -325,7 +322,7 @@ class Ingester:
                 batch, branch.number, log.genesis, on_disk, branch.attached, branch.parent, verified or on_disk
             )
         )
-        self.admission.charge(log.genesis, batch, effects)
+        self.admission.charge(log.genesis, batch.log_id, charged_bytes(batch), effects)
         if log.log_id in self.frontier.quarantined:
             trusted_count = max(0, self._first_untrusted_seq(log.log_id) - batch.first_seq)
             size = sum(map(len, batch.entries[trusted_count:]))
@@ -350,7 +347,7 @@ class Ingester:
                     # Another machine already signed this seq with our key, so our entry completes a fork.
                     seq = batch.first_seq
                     ranges = [[Segment(number, seq, seq)] for number in (branch.number, rival.number)]
-                    self._read_back(_PendingProof(log.log_id, seq), log.log_id, ranges, effects)
+                    self._read_back(_PendingProof(log.log_id, seq), ranges, effects)
         self.accept(log, branch, batch, effects, on_disk=True)
         return branch
 
@@ -359,12 +356,10 @@ class Ingester:
         if branch.attached:
             self.new_heads[log.log_id] = branch.head
 
-    def _read_back(
-        self, pending: _PendingRead, log_id: bytes, ranges: Sequence[Sequence[Segment]], effects: list[Effect]
-    ) -> None:
+    def _read_back(self, pending: _PendingRead, ranges: Sequence[Sequence[Segment]], effects: list[Effect]) -> None:
         self._tokens += 1
         self._pending_reads[self._tokens] = pending
-        effects.append(events.ReadBack(self._tokens, log_id, tuple(map(tuple, ranges))))
+        effects.append(events.ReadBack(self._tokens, pending.log_id, tuple(map(tuple, ranges))))
 
     def on_read_back(self, token: int, entries: Sequence[Sequence[bytes]], effects: list[Effect]) -> None:
         pending = self._pending_reads.pop(token)
@@ -374,7 +369,7 @@ class Ingester:
             case _PendingProof(log_id, seq):
                 (ours,), (theirs,) = entries
                 self._on_fork(self.frontier.logs[log_id], seq, ours, theirs, effects)
-            case _PendingPlacement(batch, comparison):
+            case _PendingPlacement(_, batch, comparison):
                 self._finish_placement(batch, comparison, entries, effects)
             case _PendingSample(log_id):
                 kinds = [decode_entry(entry).kind for entry in entries[0]]

@@ -136,7 +136,8 @@ class Overlay:
             case overlay_events.LinkOpened():
                 self._on_linked(event, now)
             case overlay_events.DialFailed(name, node):
-                self._on_dial_failed(name, node, now)
+                self._end_dial(name, node)
+                self._back_off(name, now)
             case overlay_events.LinkClosed():
                 self._on_closed(event, now)
             case overlay_events.LinkInSync(link) if link in self._links:
@@ -219,8 +220,7 @@ class Overlay:
         for candidate in involved:
             candidate.linked_at = now
         if event.candidate is not None:
-            self._dialling.pop(event.candidate, None)
-            self._identify_address(event.candidate, event.node)
+            self._end_dial(event.candidate, event.node)
 
     def _on_ready(self, link_id: int, now: float, effects: list[Effect]) -> None:
         link = self._links.get(link_id)
@@ -257,15 +257,10 @@ class Overlay:
             backoff = self._zone_backoff(link.zone)
             backoff.next_at = max(backoff.next_at, now + self.jitter(0.0, SPREAD_S))
 
-    def _on_dial_failed(self, name: str, node: str | None, now: float) -> None:
+    def _end_dial(self, name: str, node: str | None) -> None:
+        """Free the dial's slot, and remember which node responded at a static address."""
         self._dialling.pop(name, None)
-        if node is not None:
-            self._identify_address(name, node)
-        self._back_off(name, now)
-
-    def _identify_address(self, name: str, node: str) -> None:
-        """Remember which node responded at a static address."""
-        if name in self._addresses:
+        if node is not None and name in self._addresses:
             self._addresses[name].node = node
 
     def _back_off(self, name: str, now: float) -> None:

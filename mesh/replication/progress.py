@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Position
@@ -19,9 +19,12 @@ from mesh.core.kinds import Lane
 from mesh.limits import BUCKETS_COUNT, LINK_SILENCE_S_MAX
 from mesh.replication.durability import OwnLogReplicas
 from mesh.replication.frontier import Frontier, LogState, entry_count
+from mesh.replication.peer import PeerState
 
 PLAN_TIMEOUT_S: Final = LINK_SILENCE_S_MAX
 """A peer's planned transfers are ignored after this much silence. By then they were requested elsewhere."""
+_Offers: TypeAlias = Iterable[tuple[bytes, int, Position]]
+"""The log id, link and target of each position that a peer advertised and that we lack."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,26 +95,6 @@ class NodeStatus:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class LinkSnapshot:
-    """The part of a link's state that the node supplies for a status."""
-
-    link: int
-    peer: DeviceCertificate
-    zone: str
-    has: Mapping[bytes, Position]
-    """The newest position of each log that the peer is known to have."""
-
-
-@dataclass(frozen=True, slots=True)
-class PeerOffer:
-    """A position that a peer advertised and that we lack."""
-
-    log_id: bytes
-    link: int
-    target: Position
-
-
 @dataclass(slots=True)
 class _Plan:
     entries: int
@@ -159,16 +142,15 @@ class ProgressTracker:
     def link_down(self, link: int) -> None:
         self._links.pop(link, None)
 
-    def on_digest(self, link: int, digest: bytes) -> None:
+    def on_digest(self, link: int, digest: bytes, quarantine_digest: bytes) -> None:
         state = self._links[link]
+        state.quarantine_digest = quarantine_digest
         state.digest, state.has_matched = digest, digest == self._frontier.main_digest()
         if state.has_matched:
             if self._all is None or self._all[0] != digest:
-                self._all = digest, self._snapshot_all()
+                buckets = enumerate(self._frontier.bucket_digests())
+                self._all = digest, [self._snapshot(index, bucket) for index, bucket in buckets]
             state.snapshots = self._all[1].copy()
-
-    def on_quarantine_digest(self, link: int, digest: bytes) -> None:
-        self._links[link].quarantine_digest = digest
 
     def on_summary(self, link: int, log_id: bytes, seq: int) -> None:
         if log_id in self._frontier.quarantined:
@@ -208,21 +190,21 @@ class ProgressTracker:
     # -- Status ------------------------------------------------------------------------------------------------------
 
     def status(
-        self, links: Iterable[LinkSnapshot], offers: Iterable[PeerOffer], own_logs: Iterable[OwnLogReplicas], now: float
+        self, links: Mapping[int, PeerState], offers: _Offers, own_logs: Iterable[OwnLogReplicas], now: float
     ) -> NodeStatus:
         """Build a status. The cost per peer depends on how much differs, not on how much is stored."""
         missing = tuple(self._missing(offers))
-        peers = tuple(self._peer(link, missing, now) for link in links)
+        peers = tuple(self._peer(link_id, link, missing, now) for link_id, link in links.items() if link.live)
         logs = self._frontier.logs
         return NodeStatus(entry_count(logs.values()), len(logs), peers, missing, tuple(own_logs))
 
-    def _missing(self, offers: Iterable[PeerOffer]) -> Iterator[IncompleteLog]:
-        by_log: dict[bytes, list[PeerOffer]] = {}
-        for offer in offers:
-            by_log.setdefault(offer.log_id, []).append(offer)
+    def _missing(self, offers: _Offers) -> Iterator[IncompleteLog]:
+        by_log: dict[bytes, list[tuple[int, Position]]] = {}
+        for log_id, link, target in offers:
+            by_log.setdefault(log_id, []).append((link, target))
         for log_id, offered in by_log.items():
-            links = tuple(dict.fromkeys(offer.link for offer in offered))
-            yield IncompleteLog(log_id, self._held_seq(log_id), max(offer.target.seq for offer in offered), links)
+            links = tuple(dict.fromkeys(link for link, _ in offered))
+            yield IncompleteLog(log_id, self._held_seq(log_id), max(target.seq for _, target in offered), links)
         # Entries beyond a gap prove that the gap exists, even if no peer offers it: a courier skipped a chunk.
         for log_id, log in self._frontier.logs.items():
             if len(log.branches) > 1 and log_id not in by_log and log_id not in self._frontier.quarantined:
@@ -234,20 +216,21 @@ class ProgressTracker:
         log = self._frontier.logs.get(log_id)
         return -1 if log is None else log.highest_seq
 
-    def _peer(self, link: LinkSnapshot, missing: Sequence[IncompleteLog], now: float) -> PeerProgress:
-        state = self._links[link.link]
-        ahead = [log for log in missing if link.link in log.offered_by and not self._is_telemetry(log.log_id)]
+    def _peer(self, link_id: int, link: PeerState, missing: Sequence[IncompleteLog], now: float) -> PeerProgress:
+        state = self._links[link_id]
+        ahead = [log for log in missing if link_id in log.offered_by and not self._is_telemetry(log.log_id)]
         grown = list(self._grown_logs(state))
         lacking = [count for log, snapshot in grown if (count := _lacking(log, snapshot, link.has.get(log.log_id)))]
+        plans = () if now - state.received_at > PLAN_TIMEOUT_S else state.plans.values()
         return PeerProgress(
-            link=link.link,
+            link=link_id,
             peer=link.peer,
             zone=link.zone,
             met_at=state.met_at,
             in_step=state.digest == self._frontier.main_digest() or (state.has_matched and not grown and not ahead),
             they_lack=EntryDeficit(len(lacking), sum(lacking)),
             we_lack=EntryDeficit(len(ahead), sum(log.entries for log in ahead)),
-            coming=_coming(state, now),
+            coming=InboundTransfer(sum(plan.entries for plan in plans), sum(plan.bytes for plan in plans)),
             unconfirmed_quarantined=tuple(self._unconfirmed_quarantined(state)),
         )
 
@@ -272,12 +255,6 @@ class ProgressTracker:
         log = self._frontier.logs.get(log_id)
         return log is not None and log.genesis.lane is Lane.TELEMETRY
 
-    def _snapshot_all(self) -> list[_BucketSnapshot | None]:
-        for index, (digest, snapshot) in enumerate(zip(self._frontier.bucket_digests(), self._snapshots, strict=True)):
-            if snapshot is None or snapshot.digest != digest:
-                self._snapshot(index, digest)
-        return self._snapshots.copy()
-
     def _snapshot(self, index: int, digest: bytes) -> _BucketSnapshot:
         snapshot = self._snapshots[index]
         if snapshot is None or snapshot.digest != digest:
@@ -297,11 +274,3 @@ def _lacking(log: LogState, snapshot: _BucketSnapshot | None, has: Position | No
         # Without forks, a peer that has an entry has all earlier ones.
         return max(0, min(lacking, log.branches[min(log.branches)].head.seq - has.seq))
     return 0 if [has] == log.heads() else lacking
-
-
-def _coming(state: _Link, now: float) -> InboundTransfer:
-    if now - state.received_at > PLAN_TIMEOUT_S:
-        return InboundTransfer(0, 0)
-    return InboundTransfer(
-        sum(plan.entries for plan in state.plans.values()), sum(plan.bytes for plan in state.plans.values())
-    )
