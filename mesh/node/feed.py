@@ -20,10 +20,10 @@ from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV, Position, entry_id
 from mesh.core.kinds import LIBRARY_KINDS
 from mesh.errors import LocalError, PeerError
+from mesh.node.backlog import UnreadLogs
 from mesh.node.cursor import Bookmark, Cursor
 from mesh.node.events import Entry, Event, Fork, Retraction, Revocation
 from mesh.node.host import IndexHost
-from mesh.node.order import UnreadLogs
 from mesh.replication.frontier import Segment
 from mesh.shell.storage.store import BatchStore
 from mesh.shell.storage.store_file import StoreDamaged

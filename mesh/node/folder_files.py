@@ -56,11 +56,6 @@ def _find_chunks(items: Iterable[os.DirEntry[str]], problems: list[str], *, is_i
             problems.append(f"{item.path}: cannot be decrypted without its original name; restore that, or delete it")
 
 
-def _list_directory(path: Path) -> list[os.DirEntry[str]]:
-    """Hidden names are temporary files, resource forks and old versions."""
-    return [item for item in os.scandir(path) if not item.name.startswith(".")]
-
-
 class FolderFiles:
     """Files are spread over 16 subdirectories, because a FAT32 directory has room for only about 8,000 such names."""
 
@@ -85,7 +80,8 @@ class FolderFiles:
             if others > _OTHER_DIRECTORIES_MAX and not is_own:
                 continue
             try:
-                items = _list_directory(directory)
+                # Hidden names are temporary files, resource forks and old versions.
+                items = [item for item in os.scandir(directory) if not item.name.startswith(".")]
                 files += _find_chunks(items, problems, is_in_place=is_own)
                 directories += [Path(item.path) for item in items if self._may_have_chunks(item)]
             except OSError:

@@ -17,10 +17,9 @@ from mesh.node.host import IndexHost
 from mesh.node.map_merger import MapMerger
 from mesh.node.map_writes import check_name
 from mesh.node.maps import Map
-from mesh.node.reading import Events
+from mesh.node.reading import Events, UntrustedEntries
 from mesh.node.status import Status, read_status
 from mesh.node.syncing import wait_replicated, wait_synced
-from mesh.node.untrusted import UntrustedEntries
 
 if TYPE_CHECKING:
     from mesh.node.folder import Folders
@@ -115,12 +114,12 @@ class Node:
         """
         if untrusted and cursor is not None:
             raise ValueError("a cursor records only trusted entries; read untrusted ones without it")
-        host = self._open_host()
+        host = host_of(self)
         return UntrustedEntries(host) if untrusted else Events(host, cursor, waits=False)
 
     def follow(self, cursor: Cursor | None = None) -> AsyncIterator[Event]:
         """Like :meth:`read`, but wait for further events instead of stopping."""
-        return Events(self._open_host(), cursor, waits=True)
+        return Events(host_of(self), cursor, waits=True)
 
     async def map(self, name: str) -> Map:
         """Open the replicated map of this name, which has at most 256 bytes. Every map exists, and starts empty.
@@ -187,7 +186,7 @@ class Node:
 
         if not folder:
             raise ValueError("the folder's path is empty")
-        self._folders = self._folders or Folders(self._open_host())
+        self._folders = self._folders or Folders(host_of(self))
         return await run_and_merge(self, self._folders.exchange, Path.cwd() / folder)
 
     async def serve_couriers(self, *, host: str, port: int) -> str:
@@ -232,14 +231,12 @@ class Node:
             check_name(name, "each name")
         await run_and_merge(self, wait_synced, self._host, names)
 
-    def _open_host(self) -> IndexHost:
-        self._host.calls.require_open()
-        return self._host
-
 
 def host_of(node: Node) -> IndexHost:
     """Return the host of an open node, for the rest of this package."""
-    return node._open_host()  # noqa: SLF001
+    host = node._host  # noqa: SLF001
+    host.calls.require_open()
+    return host
 
 
 async def run_and_merge(
