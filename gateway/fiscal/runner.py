@@ -31,9 +31,8 @@ from mesh.errors import LocalError
 from mesh.payments.formats.fiscal_mark import FiscalMark
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.monitoring.monitor import Monitor
-from mesh.shell.net.connection import flatten_errors
 from mesh.shell.system.log_levels import Level
-from mesh.shell.system.runtime import SYSTEM_RUNTIME
+from mesh.shell.system.runtime import SYSTEM_RUNTIME, first_error
 
 _CONCURRENT_LISTINGS: Final = 16
 _VERSION_RETRY_S: Final = 3600
@@ -88,7 +87,7 @@ async def run_agent(
                 async with exclude_other_machines(connection, outbox, stand_by, creates_ledger=False):
                     await send(takes_over=takes_over)
             except* LedgerUnavailable as errors:
-                stand_by(str(next(flatten_errors(errors))), Level.WARNING)
+                stand_by(str(first_error(errors)), Level.WARNING)
             await trio.sleep(IDLE_S)
             if outbox.lease is None:  # The ledger may have been moved to PostgreSQL.
                 connection = locate_ledger(directory, root).connect_fiscal()

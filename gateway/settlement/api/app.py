@@ -30,9 +30,9 @@ from gateway.settlement.storage.store import ActiveLedger, LedgerStore
 from gateway.upstreams.announcements import announce_ledger
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.monitoring.monitor import Monitor
-from mesh.shell.net.connection import flatten_errors
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.log_levels import Level
+from mesh.shell.system.runtime import first_error
 
 _RETRY_S: Final = 1.0
 """The pause after stepping down. It lets a healthy standby take the lease first."""
@@ -130,7 +130,7 @@ class _Process:
                         await self._serve(held)
             except* LedgerUnavailable as errors:
                 await trio.lowlevel.checkpoint()  # A shutdown closes the connection too.
-                self._stand_by(str(next(flatten_errors(errors))), Level.WARNING)
+                self._stand_by(str(first_error(errors)), Level.WARNING)
                 pause_s = _RETRY_S
 
     def _report_from_thread(self, text: str) -> None:

@@ -85,17 +85,15 @@ class Verifier:
 
         async def verify(number: int, log_id: bytes, entries: list[bytes]) -> None:
             key = self._log_key(log_id)
-            bad_seq = None
             for start in range(0, len(entries), _SLICE_ENTRIES):
                 await self._yield_to_tap()
                 check = partial(find_bad_signature, log_id, entries[start : start + _SLICE_ENTRIES], key)
                 bad_seq = await self._in_thread(check, limiter=self._limiter)
                 if bad_seq is not None:
+                    self._on_bad_signature(log_id, bad_seq)
                     break
-            if bad_seq is None:
-                valid_rows.append(number)
             else:
-                self._on_bad_signature(log_id, bad_seq)
+                valid_rows.append(number)
             self.pending -= len(entries)
             self.verified += len(entries)
 

@@ -6,7 +6,7 @@ Storage errors still propagate, because the process must exit after a failed com
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
 from types import TracebackType
 from typing import Final
@@ -53,8 +53,10 @@ class ConnectionGuard:
         return fatal is None
 
     def _report_errors(self, group: BaseExceptionGroup[BaseException]) -> None:
-        for error in flatten_errors(group):
+        for error in group.exceptions:
             match error:
+                case BaseExceptionGroup():
+                    self._report_errors(error)
                 case _ if isinstance(error, DISCONNECT_ERRORS):
                     pass
                 case PeerError():
@@ -65,11 +67,3 @@ class ConnectionGuard:
                         "a connection was closed because its input could not be handled "
                         f"({repr(error)[:_ERROR_CHARS_MAX]}). Other connections are unaffected. Please report this line"
                     )
-
-
-def flatten_errors(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]:
-    for error in group.exceptions:
-        if isinstance(error, BaseExceptionGroup):
-            yield from flatten_errors(error)
-        else:
-            yield error

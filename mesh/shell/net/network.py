@@ -27,8 +27,7 @@ from mesh.replication.link_policy import Connection, LinkPolicy, Refused, create
 from mesh.replication.messages import Bye, Clock, encode_message
 from mesh.replication.overlay_events import Event, LinkInSync, LinkReady
 from mesh.shell.devices.host import Host
-from mesh.shell.net.causes import describe_dial_error
-from mesh.shell.net.connection_errors import ConnectionErrors, ErrorLog
+from mesh.shell.net.connection_errors import ConnectionErrors, ErrorLog, describe_dial_error
 from mesh.shell.net.duplicate_identity import DuplicateDetector
 from mesh.shell.net.inbound import (
     HandshakeLimiter,
@@ -377,11 +376,6 @@ class Network:
         finally:
             self.outbound_handshakes -= dialled
             self._handshakes.discard(scope)
-
-    @property
-    def handshakes(self) -> int:
-        """The number of inbound connections that are not authenticated yet."""
-        return len(self._handshakes)
 
     async def _admit(self, stream: trio.abc.Stream, connection: Connection, scope: trio.CancelScope) -> Link | None:
         """Execute the policy's decision on a connection, and return the new link if there is one."""

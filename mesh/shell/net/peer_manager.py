@@ -59,14 +59,11 @@ class PeerManager:
         """Tick the policy at its deadlines until cancelled."""
         while True:
             self.handle(Tick())
-            await self._wait_for_deadline()
-
-    async def _wait_for_deadline(self) -> None:
-        await trio.lowlevel.checkpoint()
-        while trio.current_time() < (deadline := self.overlay.deadline()):
-            self._changed = trio.Event()
-            with trio.move_on_at(deadline):
-                await self._changed.wait()
+            await trio.lowlevel.checkpoint()
+            while trio.current_time() < (deadline := self.overlay.deadline()):
+                self._changed = trio.Event()
+                with trio.move_on_at(deadline):
+                    await self._changed.wait()
 
     def handle(self, event: Event) -> None:
         """Pass an event to the policy and apply its effects."""

@@ -25,8 +25,7 @@ _TCP_INFO: Final = struct.Struct("=52xI12xII44xQ")
 
 
 class _Sample(NamedTuple):
-    silent_s: float
-    round_trip_s: float
+    timing: LinkTiming
     acknowledged_bytes: int
 
 
@@ -42,7 +41,7 @@ class TcpMonitor:
     def timing(self) -> LinkTiming | None:
         """Return the connection's current timing, or None if the stream has no statistics."""
         sample = self._sample()
-        return None if sample is None else LinkTiming(sample.silent_s, sample.round_trip_s)
+        return None if sample is None else sample.timing
 
     def write_bytes(self) -> int:
         """Return how much to write at once, from a moving average of the acknowledged bytes per second."""
@@ -63,4 +62,4 @@ class TcpMonitor:
             silent_ms, mean_us, deviation_us, acknowledged = _TCP_INFO.unpack(info)
         except (OSError, struct.error):
             return None
-        return _Sample(silent_ms / 1e3, (mean_us + 4 * deviation_us) / 1e6, acknowledged)
+        return _Sample(LinkTiming(silent_ms / 1e3, (mean_us + 4 * deviation_us) / 1e6), acknowledged)

@@ -3,7 +3,7 @@
 * No session tickets: resumption would skip the certificate check of a peer that has since been revoked.
 * No validity-date check (X509_V_FLAG_NO_CHECK_TIME): boards boot without a clock.
 * No host name check: the certificate alone identifies a peer.
-* OpenSSL verifies the chain, then :func:`peer_certificate` applies tapmesh's stricter profile.
+* OpenSSL verifies the chain, then :func:`handshake` applies tapmesh's stricter profile.
 
 TLS 1.3 sends the client's certificate last, so a rejected client sees a successful handshake followed by EOF. Only the
 first application message confirms that it was accepted.
@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import socket
 import ssl
-from pathlib import Path
 from typing import Final, TypeVar
 
 import trio
@@ -75,7 +74,10 @@ async def handshake(stream: TlsStream | trio.SSLStream[_Stream], root: VenueRoot
     except trio.BrokenResourceError as error:
         is_foreign = isinstance(error.__cause__, ssl.SSLCertVerificationError)
         raise (ForeignCertificate if is_foreign else HandshakeRefused)(_describe_failure(error)) from error
-    return peer_certificate(stream, root)
+    der = stream.getpeercert(binary_form=True)
+    if not isinstance(der, bytes):
+        raise PeerError("the peer presented no certificate")
+    return parse_device_certificate(der, root)
 
 
 def negotiated_protocol(stream: trio.abc.Stream) -> str | None:
@@ -111,14 +113,6 @@ async def _peek_first_byte(stream: trio.abc.Stream) -> bool:
         return False
 
 
-def peer_certificate(stream: TlsStream | trio.SSLStream[_Stream], root: VenueRoot) -> DeviceCertificate:
-    """Return the peer's validated certificate after the handshake, or raise :class:`PeerError`."""
-    der = stream.getpeercert(binary_form=True)
-    if not isinstance(der, bytes):
-        raise PeerError("the peer presented no certificate")
-    return parse_device_certificate(der, root)
-
-
 def _configure(context: ssl.SSLContext, identity: Identity) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
@@ -128,18 +122,14 @@ def _configure(context: ssl.SSLContext, identity: Identity) -> ssl.SSLContext:
     context.load_verify_locations(cadata=identity.root.der)
     key_path = identity.directory / LINK_KEY_FILE
     read_private_file(key_path, bytes_max=KEY_FILE_BYTES_MAX, meaning="the device's link key")
-    _load_chain(context, identity.directory / CERTIFICATE_FILE, key_path)
-    return context
-
-
-def _load_chain(context: ssl.SSLContext, certificate_path: Path, key_path: Path) -> None:
     try:
-        load_cert_chain(context, certificate_path, key_path)
+        load_cert_chain(context, identity.directory / CERTIFICATE_FILE, key_path)
     except (ssl.SSLError, OSError) as error:
         raise LocalError(
-            f"the device's certificate and link key in {certificate_path.parent} do not match ({error}); restore the "
+            f"the device's certificate and link key in {identity.directory} do not match ({error}); restore the "
             "device's own files, or enrol it again"
         ) from error
+    return context
 
 
 def is_unexpected_eof(error: BaseException | None) -> bool:
@@ -153,11 +143,9 @@ def _describe_failure(error: trio.BrokenResourceError) -> str:
     match cause:
         case ssl.SSLCertVerificationError():
             return f"the peer's certificate is not trusted ({cause.verify_message}). {Advice.FOREIGN_PEER.text()}"
-        case ssl.SSLError() if is_unexpected_eof(cause) or isinstance(cause, ssl.SSLZeroReturnError):
+        case _ if cause is None or is_unexpected_eof(cause) or isinstance(cause, ssl.SSLZeroReturnError):
             return "the connection was lost during the handshake"
         case ssl.SSLError():
             return f"TLS negotiation failed ({cause.reason or cause})"
-        case None:
-            return "the connection was lost during the handshake"
         case _:
             return f"the connection was lost during the handshake ({cause})"

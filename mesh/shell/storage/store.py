@@ -113,7 +113,9 @@ class BatchStore:
             try:
                 yield
             except LocalError:
-                self._forget_transaction()
+                self._pending_rows.clear()
+                self._log_numbers.clear()
+                self._known_branches.clear()
                 raise
             self._insert_pending()
 
@@ -124,11 +126,6 @@ class BatchStore:
             self._db.execute(
                 _INSERT_BATCH + ", ".join([_BATCH_VALUES] * len(part)), [value for row in part for value in row]
             )
-
-    def _forget_transaction(self) -> None:
-        self._pending_rows.clear()
-        self._log_numbers.clear()
-        self._known_branches.clear()
 
     def _execute(self, sql: str, values: Sequence[object] = ()) -> Iterator[tuple[object, ...]]:
         # Outside `read`: a failed insert must reach the transaction, which then blocks further writes.
@@ -336,15 +333,12 @@ class BatchStore:
 
     def runs(self, log_id: bytes) -> Iterator[list[bytes]]:
         """Yield the encoded entries of each batch of a log, branch by branch."""
-        sql = "SELECT last_seq - first_seq + 1, entries FROM run WHERE log = ? ORDER BY branch, first_seq"
-        for count, blob in self._execute(sql, (self._log_number(log_id),)):
-            assert isinstance(count, int) and isinstance(blob, bytes)
-            yield split_batch(count, blob)
+        for row in self.stored_batches(log_id):
+            yield split_batch(row.last_seq - row.first_seq + 1, row.blob)
 
     def unverified_entries(self) -> int:
         """Count the entries in batches that await signature verification."""
-        (row,) = self._execute("SELECT coalesce(sum(last_seq - first_seq + 1), 0) FROM run WHERE verified = 0")
-        (count,) = row
+        ((count,),) = self._execute("SELECT coalesce(sum(last_seq - first_seq + 1), 0) FROM run WHERE verified = 0")
         assert isinstance(count, int)
         return count
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+import struct
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,8 +13,8 @@ from typing import Final
 _STATX_BTIME: Final = 0x800
 _AT_FDCWD: Final = -100
 _STATX_BYTES: Final = 256
-_BTIME_OFFSET: Final = 80
-"""In `struct statx` (statx(2)): seconds in 8 bytes, then nanoseconds in 4. Python 3.12 does not expose it."""
+_STATX: Final = struct.Struct("=I76xQI")
+"""In `struct statx` (statx(2)): the mask, and the seconds and nanoseconds of a birth time, which Python 3.12 lacks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,8 +43,5 @@ def _read_birth_ns(path: Path) -> int:
     buffer = ctypes.create_string_buffer(_STATX_BYTES)
     if statx is None or statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, buffer) != 0:
         return 0
-    if not int.from_bytes(buffer.raw[:4], sys.byteorder) & _STATX_BTIME:
-        return 0
-    seconds = int.from_bytes(buffer.raw[_BTIME_OFFSET : _BTIME_OFFSET + 8], sys.byteorder)
-    nanoseconds = int.from_bytes(buffer.raw[_BTIME_OFFSET + 8 : _BTIME_OFFSET + 12], sys.byteorder)
-    return seconds * 1_000_000_000 + nanoseconds
+    mask, seconds, nanoseconds = _STATX.unpack_from(buffer)
+    return int(seconds * 1_000_000_000 + nanoseconds) if mask & _STATX_BTIME else 0

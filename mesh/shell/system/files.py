@@ -206,9 +206,13 @@ def sync_directory(path: Path) -> None:
         os.close(descriptor)
 
 
-def read_file(path: Path, *, bytes_max: int, meaning: str) -> bytes:
+def read_file(path: Path, *, bytes_max: int, meaning: str, private: bool = False) -> bytes:
     """Read a small regular file. Raises :class:`CannotRead`, describing the file as `meaning`."""
-    return _read(path, bytes_max, meaning, private=False)
+    with open_file(path, meaning=meaning, private=private) as file:
+        data = file.read(bytes_max + 1)
+    if len(data) > bytes_max:
+        raise CannotRead(f"{path} exceeds {bytes_max} bytes, the size limit for {meaning}")
+    return data
 
 
 def read_text_file(path: Path, *, bytes_max: int, meaning: str) -> str:
@@ -218,7 +222,7 @@ def read_text_file(path: Path, *, bytes_max: int, meaning: str) -> str:
 
 def read_private_file(path: Path, *, bytes_max: int, meaning: str) -> bytes:
     """Like :func:`read_file`, but reject a symlink, another owner, or any permission for group and others."""
-    return _read(path, bytes_max, meaning, private=True)
+    return read_file(path, bytes_max=bytes_max, meaning=meaning, private=True)
 
 
 def read_secret_lines(path: Path, *, meaning: str) -> list[str]:
@@ -246,14 +250,6 @@ def _decode(data: bytes, path: Path, meaning: str) -> str:
         raise CannotRead(f"cannot read {meaning}: {path} is not UTF-8 text") from None
 
 
-def _read(path: Path, bytes_max: int, meaning: str, *, private: bool) -> bytes:
-    with open_file(path, meaning=meaning, private=private) as file:
-        data = file.read(bytes_max + 1)
-    if len(data) > bytes_max:
-        raise CannotRead(f"{path} exceeds {bytes_max} bytes, the size limit for {meaning}")
-    return data
-
-
 @contextmanager
 def open_file(path: Path, *, meaning: str, private: bool = False) -> Iterator[BinaryIO]:
     """Open a regular file of any size for reading, or raise :class:`CannotRead`."""
@@ -269,7 +265,9 @@ def open_file(path: Path, *, meaning: str, private: bool = False) -> Iterator[Bi
         if not stat.S_ISREG(status.st_mode):
             raise CannotRead(f"cannot read {meaning}: {path} is not a regular file")
         if private:
-            _require_private(path, status, meaning)
+            if belongs_to_another_user(status):
+                raise KeyFileExposed(f"{path} ({meaning}) belongs to another user, who could sign as this device")
+            _require_private_modes({path: status}, meaning)
         with os.fdopen(descriptor, "rb", closefd=False) as file:
             yield file
     finally:
@@ -284,12 +282,6 @@ def require_private_modes(paths: Iterable[Path], meaning: str) -> None:
             if stat.S_ISREG((status := path.lstat()).st_mode) and not belongs_to_another_user(status):
                 found[path] = status
     _require_private_modes(found, meaning)
-
-
-def _require_private(path: Path, status: os.stat_result, meaning: str) -> None:
-    if belongs_to_another_user(status):
-        raise KeyFileExposed(f"{path} ({meaning}) belongs to another user, who could sign as this device")
-    _require_private_modes({path: status}, meaning)
 
 
 def _require_private_modes(files: dict[Path, os.stat_result], meaning: str) -> None:
