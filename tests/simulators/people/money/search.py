@@ -41,7 +41,7 @@ def draw_history(seed: int, themes: Sequence[str] = ()) -> History:
     rng = random.Random(f"money {seed}")
     tills, readers = rng.choice(((1, 1), (2, 0), (2, 1), (2, 1), (1, 2), (3, 0)))
     layout = Layout(tills, readers, rng.choice((50_00, 150_00, TILL_CAP)), rng.choice((30_00, 150_00)))
-    ending = "" if themes else RARE.get(seed % RARE_PERIOD, "")
+    rare = "" if themes else RARE.get(seed % RARE_PERIOD, "")
     themes = themes or [name for name in DURING if rng.random() < 0.5] or ["guests"]
     draw = partial(_draw_steps, rng, layout, rng.choice((0.0, 0.1, 0.3)))
 
@@ -62,7 +62,12 @@ def draw_history(seed: int, themes: Sequence[str] = ()) -> History:
     if rng.random() < 0.4:
         after = (rng.choice(AFTER) if rng.random() < 0.75 else episode() for _ in range(rng.randint(1, 2)))
         steps += (step for one in ("end_event claim Bob.claim", *after) for step in draw(one))
-    return History((*steps, *draw(ending)), layout)
+    if "end_event" in rare:
+        steps += draw(rare)
+    elif opening := list(draw(rare)):
+        # The other guest takes over, because further top-ups and losses would hide the episode's effect.
+        steps = [*opening, *(replace(step, guest=1 - opening[0].guest) for step in steps)]
+    return History(tuple(steps), layout)
 
 
 def _draw_steps(rng: random.Random, layout: Layout, mishaps: float, episode: str) -> Iterator[Step]:

@@ -136,13 +136,21 @@ AFTER: Final = (
 
 RARE: Final = {
     14: "top_up@A#1 void_top_up@A",
-    27: "connect_all top_up Bob.top_up end_event claim#0 Bob.claim#0 sign@A export@A misstate_transfer",
+    17: "connect_all top_up Bob.top_up end_event claim#0 Bob.claim#0 sign@A export@A misstate_transfer",
+    21: "top_up@A=150 partition@B " + "copy top_up@A=2 top_up@A=2 " * 5 + "spree@B pay_out@A",
+    22: "top_up=300 copy pay_out@B!x thief.pay_out@A",
+    23: "top_up@B=300 partition@A copy thief.pay_out@B copy thief.buy@A lose@B revoke",
+    24: "order_credit=30 import_list partition@A load@A load@B buy@A=30 lose@A pay_out@B",
+    25: "top_up=10 copy partition@A buy@A=5 thief.buy@B=10 ask_at_office#0 ask_at_till@B",
+    26: "top_up@A=10 partition@B lose_wristband ask_at_till@B lose@B buy=10 revoke find#0",
+    27: "top_up@B=10 buy@A=5!ac top_up@B steal@B#2 top_up@A",
 }
-"""Ways to move money that only 1 % of seeds reach by chance: a card refund, and the correction of a payout.
+"""Episodes that seeds hardly reach by chance, mostly because they need a new wristband and devices in sync.
 
-Each ends the seeds that have its remainder modulo `RARE_PERIOD`. No other seed's history depends on this table.
+Each begins the seeds that have its remainder modulo `RARE_PERIOD`, or comes last if it ends the event. Adding one
+changes no other seed, so choose a remainder that no mutant has recorded.
 """
-RARE_PERIOD: Final = 30
+RARE_PERIOD: Final = 100
 
 WORDS: Final = sorted(
     {
