@@ -44,6 +44,9 @@ EPISODES = {
     "own_unsynced_purchase_is_charged_after_a_dispute": (
         "top_up copy partition buy=5 thief.buy@B ask_at_office ask_at_till@B"
     ),
+    "own_unsynced_purchase_is_charged_after_the_case_is_closed": (
+        "top_up copy partition@B buy@B=5 thief.buy ask_at_office ask_at_till steal"
+    ),
     "sighting_survives_another_readers_cutoff": "partition top_up lose revoke steal@C forge=30 buy@B=2 revoke",
     "ledger_deducts_what_an_untrusted_replacement_spent": (
         "top_up partition@B lose_wristband ask_at_till@B lose@B buy revoke find"

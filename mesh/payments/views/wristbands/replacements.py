@@ -82,7 +82,11 @@ class ReplacedAccount:
     @property
     def undecided_minor(self) -> int:
         """The amount to hold back, beyond what payouts deduct anyway."""
-        confirmed = {record for signed in self.account.decisions for record in signed.body.own}
+        decisions = [signed.body for signed in self.account.decisions]
+        confirmed = {record for one in decisions for record in one.own}
+        if self.account.rules >= RULES_GUEST_ACCOUNTS and all(one.action is CaseAction.CREDIT for one in decisions):
+            # A credit settles only the other branches. Purchases on the kept one are still the guest's to pay.
+            confirmed |= {one.record for one in self.purchases}.difference(*(one.seen for one in decisions))
         is_confirmed = any(one.tap is not None and one.tap.written in confirmed for one in self.purchases)
         is_closed = bool(self.account.conflicts) and is_decided(self.account) and not is_confirmed
         deducted_minor = max(self.charged_minor, disposed_minor(self.account))
