@@ -222,7 +222,7 @@ def test_amounts_due_list_recovered_returns_apart_and_the_office_warns_of_lost_d
         adjustments.assign_traders(event)
         event.venue.sync()
         overview = Overview(event.office, TraderBook.read(event.office))
-        sold_minor = sum(bar.owed_minor for bar in event.venue.ledger.reports.takings().sold_by_device())
+        sold_minor = sum(bar.owed_minor for bar in event.venue.ledger.reports.sold_by_device())
         assert overview.fields()["owed_to_bars_minor"] == sold_minor == 650 + 1000
         assert overview.fields()["recovered_returns_minor"] == 200
         assert "-2.00 Total, as in 'tapmesh settlement show' 14.50" in " ".join(" ".join(overview.lines()).split())

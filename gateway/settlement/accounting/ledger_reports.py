@@ -12,6 +12,7 @@ from typing import Final
 from gateway.settlement.accounting import closing, results
 from gateway.settlement.accounting.accounts import WristbandAccounts
 from gateway.settlement.accounting.case_source import LedgerCases
+from gateway.settlement.accounting.drawers import register_drawers
 from gateway.settlement.accounting.holdings import LedgerHoldings
 from gateway.settlement.accounting.ingest import LedgerIngest
 from gateway.settlement.accounting.ledger import CONTRA_ACCOUNT, Account
@@ -42,6 +43,7 @@ from mesh.payments.views.night.scope import WHOLE_EVENT, Scope
 from mesh.payments.views.night.shifts import RegisterShift
 from mesh.payments.views.register.sales import product_names
 from mesh.payments.views.tickets.view import TicketsView
+from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.caps import CapViolation
 from mesh.payments.views.wristbands.cases import assess_cases, read_tap, status_of
 from mesh.payments.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
@@ -183,6 +185,15 @@ class LedgerReports:
         for wristband in self._rows.prefetch_taps(wristbands):
             yield self.card(wristband)
 
+    def tap_times(self) -> dict[tuple[int, int], int]:
+        """Return each money entry's device timestamp in Unix milliseconds, by (log number, seq). For display only."""
+        return {
+            (log.number, entry.seq): entry.time_ms
+            for log in self._logs.by_id.values()
+            if log.lane is Lane.MONEY
+            for entry in (decode_entry(data) for _, data in self._rows.entries(log.number))
+        }
+
     def entries_of(self, lane: Lane, kind: Kind) -> Iterator[tuple[DeviceCertificate, Entry]]:
         """Yield every stored entry of this lane and kind, with its author's certificate."""
         for log in self._logs.by_id.values():
@@ -209,6 +220,12 @@ class LedgerReports:
             report.add_adjustments(place_adjustments(adjustments, holdings.views), scope.night)
         return report
 
+    def cash_by_till(self) -> list[results.TillCash]:
+        return [totals for totals, _ in register_drawers(self.takings())]
+
+    def sold_by_device(self) -> list[results.DeviceSales]:
+        return self.takings().sold_by_device()
+
     def posted_by_device(self) -> dict[str, int]:
         """Return the stored sales and top-up postings by device and operation, for an audit."""
         totals: Counter[str] = Counter()
@@ -230,9 +247,9 @@ class LedgerReports:
         overdrawn = {wristband: -overdraft for wristband, overdraft in self._rows.debtors()}
         return dict(self._rows.creditors(_UNLIMITED)) | overdrawn
 
-    def paid_before_reissue(self, wristband: bytes) -> int:
+    def paid_before_reissue(self, wristband: bytes, account: WristbandAccount | None = None) -> int:
         """Return the part of a balance that an offline till moved here, although the office had paid it out."""
-        account = self._accounts.account(wristband)
+        account = account or self._accounts.account(wristband)
         if all(tx.operation != Operation.REISSUE for tx in account.counted):
             return 0
         predecessors = ReissueTracker(self._rows, self._logs, ()).predecessors(wristband, self._accounts.account)
