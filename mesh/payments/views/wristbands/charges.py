@@ -51,8 +51,11 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
     is_unstated = amount_minor is None and suspects_finder and replaced.undecided_netted_minor
     amount_minor = replaced.suggested_minor if amount_minor is None else amount_minor - netted_minor
     if is_unstated or amount_minor < 0:
+        remedy = "Credit those that were a finder's, in the old wristband's history"
+        if replaced.suggested_minor:
+            remedy += f", or charge the guest's part by the clocks, {money(replaced.suggested_minor + netted_minor)}"
         raise CannotResolve(
-            f"a late credit pays for purchases of {money(netted_minor)}. Credit those that were a finder's. If all "
+            f"a late credit pays for purchases of {money(netted_minor)}. {remedy}. If all "
             f"were the guest's, charge an amount of {money(replaced.maximum_minor + netted_minor)}"
         )
     if amount_minor > replaced.maximum_minor:
