@@ -129,7 +129,7 @@ def test_sales_by_payment_method_vat_rate_and_cashier(event, browser, night, met
 def test_cashiers_add_up_to_the_sales(browser):
     page = browser.get("/sales/cashiers")
     assert "All cashiers 6 28.41 4.28 0.00 200.00 0.00 1 0" in page.text and "Anna 2 registers 3 18.18" in page.text
-    assert "With EUR 1.00 from" in page.text and "are EUR 29.41" in page.text
+    assert "With EUR 1.00 from" in page.text and "deposits and tips is EUR 29.41" in page.text
     assert "<b>Ben 2 registers 3 10.23 4.28" in page.text and "<b>Ben" not in page.html
 
 
