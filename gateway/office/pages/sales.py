@@ -136,7 +136,8 @@ def z_report_page(visit: Visit) -> Page:
         register = next((one for one in replica.holdings.views.devices.all() if str(one.serial) == serial), None)
         if register is None:
             raise LocalError("this register is unknown. Choose one from the list of Z reports")
-        source = JournalSource.of_holdings("the office", replica.holdings)
+        validated = () if isinstance(replica.sales, Progress) else replica.sales.index.with_valid_sales()
+        source = JournalSource.of_holdings("the office", replica.holdings, validated)
         logs = build_journals(source, register.name, hour_of=lambda time_ms: "")
     for journal in logs.journals:
         days = [daily for daily in journal.days if str(daily.signed.z if daily.signed else 0) == z]

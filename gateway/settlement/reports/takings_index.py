@@ -46,7 +46,7 @@ from mesh.payments.views.sales.sale_reader import read_sale
 from mesh.payments.views.sales.takings import SUMMED_FIELDS, Takings, sum_takings
 from mesh.payments.views.sales.totals import SalesTotal, group_by_hour
 
-_FORMAT: Final = 6
+_FORMAT: Final = 7
 """Raise this whenever the sales model or the layout of the files changes."""
 _AMOUNTS: Final = attrgetter(*SUMMED_FIELDS)
 _FINGERPRINT_BYTES: Final = 8
@@ -101,6 +101,8 @@ class _Totals:
     """The last one is open, and may be empty."""
     signed_in: int | None = None
     days: Mapping[SalesDay, Postings] = field(default_factory=dict)
+    omits_sales: bool = False
+    """True if a stored SALE entry was left out, as an invalid one is."""
 
     def plus(self, records: Iterable[JournalRecord]) -> _Totals:
         hours, lines, nights = dict(self.hours), dict(self.lines), defaultdict[int, list[JournalRecord]](list)
@@ -138,12 +140,12 @@ class _Totals:
         lines = [(key, one.quantity, one.gross_minor, one.net_minor) for key, one in self.lines.items()]
         cashiers = [(key, *astuple(one)) for key, one in self.cashiers.items()]
         tables = hours, lines, list(self.minutes.items()), cashiers, self.shifts, list(self.days.items())
-        fields = self.basis, self.last_seq, self.is_extensible, self.seen, self.signed_in, tables
+        fields = self.basis, self.last_seq, self.is_extensible, self.seen, self.signed_in, self.omits_sales, tables
         return zlib.compress(cbor2.dumps(fields), level=0)  # For its checksum.
 
     @classmethod
     def decode(cls, data: bytes) -> _Totals:
-        basis, last_seq, is_extensible, seen, signed_in, tables = cbor2.loads(zlib.decompress(data))
+        basis, last_seq, is_extensible, seen, signed_in, omits, tables = cbor2.loads(zlib.decompress(data))
         hour_rows, line_rows, minute_rows, cashier_rows, shift_rows, day_rows = tables
         hours: dict[Any, Takings] = {}
         for key, amounts, by_method in hour_rows:
@@ -159,7 +161,9 @@ class _Totals:
             )
             for key, rows in day_rows
         }
-        return cls(basis, last_seq, is_extensible, seen, hours, lines, minutes, cashiers, shifts, signed_in, days)
+        return cls(
+            basis, last_seq, is_extensible, seen, hours, lines, minutes, cashiers, shifts, signed_in, days, omits
+        )
 
 
 @lru_cache(maxsize=4096)
@@ -179,6 +183,7 @@ class _Reader:
     def __init__(self, holdings: Holdings, unposted: _Unposted, nights: NightIndex) -> None:
         self._holdings, self._unposted, self._nights = holdings, unposted, nights
         self._bars, self._rules = holdings.views.venue.bars(), holdings.views.money_rules()
+        self._logs_with_omissions = set[bytes]()
 
     def is_current(self, logs: Sequence[bytes], known: _Totals) -> bool:
         return known.last_seq == self._holdings.held_seq(logs[-1]) and known.basis == self.basis(logs, known.last_seq)
@@ -189,7 +194,7 @@ class _Reader:
         if known.last_seq <= last_seq and known.basis == self.basis(logs, known.last_seq):
             if known.last_seq == last_seq:
                 return known
-            entries = list(self._entries(logs[-1], known.last_seq + 1))
+            entries = self._entries(logs[-1], known.last_seq + 1)
             if known.is_extensible and not any(one in known.seen for one in _fingerprints(entries)):
                 return self._add(logs, known, entries)
         return self._add(logs, _Totals(), [fields for log_id in logs for fields in self._entries(log_id, 1)])
@@ -242,12 +247,17 @@ class _Reader:
             seen=known.seen + b"".join(_fingerprints(entries)),
             shifts=[*known.shifts[:-1], known.shifts[-1].plus(continued), *map(ShiftSummary().plus, later)],
             signed_in=journal.signed_in,
+            omits_sales=known.omits_sales or not self._logs_with_omissions.isdisjoint(logs),
         )
 
-    def _entries(self, log_id: bytes, first_seq: int) -> Iterator[Fields]:
-        holdings = self._holdings
-        batches = holdings.batches(log_id, first_seq, ENTRY_SEQ_MAX)
-        return journal_entries(batches, holdings.geneses[log_id], self._unposted.get(log_id, {}), holdings.views.root)
+    def _entries(self, log_id: bytes, first_seq: int) -> list[Fields]:
+        holdings, unposted = self._holdings, self._unposted.get(log_id, {})
+        batches = list(holdings.batches(log_id, first_seq, ENTRY_SEQ_MAX))
+        entries = list(journal_entries(batches, holdings.geneses[log_id], unposted, holdings.views.root))
+        stored = (fields for batch in batches for fields in batch.fields)
+        if sum(one[KIND] == Kind.SALE for one in entries) < sum(one[KIND] == Kind.SALE for one in stored):
+            self._logs_with_omissions.add(log_id)
+        return entries
 
 
 def _fingerprints(entries: Iterable[Fields]) -> list[bytes]:
@@ -313,6 +323,10 @@ class TakingsIndex:
             posting = Posting(SalesAccount(account), -total.gross_minor, PaymentMethod.WRISTBAND, *tags)
             report.products.add(posting, 1, name_of)
         return report
+
+    def with_valid_sales(self) -> set[int]:
+        """Return the serials of the registers whose SALE entries have all passed validation."""
+        return {serial for serial, (_, totals) in self._registers.items() if not totals.omits_sales}
 
     def by_cashier(self, night: int | None) -> dict[tuple[int, int], CashierTotal]:
         """Like :meth:`TakingsReport.by_cashier`."""

@@ -6,7 +6,7 @@ Every complete replica gives the same report. Missing and invalid entries are co
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -118,16 +118,18 @@ class JournalSource:
     logs: Sequence[SourceLog]
     views: DeviceViews
     """Only the trust, the venue configuration, the price lists and the staff lists are used."""
+    with_valid_sales: Container[int] = ()
+    """The serials of registers whose SALE entries are known to be valid. That saves much of a report's work."""
 
     @classmethod
-    def of_holdings(cls, name: str, holdings: Holdings) -> JournalSource:
+    def of_holdings(cls, name: str, holdings: Holdings, with_valid_sales: Container[int] = ()) -> JournalSource:
         def entries(log_id: bytes) -> Iterator[Entry]:
             for batch in holdings.batches(log_id, 0, ENTRY_SEQ_MAX):
                 for (_, _, seq, prev, time_ms, kind, body), data in zip(batch.fields, batch.entries, strict=True):
                     yield Entry(log_id, seq, prev, time_ms, kind, body, data)
 
         logs = [SourceLog(log_id, genesis, partial(entries, log_id)) for log_id, genesis in holdings.geneses.items()]
-        return cls(name, holdings.certificate, logs, holdings.views)
+        return cls(name, holdings.certificate, logs, holdings.views, with_valid_sales)
 
 
 def build_journals(
@@ -143,7 +145,7 @@ def build_journals(
     cashiers = cashier_names(views.staff.known())
     for register in registers:
         logs = [log for log in source.logs if log.genesis.certificate.serial == register.serial]
-        entries = _TrustedEntries(logs, views.trust, views.root)
+        entries = _TrustedEntries(logs, views.trust, views.root, register.serial in source.with_valid_sales)
         journal = stated_journal(logs, views.venue.bars(), scope.night_of)
         days = tuple(_reported_days(journal, entries, name_of, hour_of, scope))
         earlier = [_latest_totals(logs, views.root) for logs in predecessor_logs(register, source.logs)]
@@ -210,6 +212,7 @@ class _TrustedEntries:
     logs: Sequence[SourceLog]
     trust: TrustView
     root: VenueRoot
+    are_sales_valid: bool
     missing: int = 0
     invalid: int = 0
     _giveaways: list[Entry] = field(default_factory=list)
@@ -233,7 +236,8 @@ class _TrustedEntries:
             self.missing += max(known_seq[log.log_id], *stored, -1) + 1 - len(stored)
             valid_taps = _valid_taps(stored.values(), log.genesis)
             for seq, entry in sorted(stored.items()):
-                is_valid = seq in valid_taps or validation_error(entry, log.genesis, self.root) is None
+                is_known_valid = self.are_sales_valid if entry.kind == Kind.SALE else seq in valid_taps
+                is_valid = is_known_valid or validation_error(entry, log.genesis, self.root) is None
                 if is_valid and self.trust.counts(log.log_id, seq, entry.id):
                     if entry.kind == Kind.GIVEAWAY:
                         self._giveaways.append(entry)

@@ -178,6 +178,21 @@ def test_z_report_says_what_is_wrong_or_left_out(event, browser):
     assert "register is unknown" in browser.get("/sales/z-report").text
 
 
+@pytest.mark.full
+def test_z_report_leaves_out_invalid_entries_also_after_the_index_has_grown(tmp_path):
+    bar = (event := TraderEvent(tmp_path)).bars[0]
+    sell(bar, ANNA, (BEER,), cash(1))  # Its lines and tenders differ.
+    bar.log.append(Kind.TAP, b"")
+    for receipts in (1, 2):
+        sell(bar, ANNA, (FRIES,), cash(428))
+        for path in (event.home / "manager").glob(f"{REPLICA_FILE}*"):
+            path.unlink()
+        store_logs(event.home / "manager", *event.logs)
+        with running_office(event.home) as browser:
+            text = browser.get(report_of(bar, 0)).text
+        assert f"RECEIPTS {euros(428 * receipts)} {receipts}" in text and "untrusted or invalid: 2" in text
+
+
 def test_history_has_the_products(event, browser):
     number = event.guest.card.hex()
     _, sale, _ = json.loads(tapmesh("cases", "history", number, event.home / "manager", "--json"))["taps"]
