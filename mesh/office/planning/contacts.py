@@ -134,9 +134,12 @@ class ContactGraph:
         for number, courier in enumerate(plan.couriers):
             rng = named_rng(seed, f"courier {number}")
             for stop, visits in self._visits(courier, rng):
-                node, needed = len(plan.zones) + number, (visits, *self._local[stop])
-                self._edges[stop].append((node, needed, GOSSIP_S))
-                self._edges[node].append((stop, needed, GOSSIP_S))
+                self._add_contact(len(plan.zones) + number, stop, visits)
+
+    def _add_contact(self, node: int, zone: int, visits: UpTimes) -> None:
+        needed = (visits, *self._local[zone])
+        self._edges[zone].append((node, needed, GOSSIP_S))
+        self._edges[node].append((zone, needed, GOSSIP_S))
 
     def earliest_arrivals(self, zone: str, at_s: float) -> list[float]:
         """Return when each node receives an entry written in `zone` at `at_s` (time-dependent Dijkstra).
