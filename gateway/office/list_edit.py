@@ -59,6 +59,8 @@ class ListEdit:
     def apply(self, table: ListTable, warn: Callable[[str], None]) -> ListTable:
         if self.is_removal:
             return table.without_row(self.name)
+        if not self.new_name:
+            raise LocalError("enter a name. Nothing was published")
         namesake, bars = table.find(self.new_name), {**self.shown, **self.changes}.get("bars", "")
         if self.new_name != self.old_name and namesake and namesake.get("bars", "") == bars:
             raise LocalError(f"{quoted(self.new_name)} is already on the list. Nothing was published")

@@ -71,6 +71,13 @@ def test_price_list_is_built_without_a_file(venue):
         assert "cannot be empty" in edit(browser, PRODUCT, "Cup", remove="on").text
 
 
+@pytest.mark.parametrize("path", [PRODUCT, PERSON])
+def test_request_without_any_cell_is_refused(venue, path):
+    with running_office(venue) as browser:
+        token = browser.get(path).fields(path)["_token"]
+        assert "a name. Nothing was published" in browser.post(path, {"_token": token}).text
+
+
 def test_shorter_time_range_applies_within_a_longer_one(venue):
     publish(venue, import_prices, "product,price,10:00-14:00\nBeer,6.50,5.00\nCafé,4.00,\nTea,4.00,3.50\n".encode())
     with running_office(venue) as browser:
