@@ -366,7 +366,7 @@ CARRIED_LOGS_MAX: Final = 512
 CARRYING_PHONES_MAX: Final = 256
 """Phones whose contents a device tracks. The oldest are evicted."""
 BUNDLE_BYTES_MAX: Final = 1024 * 1024 * 1024
-"""A bundle file exported from a phone or device."""
+"""Unused, and kept as a public name."""
 
 # --- A reader's screen --------------------------------------------------------------------------------------------
 SCREEN_COMMAND_BYTES_MAX: Final = 2048

@@ -65,7 +65,7 @@ class JoinStream:
         """Receive one message. `timeout_s` applies to each read, not to the whole message."""
         length = int.from_bytes(await self._receive_exactly(_LENGTH_BYTES, timeout_s), "big")
         if not 0 < length <= bytes_max:
-            raise ConnectionLost(f"message too large: {length} bytes (limit {bytes_max})")
+            raise ConnectionLost(f"a message has {length} bytes; expected 1 to {bytes_max}")
         return await self._receive_exactly(length, timeout_s)
 
     async def aclose(self) -> None:
