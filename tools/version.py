@@ -1,4 +1,4 @@
-"""Derive the package version at build time, for example ``0.3.20310704.93015+g1a2b3c4``.
+"""Derive the package version at build time, for example ``0.4.20310704.93015+g1a2b3c4``.
 
 The parts are the release series, the commit's UTC date and time of day, and its hash. Commit time is the only ordering
 that a full clone, a shallow clone and a source archive all have; tags and commit counts are not.
@@ -15,7 +15,7 @@ from email.parser import HeaderParser
 from pathlib import Path
 from typing import Final
 
-SERIES: Final = "0.3"
+SERIES: Final = "0.4"
 SOURCES: Final = ("pyproject.toml", "mesh", "reader", "gateway", "packaging", "deploy", "docs")
 ARCHIVED_COMMIT: Final = "tools/archived-commit"
 """`git archive` writes the commit's time and hash into this file; see .gitattributes."""
