@@ -108,6 +108,7 @@ def build_journal(
     builder.post_registers()
     builder.post_drawers()
     builder.post_adjustments()
+    builder.post_corrections()
     builder.post_traders()
     builder.post_payouts()
     builder.post_closing(summary)
@@ -130,8 +131,6 @@ def _by_rate(account: Account, rate: int | None) -> str:
 def _loss_account(loss: WristbandLoss) -> Account:
     if loss.reason in TOP_UP_REASONS:
         return Account.CASH
-    if loss.reason is LossReason.CORRECTION and loss.amount_minor < 0:
-        return Account.GAINS
     return Account.SUSPENSE if loss.account is LossAccount.SUSPENSE else Account.LOSSES
 
 
@@ -193,6 +192,14 @@ class _Builder:
                 name = trader.name if (trader := self._sellers.book.get(body.trader)) else body.trader
                 heading = self._at_end("Adjustment: correction", night)._replace(seller=name)
                 self._post(heading, Account.GUESTS, _due_to(name), body.trader_minor)
+
+    def post_corrections(self) -> None:
+        """Post what each one costs or earns. One between two wristbands has two entries, which cancel out."""
+        costs, heading = Counter[bytes](), self._at_end("A manager made a correction")
+        for body in (one.body for one in self._money.adjustments if one.body.reason is Reason.CORRECTION):
+            costs[body.subject] += body.venue_cost_minor
+        for cost_minor in costs.values():
+            self._post(heading, Account.LOSSES if cost_minor > 0 else Account.GAINS, Account.GUESTS, cost_minor)
 
     def _times_ms(self, log_id: bytes) -> dict[int, int]:
         batches = self._holdings.batches(log_id, 1, ENTRY_SEQ_MAX)
@@ -272,7 +279,8 @@ class _Builder:
     def post_closing(self, summary: ClosingSummary) -> None:
         """Post what follows from the whole history of wristbands and tickets."""
         for _, loss, _ in self._money.wristbands.losses:
-            self._post(self._at_end(capitalise(loss.text)), _loss_account(loss), Account.GUESTS, loss.amount_minor)
+            if loss.reason is not LossReason.CORRECTION:
+                self._post(self._at_end(capitalise(loss.text)), _loss_account(loss), Account.GUESTS, loss.amount_minor)
         for description, debit, credit, amount_minor in (
             ("Top-ups after a revoked till's cutoff", Account.SUSPENSE, Account.CASH, summary.untrusted_top_ups_minor),
             ("Sales not synced", Account.GUESTS, Account.UNSYNCED, summary.missing_sales_minor),

@@ -121,6 +121,14 @@ def test_gain_from_a_correction_hides_no_loss(event):
     assert (balances[Account.LOSSES], balances[Account.GAINS], balances[DUE]) == (5_00, -80_00, 80_00)
 
 
+def test_correction_between_wristbands_is_neither_a_loss_nor_a_gain(event):
+    (other := Wristband(event.venue, 2)).issue(event.till.log, 10_00)
+    before = balances_of(event)
+    for band, amount_minor in ((event.guest, -5_00), (other, 5_00)):
+        adjust(event.office, Reason.CORRECTION, bytes(16), card=band.card, wristband_minor=amount_minor)
+    assert balances_of(event) == before
+
+
 @pytest.mark.full
 def test_office_refunds_the_previous_traders_sale_with_its_commission(event):
     truck, _ = event.bars
