@@ -98,7 +98,7 @@ def plan_missing_taps(
     prices = views.catalogue.current()
     applies = {
         _guess_note(guessed): bool(guessed),
-        _MAY_BE_REPLACEMENTS: any(one.gap and one.gap.first_seq == 1 and one.top_ups_minor > 0 for one in drafts),
+        _MAY_BE_REPLACEMENTS: any(one.may_be_replacement for one in drafts),
         _ONLY_UNPOSTED: bool(night or bar or count_as) and not is_revision,
         _BAR_IS_PROVEN: bar is not None and bool(drafts) and all(one.serial != bar.serial for one in drafts),
         _NO_DEVICE: any(one.serial is None and (one.sales_minor or one.top_ups_minor) for one in drafts),

@@ -19,7 +19,8 @@ from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.bank_payout import PayoutMethod
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.adjusting import Doubt, TapSearch
 from mesh.payments.views.config.document import VenueConfig
@@ -30,12 +31,14 @@ from mesh.payments.views.night.holdings import Holdings, has_ledger
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.stale_adjustments import stale_adjustments
 from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
+from mesh.payments.views.ticket_tills import lost_tills
 from mesh.payments.views.tickets.duplicates import all_duplicates, holders_of
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
+from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import paid_again, previous_wristbands
-from mesh.remedies import EndEvent, Enrol, Publish, ShowNight, UseNewestRules, advise
+from mesh.remedies import EndEvent, Enrol, Publish, SettleMissingTaps, ShowNight, UseNewestRules, advise
 
 _NAMES_SHOWN_MAX: Final = 10
 
@@ -127,7 +130,7 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     for one in (one for one in all_duplicates(views.tickets) if one.open_minor < 0):
         overcharged[holders_of(views.cards, one.load.body.card)[-1]] += one.refundable_minor
     groups = by_wristband(claims)
-    allowed = groups.keys() - _estimated(holdings, groups) if allow_missing_taps else set()
+    allowed = groups.keys() - {one.card for one in _estimates(holdings, groups)} if allow_missing_taps else set()
     for wristband, group in groups.items():
         payable = assess_payable(views, wristband, read_entry)
         statuses = classify_claims(group, payable.payouts)
@@ -169,15 +172,25 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
         elif not any(further.values()):
             nothing_due += 1
         held += [HeldBack(wristband, minor, (reason,)) for reason, minor in further.items() if minor]
-    return Plan(currency, [payments] if payments else [], held, nothing_due, list(run_obstacles(holdings)))
+    obstacles = [*run_obstacles(holdings), *_replacement_obstacles(holdings)]
+    return Plan(currency, [payments] if payments else [], held, nothing_due, obstacles)
 
 
-def _estimated(holdings: Holdings, cards: Iterable[bytes]) -> set[bytes]:
-    """Return the wristbands with a gap whose amount a manager must confirm before anything is paid."""
+def _estimates(holdings: Holdings, cards: Iterable[bytes] | None = None) -> list[ManagerAdjustment]:
+    """Draft the gaps whose amounts a manager must confirm before anything is paid."""
     if holdings.views.money_rules() < RULES_ADJUSTMENTS:
-        return set()
+        return []
     found = TapSearch(holdings.views, entry_reader(holdings)).find(cards)
-    return {one.draft.card for one in found if one.is_estimate and one.doubt not in {None, Doubt.IN_SERVICE}}
+    return [one.draft for one in found if one.is_estimate and one.doubt not in {None, Doubt.IN_SERVICE}]
+
+
+def _replacement_obstacles(holdings: Holdings) -> Iterator[str]:
+    """Only a lost till's disk names the wristbands that it replaced, so any claim could be for one of them."""
+    if holdings.views.money_rules() < RULES_GUEST_ACCOUNTS or not lost_tills(holdings.views):
+        return
+    if numbers := sorted({wristband_number(one.card) for one in _estimates(holdings) if one.may_be_replacement}):
+        cause = f"a lost till may have issued {format_list(numbers, _NAMES_SHOWN_MAX)} as a replacement"
+        yield advise(cause, ", so the old wristband could be paid too. First ", SettleMissingTaps())
 
 
 def assume_posted(holdings: Holdings, cards: Iterable[bytes]) -> list[tuple[Kind, bytes]]:

@@ -98,6 +98,11 @@ class ManagerAdjustment:
     def posts_taps(self) -> bool:
         return self.reason in {Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP}
 
+    @property
+    def may_be_replacement(self) -> bool:
+        """True if this posts a wristband's first credit. Its record does not tell a top-up from a reissue."""
+        return self.gap is not None and self.gap.first_seq == 1 and self.top_ups_minor > 0
+
     def cancelled(self) -> ManagerAdjustment:
         return replace(self, wristband_minor=0, sales_minor=0, top_ups_minor=0, trader_minor=0)
 

@@ -21,6 +21,7 @@ from mesh.payments.entries.night_mark import SignOff, SignOffType
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
@@ -323,3 +324,24 @@ def test_allowing_missing_taps_posts_and_pays_a_lost_tills_top_up(desk, monkeypa
     desk.run("run", "--allow-missing-taps", "--sign")
     assert "EUR 140.00" in desk.export()
     assert event.ledger.reports.wristband_balances().get(band.card, 0) == 0
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_no_run_is_signed_while_a_lost_till_may_have_replaced_a_wristband(desk, monkeypatch, is_revoked):
+    event = desk.event
+    lost, old, new = event.venue.device("Lost till", Role.TILL), Wristband(event.venue, 2), Wristband(event.venue, 3)
+    event.manager.append(Kind.DEVICE, lost.certificate.der)
+    if is_revoked:
+        event.manager.append(Kind.REVOCATION, event.venue.revocation(lost))
+    else:
+        event.manager.append(Kind.SIGN_OFF, SignOff(SignOffType.LOST, lost.certificate.serial, 1, {}).encode())
+    old.issue(event.till, 40_00)
+    new.reissue(LogWriter(lost), old, 40_00)
+    new.sell(event.bar, 6_00)
+    desk.receive_logs()
+    monkeypatch.setattr("mesh.office.payouts.planning.has_ledger", lambda views: True)
+    desk.number = old.card.hex()
+    desk.import_rows(f"Ann,{IBAN}")
+    for options in ((), ("--allow-missing-taps",)):
+        refusal = desk.run("run", "--sign", *options, code=2)
+        assert f"may have issued {wristband_number(new.card)} as a replacement" in refusal
