@@ -46,7 +46,6 @@ class Backend(Protocol):
         self, config: VenueConfig, events: Sequence[AnyEvent], nonce: int, clock_s: float, checkpoint: str = ""
     ) -> BackendResponse:
         """Send one batch, signed at `clock_s`, to follow `checkpoint`. Failures are returned, not raised."""
-        ...
 
     async def close(self) -> None: ...
 
