@@ -72,9 +72,7 @@ def is_obsolete_correction(cards: Wristbands, body: ManagerAdjustment) -> bool:
     accounts = map(cards.account, holders_of(cards, body.card)[1:])
     signed = ((one, account) for account in accounts for one in latest_adjustments(signed_adjustments(account.claims)))
     lapsed = (one.body for one, account in signed if one.entry_id not in {x.entry_id for x in account.adjustments})
-    return any(
-        one.gap and one.gap.first_seq == 1 and one.serial == body.serial and one.top_ups_minor > 0 for one in lapsed
-    )
+    return any(one.may_be_replacement and one.serial == body.serial for one in lapsed)
 
 
 def repeats_recovered_tap(views: DeviceViews, cards: Wristbands, body: ManagerAdjustment) -> bool:
