@@ -42,6 +42,7 @@ def replacement_fields(source: CaseSource, card: bytes) -> dict[str, Any] | None
         "charged_minor": replaced.charged_minor,
         "held_back_minor": replaced.held_back_minor,
         "netted_minor": replaced.undecided_netted_minor,
+        "full_charge_minor": replaced.maximum_minor + replaced.netted_minor,
         "needs_decision": replaced.needs_decision,
     }
 
@@ -67,13 +68,16 @@ def replacement_rows(fields: dict[str, Any], money: Callable[[int], str]) -> lis
 def replacement_lines(fields: dict[str, Any], money: Callable[[int], str]) -> Iterator[str]:
     yield f"What the till did not know when it replaced wristband {fields['wristband']}:"
     yield from format_table([("Time", "Event", "Amount", "Suggested payer"), *replacement_rows(fields, money)], "<<><")
-    yield f"Suggested charge: {money(fields['suggested_minor'])}. Charged so far: {money(fields['charged_minor'])}."
     if fields["held_back_minor"]:
         yield f"{money(fields['held_back_minor'])} is held back from the replacement until a manager decides."
-    if fields["netted_minor"]:
+    command = f"run at the office: tapmesh cases resolve {fields['wristband']} charge"
+    if fields["netted_minor"]:  # The suggestion leaves out this amount, which a stated charge includes.
         yield f"The guest is {money(fields['netted_minor'])} short if a finder spent this: a late credit pays for it."
         yield f"To credit a finder's purchases, see: tapmesh cases history {fields['wristband']}"
-    yield f"To charge it, run at the office: tapmesh cases resolve {fields['wristband']} charge [--amount AMOUNT]"
+        yield f"If all were the guest's, {command} --amount '{money(fields['full_charge_minor'])}'"
+    else:
+        yield f"Suggested charge: {money(fields['suggested_minor'])}. Charged so far: {money(fields['charged_minor'])}."
+        yield f"To charge it, {command} [--amount AMOUNT]"
 
 
 def charge_fields(charge: ChargeDraft) -> dict[str, Any]:

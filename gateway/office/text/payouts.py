@@ -80,7 +80,7 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "or 'choose' a claim that you know is the guest's."
     ),
     ClaimHold.UNDECIDED_CHARGE: advise("Decide what to charge", _SEE_CHARGE),
-    ClaimHold.OVERCHARGED: advise("Repeat the charge", _SEE_CHARGE, " The next run refunds the excess."),
+    ClaimHold.OVERCHARGED: advise("Decide again", _SEE_CHARGE, " The next run refunds any excess."),
     ClaimHold.NETTED_PURCHASES: advise("Credit a finder's purchases, or charge the guest's own", _SEE_CHARGE),
     ClaimHold.TICKET_OVERCHARGED: advise("To refund it, ", ChargeDuplicates(), "."),
     **dict.fromkeys(

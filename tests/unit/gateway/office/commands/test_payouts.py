@@ -170,6 +170,8 @@ def test_a_credit_after_a_charge_is_held_back_once_and_explained(desk):
 
     plan = desk.json("run")
     assert (plan["total_minor"], [one["amount_minor"] for one in plan["held_back"]]) == (before_minor + 70, [5_80])
+    shown = tapmesh("cases", "show", old.card.hex(), "--dir", desk.venue / "manager")
+    assert "Suggested charge" not in shown and "charge --amount 'EUR 12.70'" in shown
     with running_office(desk.venue) as browser:
         history = browser.get(f"/wristbands?number={event.band.card.hex()}").text
         assert "Carried over 0.70" in history and "a manager has to decide" in history
