@@ -216,6 +216,12 @@ def pay_out(event, numbers):
     event.publish("venue", "publish", "--ledger", event.ledger)
 
 
+def save_output(event, numbers, with_json, without_json):
+    commands = (*with_json, *(f"{command} --json" for command in with_json), *without_json)
+    recorded = {"numbers": numbers, "printed": {command: event.print_report(command, numbers) for command in commands}}
+    (event.directory / "office.json").write_text(json.dumps(recorded, indent=1) + "\n", encoding="utf-8")
+
+
 def record(scratch):
     (directory := scratch / "event").mkdir()
     with TicketedFestival(directory, unpack("e6bce949", scratch / "source")) as event:
@@ -228,9 +234,7 @@ def record(scratch):
         pay_out(event, numbers)
         for program in (event.bar, *event.servers):
             stop(program)  # Their write-ahead logs would treble the size of the archive.
-    commands = (*READ_ONLY_COMMANDS, *(f"{command} --json" for command in READ_ONLY_COMMANDS), *COMMANDS_WITHOUT_JSON)
-    recorded = {"numbers": numbers, "printed": {command: event.print_report(command, numbers) for command in commands}}
-    (directory / "office.json").write_text(json.dumps(recorded, indent=1) + "\n", encoding="utf-8")
+    save_output(event, numbers, READ_ONLY_COMMANDS, COMMANDS_WITHOUT_JSON)
     save(event, "e6bce949-adjusted", REPORTS)
 
 

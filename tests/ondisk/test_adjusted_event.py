@@ -18,22 +18,19 @@ bank, two are in a signed run, and eve's is in none.
 """
 
 import json
-import re
 
 import pytest
 
 from tests.ondisk.make_adjusted_event import ACCOUNTS, TicketedFestival
+from tests.ondisk.recorded_reports import assert_same_reports, totals
 from tests.support.processes.deployment import peer_option
 from tests.support.processes.event import unpack_event
 from tests.support.processes.payouts import execute
 from tests.support.processes.programs import eventually
-from tests.support.releases import assert_includes
 from tests.support.ticket_shop import code_of
 
 pytestmark = pytest.mark.full
 PAID_OUT = {"ann": 2350, "bob": 1850, "cem": 2300, "deb": 1800, "eve": 800, "fay": 1350}
-CLOCK_KEYS = {"unix_ms", "newest_ms", "presence"}
-CLOCK_TEXT = re.compile(r"Last update|Last contact|gateway +(Running|Silent)|A silent gateway")
 
 
 @pytest.fixture
@@ -43,37 +40,8 @@ def event(tmp_path, monkeypatch):
         yield unpacked
 
 
-def totals(event, *names):
-    (summary,) = event.report("settlement summary", "settlement")
-    assert summary["difference_minor"] == 0
-    return [summary[f"{name}_minor"] for name in names]
-
-
-def without_clock_keys(document):
-    """Drop the members of a JSON object that depend on when the command runs."""
-    ignored = CLOCK_KEYS | ({"text"} if CLOCK_TEXT.search(document.get("text", "")) else set())
-    return {key: value for key, value in document.items() if key not in ignored}
-
-
-def without_clock_text(output):
-    """Return the words of each line that does not depend on the clock. Times of earlier days are printed with dates."""
-    lines = re.sub(r"\d{4}-\d\d-\d\d ", "", output).splitlines()
-    return [line.split() for line in lines if not CLOCK_TEXT.search(line)]
-
-
-def test_read_only_commands_print_what_the_release_printed(event, tmp_path):
-    recorded = json.loads((tmp_path / "office.json").read_bytes())
-    for command, output in recorded["printed"].items():
-        printed = event.print_report(command, recorded["numbers"])
-        if command.endswith("--json"):
-            assert_includes(json.loads(printed), json.loads(output, object_hook=without_clock_keys), command)
-        elif command.startswith(("night --dir", "settlement show")):
-            assert without_clock_text(printed) == without_clock_text(output), command
-        else:
-            assert printed == output, command
-    for command, device, lines in json.loads((tmp_path / "reports.json").read_bytes()):
-        assert_includes(event.report(command, device), lines, command)
-    event.run("settlement", "verify", "--dir", tmp_path / "settlement")
+def test_read_only_commands_print_what_the_release_printed(event):
+    assert_same_reports(event)
 
 
 def test_remaining_credit_loads_once_and_every_guest_is_paid_once(event, tmp_path):

@@ -16,6 +16,7 @@ from tests.support.library import run_script
 from tests.support.processes.event import unpack_event
 from tests.support.releases import unpack
 
+RELEASES = ("e6bce949", "632745f3")
 RELEASED_MEMBER = """
 import sys, trio, mesh.node
 
@@ -31,13 +32,13 @@ trio.run(main, sys.argv[1])
 """
 
 
-@pytest.fixture(params=["744f56ab", pytest.param("e6bce949", marks=pytest.mark.full)])
+@pytest.fixture(params=["744f56ab", *(pytest.param(commit, marks=pytest.mark.full) for commit in RELEASES)])
 def mesh(request, tmp_path):
     return unpack_event(f"{request.param}-library", tmp_path).directory
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("mesh", ["e6bce949"], indirect=True)
+@pytest.mark.parametrize("mesh", RELEASES, indirect=True)
 async def test_members_read_what_the_release_read_and_the_receiver_gets_each_entry_once(mesh):
     recorded = json.loads((mesh / "members.json").read_bytes())
     sent = []
@@ -91,7 +92,7 @@ async def test_forwarding_resumes_with_the_unconfirmed_batch(mesh):
 
 
 async def test_map_continues_through_the_folder(mesh):
-    assert (mesh / "north" / MAPS_FILE).exists()  # It has no checksum, so it is rebuilt.
+    assert (mesh / "north" / MAPS_FILE).exists()  # Before 632745f3 it has no checksum, and is rebuilt.
     async with open_node(mesh / "north", host=HOST) as north, open_node(mesh / "south", host=HOST) as south:
         stock = await north.map("stock")
         assert stock == {"beer": 23, "wine": 6}

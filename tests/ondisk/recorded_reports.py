@@ -1,0 +1,42 @@
+"""Compare what this version reports about a recorded event with what its release printed."""
+
+import json
+import re
+
+from tests.support.releases import assert_includes
+
+CLOCK_KEYS = {"unix_ms", "newest_ms", "presence"}
+CLOCK_TEXT = re.compile(r"Last update|Last contact|gateway +(Running|Silent)|A silent gateway")
+
+
+def totals(event, *names):
+    (summary,) = event.report("settlement summary", "settlement")
+    assert summary["difference_minor"] == 0
+    return [summary[f"{name}_minor"] for name in names]
+
+
+def without_clock_keys(document):
+    """Drop the members of a JSON object that depend on when the command runs."""
+    ignored = CLOCK_KEYS | ({"text"} if CLOCK_TEXT.search(document.get("text", "")) else set())
+    return {key: value for key, value in document.items() if key not in ignored}
+
+
+def without_clock_text(output):
+    """Return the words of each line that does not depend on the clock. Times of earlier days are printed with dates."""
+    lines = re.sub(r"\d{4}-\d\d-\d\d ", "", output).splitlines()
+    return [line.split() for line in lines if not CLOCK_TEXT.search(line)]
+
+
+def assert_same_reports(event):
+    recorded = json.loads((event.directory / "office.json").read_bytes())
+    for command, output in recorded["printed"].items():
+        printed = event.print_report(command, recorded["numbers"])
+        if command.endswith("--json"):
+            assert_includes(json.loads(printed), json.loads(output, object_hook=without_clock_keys), command)
+        elif command.startswith(("night --dir", "settlement show")):
+            assert without_clock_text(printed) == without_clock_text(output), command
+        else:
+            assert printed == output, command
+    for command, device, lines in json.loads((event.directory / "reports.json").read_bytes()):
+        assert_includes(event.report(command, device), lines, command)
+    event.run("settlement", "verify", "--dir", event.directory / "settlement")
