@@ -37,14 +37,14 @@ def tapmesh(*arguments, code=0):
 class ClosingNight:
     """A till has put EUR 50.00 on a wristband, which has spent 15.00 at Bar F. Neither has closed."""
 
-    def __init__(self, directory, bar_name="Bar F"):
+    def __init__(self, directory, bar_name="Bar F", rules=RULES_LATEST):
         self.directory, self.venue, self.logs = directory, Venue(), []
         self.gate, self.service = self.venue.device("Gate", Role.GATEWAY), self.venue.device("Ledger", Role.SETTLEMENT)
         self.office = self.open(self.venue.device("Office", Role.MANAGER), Lane.CONTROL)
         self.till = self.open(self.venue.device("Till", Role.TILL))
         self.bar = self.open(self.venue.device(bar_name, Role.READER))
         config = ConfigFields("Field", "EUR", 2, ("main",), 5000, self.venue.root.venue_id[:4], ID_KEY)
-        config = replace(config, card_mac_key=MAC_KEY, rules=RULES_LATEST)
+        config = replace(config, card_mac_key=MAC_KEY, rules=rules)
         self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, config))
         self.office.append(Kind.STAFF, StaffList(bytes(16), (Cashier(1, "Ada", PIN_HASH),)).encode())
         for device in (self.gate, self.service, self.till.device, self.bar.device):

@@ -272,6 +272,21 @@ def test_manager_decides_on_a_stolen_tills_taps(event, has_arrived, verdict, bal
     assert event.books()[:2] == (balance, 0)
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("rules", [RULES_ADJUSTMENTS, RULES_LATEST])
+def test_cancelled_sale_after_an_accepted_untrusted_one_holds_back_no_payout(tmp_path, rules):
+    event = Mishap(tmp_path, rules)
+    event.guest.sell(event.dead.log, 30_00)
+    torn = event.guest.sell(event.other.log.fork(), 5_00)
+    event.other.log.abort(torn.tap_id, torn.written)
+    event.guest.top_up(event.till.log, 10_00)
+    event.revoke_bar_a()
+    event.late.clear()
+    event.command("adjust", "missing-taps", "--decide=accept")
+    event.claim()
+    assert "SEPA transfers 1 EUR 180.00" in event.command("payouts", "run")
+
+
 def test_decision_about_one_wristband_can_be_revised(event):
     event.sell_unseen(30_00)
     event.command("night", "write-off", "Bar A")

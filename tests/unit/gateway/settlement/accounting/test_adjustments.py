@@ -16,6 +16,7 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.payments.formats.online_check import CheckVerdict
 from tests.support.factory import LogWriter, Wristband
@@ -96,7 +97,9 @@ def test_a_rejected_top_up_was_not_paid_in_and_is_no_gain(night):
     assert "reimbursements 0.00 = Accounted for 50.00 The totals agree" in summary
 
 
-def test_adjustments_that_an_earlier_version_only_stored_are_posted_by_the_rebuild(night, monkeypatch):
+@pytest.mark.parametrize("rules", [RULES_ADJUSTMENTS, RULES_LATEST])
+def test_adjustments_that_an_earlier_version_only_stored_are_posted_by_the_rebuild(tmp_path, monkeypatch, rules):
+    night = ClosingNight(tmp_path, rules=rules)
     post_sale(night.office, *lose_sale(night))
     with monkeypatch.context() as patch:
         patch.setattr(log_contents, "MANAGER_CLAIM_KINDS", ())

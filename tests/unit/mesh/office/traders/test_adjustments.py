@@ -15,6 +15,7 @@ from mesh.office.traders.statement import decode_statement, encode_statement
 from mesh.payments.archive.container import create_signed_zip
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import NightEvent
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.service.night import open_holdings
@@ -229,8 +230,10 @@ def test_taps_after_a_cutoff_count_once_a_manager_accepts_them(tmp_path):
     event.verify(event.issue()["Anna"]["evidence"])
 
 
-def test_credited_top_up_is_deducted_once_from_the_trader_who_has_the_cash(tmp_path):
-    event = TraderEvent(tmp_path, "A")
+@pytest.mark.full
+@pytest.mark.parametrize("rules", [RULES_ADJUSTMENTS, RULES_LATEST])
+def test_credited_top_up_is_deducted_once_from_the_trader_who_has_the_cash(tmp_path, rules):
+    event = TraderEvent(tmp_path, "A", rules=rules)
     (bar,) = event.bars
     event.run("assign", "Anna", "Bar A", "--night", "1")
     event.run("assign", "Ben", "Bar A", "--from-night", "2")
