@@ -21,7 +21,7 @@ from reader.register.permissions import Need, find_permission
 from reader.screen import command_parser, night_commands, staff_input
 from tests.property.evening.venue import REGISTERS, Venue, pin_of
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
-from tests.simulators.shell.determinism import run_deterministically
+from tests.support.determinism import run_deterministically
 
 ANNA, BERT, CLEO = map(pin_of, ("Anna", "Bert", "Cleo"))
 MOVES_NO_MONEY = {"sign", "signin", "signout", "report", "close"}

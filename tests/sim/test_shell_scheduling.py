@@ -18,7 +18,7 @@ import trio
 import trio.testing
 from trio._core import _run
 
-from tests.simulators.shell.determinism import deterministic_scheduling, run_deterministically
+from tests.support.determinism import deterministic_scheduling, run_deterministically
 
 TREE = Path(__file__).resolve().parents[2]
 TASKS = 40

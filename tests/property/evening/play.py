@@ -17,7 +17,7 @@ from tests.property.evening.tally import Tally, parse_receipt, typed
 from tests.property.evening.venue import CASHIERS, CUP, PRODUCTS, Venue
 from tests.property.evening.visit import Visit
 from tests.simulators.shell.checkout import EmulatedWristband
-from tests.simulators.shell.determinism import run_deterministically
+from tests.support.determinism import run_deterministically
 
 WRISTBANDS = 4
 GOODS = [product for product in PRODUCTS if product.number < CUP]

@@ -22,10 +22,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from mesh.testing.virtual.trace import Trace
-from tests.simulators.shell.determinism import run_deterministically
 from tests.simulators.shell.final_checks import ShellRunResult
 from tests.simulators.shell.invariants import InvariantError
 from tests.simulators.shell.schedule import ShellScenario
+from tests.support.determinism import run_deterministically
 
 __all__ = ["InvariantError", "ShellRunResult", "run_shell"]
 

@@ -10,10 +10,10 @@ import trio
 
 from mesh.shell.system.runtime import first_error
 from mesh.testing.virtual.signatures import cheap_signatures
-from tests.simulators.shell.determinism import run_deterministically
 from tests.simulators.uplink.episodes import EPISODES, RECOVERY_S
 from tests.simulators.uplink.internet import SimHttpClient
 from tests.simulators.uplink.venue import SimVenue, Violation
+from tests.support.determinism import run_deterministically
 
 MEMORY_DISK = Path("/dev/shm")
 
