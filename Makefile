@@ -83,7 +83,7 @@ pictures: environment ## Take the screenshots in docs/pictures again; needs Chro
 	@$(BIN)/python -m tests.pictures $(ARGS)
 
 soak: environment ## The long sweeps: every test, and each property with many more examples
-	$(BIN)/python -m pytest --hypothesis-profile=soak $(ARGS)
+	$(BIN)/python -m pytest --hypothesis-profile=soak --scheduler-seed=random $(ARGS)
 
 mutants: environment ## Check that tests and the simulator detect each fault in tests/mutants, in about a quarter of an hour
 	@$(BIN)/python -m tools.mutants $(ARGS)

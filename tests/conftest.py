@@ -22,7 +22,8 @@ from tests.support.prerequisites import unless_system  # noqa: E402
 from tests.support.settlement.postgres import Server, postgres  # noqa: E402
 
 pytest_plugins = [
-    f"tests.support.suite.{name}" for name in ("durations", "selection", "balancing", "scratch", "skips", "timeouts")
+    f"tests.support.suite.{name}"
+    for name in ("durations", "selection", "balancing", "scheduling", "scratch", "skips", "timeouts")
 ]
 
 # `make test` (quick) and `make test-full` (default) are derandomised, so their failures repeat; `make soak` searches.

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -18,6 +19,25 @@ import os, pytest
 def test(name):
     with open(os.environ["PYTEST_XDIST_WORKER"], "a") as log:
         log.write(name)
+"""
+SCHEDULED = """
+import pathlib, pytest, trio
+async def race():
+    order = []
+    async def arrive(number):
+        order.append(number)
+    async with trio.open_nursery() as nursery:
+        for number in range(30):
+            nursery.start_soon(arrive, number)
+    return order
+@pytest.fixture(scope="module")
+def shared():
+    return trio.run(race)
+def test_first(shared):
+    trio.run(race)
+@pytest.mark.trio
+async def test_second(shared):
+    pathlib.Path("orders").write_text(f"{shared};{await race()}")
 """
 
 
@@ -136,3 +156,27 @@ def test_skipped_tests_are_grouped_by_the_missing_program(tmp_path):
     source = "import pytest\n"
     source += "".join(f"def test_{at}(): pytest.skip('no {name}')\n" for at, name in enumerate(["ip", "nft", "nft"]))
     assert "   2  no nft\n   1  no ip\n" in run_suite(tmp_path, source, "skips")
+
+
+def run_races(directory, *options):
+    """Return pytest's output, and the order of the tasks in a shared fixture and in a test."""
+    output = run_suite(directory, SCHEDULED, "scheduling", *options)
+    orders = (directory / "orders").read_text().split(";")
+    (directory / "orders").unlink()
+    return output, orders
+
+
+@pytest.mark.full
+def test_order_of_tasks_depends_on_the_seed_and_not_on_other_tests(tmp_path):
+    _, together = run_races(tmp_path)
+    _, alone = run_races(tmp_path, "-k", "second")
+    _, reseeded = run_races(tmp_path, "--scheduler-seed=1")
+    assert alone == together
+    assert set(reseeded).isdisjoint(together)
+
+
+@pytest.mark.full
+def test_printed_seed_repeats_the_order_of_a_worker(tmp_path):
+    output, drawn = run_races(tmp_path, "-q", "-n1", "--scheduler-seed=random")
+    _, repeated = run_races(tmp_path, re.search(r"--scheduler-seed=\d+", output)[0])
+    assert repeated == drawn
