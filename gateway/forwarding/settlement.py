@@ -29,6 +29,7 @@ from mesh.payments.device.upgrades import UpgradeTracker
 from mesh.payments.entries.clocks import LEDGER
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.payments.formats.acknowledgement import decode_acknowledgement
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.ports import BatchSource, Chunk
 from mesh.replication.events import BatchImported
@@ -217,7 +218,7 @@ async def _serve_connections(
     async def serve() -> None:
         client, roles = create_client(device, upstream, long_polls=True), device.certificate.roles
         try:
-            if Role.GATEWAY in roles and device.views.rules.known(device.certificate.serial) < RULES_LATEST:
+            if Role.GATEWAY in roles and not rules_of(device.views.rules.known(device.certificate.serial)).is_latest:
                 with suppress(PeerError):  # Retried after the next reconnection.
                     rules = (await client.report("/v1/status")).get("rules")
                     await on_rules_version(min(rules, RULES_LATEST) if type(rules) is int else RULES_INITIAL)

@@ -26,8 +26,9 @@ from gateway.upstreams.discovery import discover_ledgers, with_interface_name
 from gateway.upstreams.settlement import SettlementAddress, SettlementClient, parse_upstream
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
-from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
+from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.formats.ledger_address import LEDGER_PORT
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.running.rules_version import announce_rules_version
 from mesh.ports import UpstreamHealth
@@ -184,7 +185,7 @@ class Uplink:
         if (
             Role.GATEWAY in own.roles
             and not self._rules_versions
-            and device.views.rules.known(own.serial) < RULES_LATEST
+            and not rules_of(device.views.rules.known(own.serial)).is_latest
         ):
             return True
         # A heartbeat does not say which of several services its author reaches.
@@ -216,7 +217,8 @@ class Uplink:
     async def _record_rules_version(self, address: SettlementAddress, rules: int) -> None:
         """Announce the newest accounting rules version that all of this device's settlement services support."""
         self._rules_versions[address] = rules
-        if (newest := min(self._rules_versions.get(one, RULES_INITIAL) for one in self.addresses)) > RULES_INITIAL:
+        newest = min(self._rules_versions.get(service, RULES_INITIAL) for service in self.addresses)
+        if not rules_of(newest).is_initial:
             await announce_rules_version(self._device, newest)
 
     # -- Other addresses -------------------------------------------------------------------------------------------

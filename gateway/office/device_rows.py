@@ -13,7 +13,8 @@ from mesh.dashboard.sections import device_state
 from mesh.dashboard.text import natural_order
 from mesh.office.join_codes import read_code_records
 from mesh.office.join_server import unused_codes
-from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST, RULES_WRITERS
+from mesh.payments.entries.rules import RULES_WRITERS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.night.report import BY_COURIER, Presence
 from mesh.payments.views.night.undelivered import locate_devices
 from mesh.shell.identity.authority import Authority
@@ -97,6 +98,6 @@ def device_rows(authority: Authority, replica: Replica) -> list[DeviceRow]:
 
 def _version(rules: int) -> str:
     """Devices report the newest accounting rules that they support, not their release."""
-    if rules == RULES_INITIAL:
+    if rules_of(rules).is_initial:
         return "Not reported"
-    return f"Rules {rules}, {'current' if rules >= RULES_LATEST else 'needs an update'}"
+    return f"Rules {rules}, {'current' if rules_of(rules).is_latest else 'needs an update'}"

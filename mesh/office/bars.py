@@ -16,7 +16,7 @@ from mesh.office.manager import append_edit, open_manager
 from mesh.office.state import OfficeState
 from mesh.office.traders.book import TraderBook
 from mesh.payments.entries.payment_methods import PaymentMethod
-from mesh.payments.entries.rules import RULES_BARS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import NO_BARS, OPTIONAL_METHODS, Bar, Bars, Placement, bar_tag
@@ -137,7 +137,7 @@ async def _editing(venue: Path) -> AsyncIterator[BarEdit]:
     """Record the collected changes as one edit of the venue configuration."""
     async with open_manager(venue) as manager:
         office = OfficeState.of(venue, manager)
-        if office.config.rules < RULES_BARS:
+        if not rules_of(office.config.rules).has_bars:
             raise Refusal("older registers would ignore bars. Update every device, then ", UseNewestRules())
         with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
             yield (edit := BarEdit(holdings, office.read_register_names()))

@@ -13,9 +13,10 @@ from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.office.manager import append_entries, open_manager
 from mesh.office.state import OfficeState
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_INITIAL
+from mesh.payments.entries.rules import RULES_ACCOUNTS
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.service.cases import open_cases
 from mesh.payments.views.config.document import VenueConfig
@@ -188,4 +189,8 @@ def _outdated_devices(views: DeviceViews, rules: int) -> tuple[str, ...]:
     trust = views.trust
     started = (one for one in views.devices.all() if trust.logs_of(one.serial) and one.serial not in trust.revocations)
     behind = views.rules.behind(started, rules)
-    return tuple(one.name for one in behind if one.roles & SELLING or views.rules.known(one.serial) > RULES_INITIAL)
+    return tuple(
+        device.name
+        for device in behind
+        if device.roles & SELLING or not rules_of(views.rules.known(device.serial)).is_initial
+    )

@@ -14,9 +14,9 @@ from mesh.office.planning.exposure_report import BOUND, explain, explain_theft
 from mesh.office.planning.plan import BadPlan, PlannedZone, VenuePlan
 from mesh.office.planning.stolen import ChipKind, StolenDeviceExposure
 from mesh.office.tickets.exposure import TicketExposure
-from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.membership.chip_keys import KeySettings
 from mesh.remedies import advise
@@ -116,7 +116,7 @@ def _build_theft_threat(
         chips=tuple(ChipKind) if accepts_all_chips else (ChipKind.ISO_DEP,),
         tills=tills,
         stated=DEFAULT_LIMITS if config is None else config.stated,
-        returns_deposits=config is None or config.rules >= RULES_DEPOSIT_RETURNS,
+        returns_deposits=config is None or rules_of(config.rules).returns_deposits,
     )
 
 

@@ -23,8 +23,8 @@ from mesh.office.manager import append_edit, open_manager
 from mesh.office.state import OfficeState
 from mesh.office.venue import OlderDevices
 from mesh.payments.entries import wristband_record
-from mesh.payments.entries.rules import RULES_CHIP_KEYS
 from mesh.payments.formats.chip_keys import ADMIN_KEY, LAST_GENERATION
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.document import VenueConfig
@@ -96,7 +96,7 @@ def key_status(manager: Device, authority: Authority, also_revoked: Iterable[int
 
     def readiness(device: DeviceCertificate) -> Readiness:
         entitled = settings.entitlement(device.roles)
-        if views.rules.known(device.serial) < RULES_CHIP_KEYS:
+        if not rules_of(views.rules.known(device.serial)).serves_keyed_wristbands:
             return Readiness.NOT_UPGRADED
         if not sent_keys(views.chip_keys, settings, device.serial).issuperset(entitled):
             return Readiness.NOT_SENT

@@ -26,10 +26,10 @@ from mesh.office.spreadsheets.prices import PriceRow
 from mesh.office.spreadsheets.staff import StaffRow
 from mesh.office.state import OfficeState
 from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
-from mesh.payments.entries.rules import RULES_BARS
 from mesh.payments.entries.staff import HASH_BYTES, SALT_BYTES, Cashier, StaffList, decode_staff, hash_pin
 from mesh.payments.entries.stock import Delivery
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import require_edit_quota
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.numbering import stable_numbers
@@ -67,7 +67,7 @@ def plan_prices(office: OfficeState, rows: Sequence[PriceRow]) -> Catalogue:
     """Return the list that would be published, which is the current one if nothing changes."""
     current = office.views.catalogue.rivals()
     catalogue = build_catalogue(rows, current, office.views.catalogue.known())
-    if office.views.money_rules() < RULES_BARS and len({row.name.casefold() for row in rows}) < len(rows):
+    if not rules_of(office.views.money_rules()).has_bars and len({row.name.casefold() for row in rows}) < len(rows):
         raise Refusal("older registers allow only one row per product. Update every device, then ", UseNewestRules())
     if current != [catalogue]:
         require_edit_quota(office.usage)

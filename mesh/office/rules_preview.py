@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from mesh.core.kinds import Operation
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import Reason
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import MOVED_AWAY
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.tickets.duplicates import holders_of
@@ -21,7 +21,7 @@ from mesh.remedies import CancelAdjustment, Caution, CorrectAmount, advise
 def preview_rules(holdings: Holdings) -> Iterator[str]:
     """Yield a line for each amount that would move, and a `Caution` for each guest who may have had it already."""
     cards, money = holdings.views.cards, event_config(holdings.views).currency.format
-    if cards.rules() >= RULES_GUEST_ACCOUNTS:
+    if rules_of(cards.rules()).carries_over:
         return
     for old in sorted(examine_wristbands(holdings, TapReader(holdings)).replaced):
         for moved in (one for one in apply_carry(cards, old).carried if one.reissue.operation == MOVED_AWAY):

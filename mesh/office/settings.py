@@ -24,9 +24,9 @@ from mesh.office.venue import (
     pin_default_zone,
     upgrade_rules,
 )
-from mesh.payments.entries.rules import RULES_REISSUE_CODE
 from mesh.payments.formats.cash_rounding import default_increment
 from mesh.payments.formats.currencies import known_currency
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.override_pin import new_override_pin
@@ -149,7 +149,7 @@ def _override_pin(config: VenueConfig, *, on: bool) -> tuple[str, bytes | None]:
         return "", b"" if config.reissue_needs_code else None
     if not config.has_access_codes:
         raise LocalError("this event has no access codes, because an older version created it. Nothing was changed")
-    if config.rules < RULES_REISSUE_CODE:
+    if not rules_of(config.rules).checks_reissue_codes:
         upgrade = advise("update them, and ", UseNewestRules().phrase("add --newest-rules"))
         raise Refusal("older tills would not ask for the code: ", upgrade, ". Nothing was changed")
     return new_override_pin(secrets.token_bytes)

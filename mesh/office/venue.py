@@ -35,6 +35,7 @@ from mesh.payments.entries.packed_record import CARD_MAC_KEY_BYTES
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.join import DeviceAssignment
 from mesh.payments.formats.programs import needs_zone
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device, QuotaExhausted, open_device
 from mesh.payments.running.key_distribution import distribute_missing_keys, publish_wristband_key
 from mesh.payments.views.config.automerge_document import (
@@ -244,7 +245,7 @@ async def allow_small_chips(venue: Path) -> VenueConfig:
 async def upgrade_rules(venue: Path) -> None:
     """Switch to the newest accounting rules that all devices support. Raises `HasRules` or `OlderDevices`."""
     document = await edit_document(venue, ConfigEdit())
-    if document.rules >= RULES_LATEST:
+    if rules_of(document.rules).is_latest:
         raise HasRules(f"{document.name} already uses these rules; nothing was changed")
     active = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
     async with open_manager(venue) as device:

@@ -12,10 +12,10 @@ from mesh.errors import LocalError
 from mesh.messages import _, join
 from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
 from mesh.payments.entries.reimbursement import ReimbursementBody
-from mesh.payments.entries.rules import RULES_ACCOUNTS
 from mesh.payments.entries.tap_body import AbortBody
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.service.notice_text import author_name
 from mesh.payments.views.wristbands.account import Reimbursement, WristbandAccount
@@ -72,7 +72,7 @@ async def reimburse_side(
 
 
 def _spent_minor(account: WristbandAccount, side: SpendBranch, rules: int) -> int:
-    if rules < RULES_ACCOUNTS:
+    if not rules_of(rules).disputes_single_taps:
         return side.took_minor
     return net_debit(disputable_taps(account, side.consumed, side.taps))
 

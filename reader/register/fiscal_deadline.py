@@ -26,8 +26,8 @@ from mesh.errors import TapmeshError
 from mesh.limits import FISCAL_STOP_S, FISCAL_URGE_S, FISCAL_WARN_S, UNSENT_BYTES_MAX
 from mesh.messages import _, sentences
 from mesh.payments.entries.health import Fault, FaultCode
-from mesh.payments.entries.rules import RULES_BARS
 from mesh.payments.formats.fiscal_mark import FiscalMark, FiscalState
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.shell.system.files import read_file, replace_file
 from mesh.shell.system.log_levels import Level
@@ -74,7 +74,7 @@ class FiscalDeadline:
         # Each office refuses this, but two may not have heard of each other's change.
         if (
             unsent is not None
-            and device.views.money_rules() >= RULES_BARS
+            and rules_of(device.views.money_rules()).has_bars
             and device.night
             and trader_at(device, device.night.number, device.bar or "")
         ):

@@ -12,7 +12,6 @@ from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Role
 from mesh.messages import _, join_with_word
 from mesh.payments.entries.card_refund import CardRefund
-from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.wristband_record import (
     NO_PARENT,
@@ -26,6 +25,7 @@ from mesh.payments.formats.approval import ATTEMPTS, parse_approval
 from mesh.payments.formats.chip_keys import ChipKeys
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.online_check import WHOLE_WRISTBAND, CheckRequest, CheckVerdict
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
@@ -232,7 +232,7 @@ def venue_terms(config: VenueConfig, card_mac_key: bytes | None, chip_keys: Chip
         card_mac_key=card_mac_key,
         cash_rounding_minor=config.cash_rounding_minor,
         chip_keys=chip_keys,
-        returns_deposits=config.rules >= RULES_DEPOSIT_RETURNS,
+        returns_deposits=rules_of(config.rules).returns_deposits,
     )
 
 

@@ -11,9 +11,9 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, is_parent, record_hash
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.view import WristbandsView
@@ -73,8 +73,8 @@ def _excess_minor(cards: WristbandsView, record: WristbandRecord) -> int:
 
 def _changes_only_by_taps(cards: WristbandsView, card: bytes) -> bool:
     account = cards.account(card)
-    has_aborted_credit = cards.has_aborted_credit(card) and cards.rules() >= RULES_ADJUSTMENTS
-    is_replacement = cards.rules() >= RULES_GUEST_ACCOUNTS and has_reissue(account.counted)
+    has_aborted_credit = cards.has_aborted_credit(card) and rules_of(cards.rules()).has_adjustments
+    is_replacement = rules_of(cards.rules()).carries_over and has_reissue(account.counted)
     return not (account.adjustments or is_replacement or has_aborted_credit)
 
 

@@ -25,7 +25,7 @@ from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.state import load_office
 from mesh.office.tickets.exposure import ticket_exposure
 from mesh.office.venue import read_config
-from mesh.payments.entries.rules import RULES_LATEST, RULES_NIGHTS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import missing_seller_warning
 from mesh.payments.views.config.setting_types import Setting
@@ -44,7 +44,9 @@ def settings(visit: Visit) -> Page:
     with visit.replica() as replica:
         config, tickets = replica.config, ticket_exposure(replica.holdings.views)
         preview = list(preview_rules(replica.holdings))
-    keys, has_periods = KeySettings.of(config), config.rules < RULES_NIGHTS
+    keys = KeySettings.of(config)
+    rules = rules_of(config.rules)
+    has_periods = not rules.renews_caps_nightly
     return Page(
         "settings.html",
         config=config,
@@ -54,7 +56,7 @@ def settings(visit: Visit) -> Page:
         describe=describe_value,
         exposure=venue_exposure(visit.venue, config, tickets),
         warning=" ".join(chip_limit_lines(config)),
-        newest_rules=RULES_LATEST,
+        rules=rules,
         rules_preview=preview,
         keys=keys,
         keys_text=describe_setting(keys),

@@ -10,7 +10,7 @@ from mesh.core.text import format_count
 from mesh.office.limits import LIMITS, RATE
 from mesh.office.planning.plan import format_length
 from mesh.office.seller import vat_number_warning
-from mesh.payments.entries.rules import RULES_LATEST, RULES_NIGHTS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import missing_seller_warning, seller_lines
@@ -56,7 +56,7 @@ def configuration_lines(config: VenueConfig) -> Iterator[str]:
     yield f"Zones: {', '.join(config.zones)}"
     yield from (f"Couriers serve {zone}, at least every {minutes} min" for zone, minutes in config.courier_zones)
     yield from optional_setting_lines(config)
-    if config.rules < RULES_LATEST:
+    if not rules_of(config.rules).is_latest:
         yield advise(f"Accounting rules version {config.rules} is in use; to upgrade, ", UseNewestRules())
     yield from ("", *limit_lines(config))
 
@@ -86,6 +86,9 @@ def limit_lines(config: VenueConfig) -> Iterator[str]:
         note = "(default)" if getattr(config.stated, limit.key) is None else ""
         rows.append((limit.label, format_value(limit, config), note, limit.option))
     yield from format_table(rows, "<><")
-    renewal = "Caps renew with each night, and" if config.rules >= RULES_NIGHTS else "Renew the caps each day"
+    if rules_of(config.rules).renews_caps_nightly:
+        renewal = "Caps renew with each night, and"
+    else:
+        renewal = "Renew the caps each day"
     yield f"Current period: {config.limits.period}. {renewal} with 'tapmesh venue limits --next-period'."
     yield from chip_limit_lines(config)

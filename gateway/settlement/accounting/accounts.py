@@ -26,9 +26,9 @@ from gateway.settlement.accounting.wristbands import LedgerWristbands
 from mesh.core.kinds import Kind, Operation
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction, is_premature
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import ReimbursementClaim, WristbandAccount
 from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.claims import signed_adjustments
@@ -126,7 +126,7 @@ class WristbandAccounts:
     def with_linked(self, wristbands: Collection[bytes]) -> set[bytes]:
         """Add the wristbands whose balances depend on these, or the reverse, because reissues connect them."""
         found = set(wristbands)
-        pending = sorted(found) if self._logs.rules_version() >= RULES_GUEST_ACCOUNTS else []
+        pending = sorted(found) if rules_of(self._logs.rules_version()).carries_over else []
         while pending:
             taps = (tx for one in self._rows.prefetch_taps(pending) for tx in self._rows.taps(one))
             reissues = [self._logs.tap(tx) for tx in taps if has_reissue([tx])]
@@ -138,7 +138,7 @@ class WristbandAccounts:
     def _write(self, wristband: bytes, transactions: Sequence[Transaction], postings: ledger.WristbandPostings) -> None:
         sums, fingerprints = [0] * len(SUMMED_ACCOUNTS), None
         lines = postings.lines
-        is_linked = self._logs.rules_version() >= RULES_GUEST_ACCOUNTS and has_reissue(transactions)
+        is_linked = rules_of(self._logs.rules_version()).carries_over and has_reissue(transactions)
         if postings.is_plain and not is_linked:
             fingerprints = b"".join(map(ledger.tap_fingerprint, transactions))
             for (_, account), amount in postings.lines.items():

@@ -39,7 +39,6 @@ from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.entries.tap_body import ABOUT_BYTES, AbortBody, TapBody
 from mesh.payments.entries.tap_validation import LogAuthor, abort_applies
 from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction, is_premature
@@ -188,8 +187,8 @@ def compute_postings(
     logs: Mapping[int, LogContext],
     aborts: AbortIndex,
     load_tap: Callable[[Transaction], TapBody],
-    claims: Iterable[ReimbursementClaim] = (),
-    rules: int = RULES_INITIAL,
+    claims: Iterable[ReimbursementClaim],
+    rules: int,
     payouts: tuple[SignedPayout, ...] = (),
 ) -> WristbandPostings:
     """Compute a wristband's postings from all its transactions, reimbursement claims and bank payouts.

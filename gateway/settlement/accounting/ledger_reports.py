@@ -32,9 +32,9 @@ from mesh.core.kinds import Kind, Lane, Operation
 from mesh.core.tables import Tables
 from mesh.limits import ACCUSATIONS_PER_READER_MAX
 from mesh.payments.entries.catalogue import Catalogue
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.entries.transaction import Transaction
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.monitoring.open_bars import OpenBar
 from mesh.payments.views.night.missing_money import sum_missing_sales, sum_unposted_changes, unposted_changes
@@ -321,7 +321,7 @@ class LedgerReports:
 
     def owed_to_guests(self, posted_minor: int, missing_sales_minor: int) -> int:
         """Return the sum of the balances that tills show. Earlier accounting rules deduct only the missing sales."""
-        if self._logs.rules_version() < RULES_ADJUSTMENTS:
+        if not rules_of(self._logs.rules_version()).reports_all_missing_taps:
             return max(0, posted_minor - missing_sales_minor)
         return posted_minor + sum_unposted_changes(self.cases().wristband_source(), self._uncertain_wristbands())
 

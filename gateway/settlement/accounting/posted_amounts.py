@@ -25,8 +25,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 from gateway.settlement.accounting import ledger
 from mesh.core.kinds import Kind, Operation
-from mesh.payments.entries.rules import RULES_ACCOUNTS
 from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction, is_premature
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.carry import has_reissue
 from mesh.payments.views.wristbands.claims import signed_adjustments
@@ -243,7 +243,7 @@ def wristband_revision(history: WristbandHistory) -> int:
     aborts = [abort for record in consumed | subjects for abort in history.aborts.of_record.get(record, ())]
     aborts += (abort for tap_id in subjects for abort in history.aborts.of_tap.get(tap_id, ()))
     # The rules version affects only claims, deposit returns and revoked devices. Tills' claims changed in version 4.
-    is_decided = any(claim.decision or history.rules >= RULES_ACCOUNTS for claim in history.claims)
+    is_decided = any(claim.decision or rules_of(history.rules).disputes_single_taps for claim in history.claims)
     is_decided |= bool(history.payout_entries) or any(tx.operation == Operation.DEPOSIT_RETURN for tx in history.facts)
     rules = history.rules if is_decided or any(history.logs[tx.log].is_revoked for tx in history.facts) else 0
     return (

@@ -17,7 +17,7 @@ from gateway.settlement.accounting.ingest import BAD_SIGNATURE, LedgerIngest
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rows import LedgerDamaged, LedgerRows, RulesRow
 from mesh.errors import PeerError
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.payouts import PayoutsView
 
 POSTING_RULES_VERSION: Final = 7
@@ -50,9 +50,9 @@ def is_posted_since(oldest: int, rows: LedgerRows, logs: LedgerLogs) -> bool:
 
 def _oldest_equivalent(logs: LedgerLogs, payouts: PayoutsView) -> int:
     """Return the oldest version that posts this event as the current one does."""
-    if logs.rules_version() >= RULES_GUEST_ACCOUNTS:
+    if rules_of(logs.rules_version()).carries_over:
         return POSTING_RULES_VERSION
-    if logs.rules_version() >= RULES_ADJUSTMENTS:
+    if rules_of(logs.rules_version()).has_adjustments:
         return ADJUSTMENT_RULES_VERSION
     return TAP_RULES_VERSION if payouts.is_empty else PAYOUT_RULES_VERSION
 

@@ -26,8 +26,8 @@ from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.fields import SEQ, TIME_MS
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.trader import ORGANISER, Commission
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.report import NightReport
@@ -291,6 +291,6 @@ class _Builder:
 
     def _unloaded_minor(self, summary: ClosingSummary) -> int:
         """The summaries of events on earlier rules lack this amount."""
-        if self._views.money_rules() >= RULES_GUEST_ACCOUNTS:
+        if rules_of(self._views.money_rules()).summarises_open_amounts:
             return summary.unloaded_credit_minor
         return self._views.tickets.unloaded_minor(partial(is_plain_load, self._views, self._money.wristbands))

@@ -18,9 +18,9 @@ from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.report import total_risk
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
@@ -146,7 +146,7 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     balances = [balance for balance in all_balances.values() if balance > 0]
     in_suspense = [loss.amount_minor for loss in reports.losses() if loss.account is LossAccount.SUSPENSE]
     missing_sales_minor = min(reports.missing_sales(), sum(balances))
-    holdings, lists_open = reports.holdings(), config.rules >= RULES_GUEST_ACCOUNTS
+    holdings, lists_open = reports.holdings(), rules_of(config.rules).summarises_open_amounts
     holdings.fold_closes()
     return ClosingSummary(
         **_common_fields(config, reports.takings(), ledger.payouts.all()),
@@ -183,7 +183,8 @@ def replica_summary(
     source, missing_sales_minor = TapReader(holdings).source, min(totals.missing_sales_minor, wristbands.balance_minor)
     missing = find_missing_taps({*wristbands.with_gaps, *wristbands.replaced}, lambda: source)
     in_suspense = [loss.amount_minor for _, loss, _ in wristbands.losses if loss.account is LossAccount.SUSPENSE]
-    lists_open, is_plain = config.rules >= RULES_GUEST_ACCOUNTS, partial(is_plain_load, holdings.views, wristbands)
+    lists_open = rules_of(config.rules).summarises_open_amounts
+    is_plain = partial(is_plain_load, holdings.views, wristbands)
     return ClosingSummary(
         **_common_fields(config, takings, holdings.views.cards.payouts.all()),
         **_unattributed_fields(missing, [*in_suspense, untrusted_minor, missing_sales_minor]),

@@ -23,8 +23,8 @@ from mesh.commands.report_source import ReportRequest, open_source, source_optio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
-from mesh.payments.entries.rules import RULES_BARS
 from mesh.payments.formats.csv_export import encode_csv
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.formatting.sales_table import format_sales
 from mesh.payments.formatting.table import format_section, join_sections
@@ -118,7 +118,7 @@ def show_takings(
             echo(json.dumps(context | tables | finality.fields()))
         else:
             # Events on earlier rules print what their release printed.
-            shown = sales if source.logs.views.money_rules() >= RULES_BARS else {}
+            shown = sales if rules_of(source.logs.views.money_rules()).has_bars else {}
             lines = _text_lines(report, shown, source.config, source.cashiers, scope)
             echo_lines(join_sections(lines, finality.lines()))
         encode = partial(encode_csv, decimal_comma=decimal_comma)

@@ -33,6 +33,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.stock import StockKey
 from mesh.payments.entries.supplement import SUPPLEMENT_KINDS
 from mesh.payments.entries.tap_body import peek_tap
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.bars import NO_BARS
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import NightIndex
@@ -229,7 +230,11 @@ class _Reader:
     def _add(self, logs: Sequence[bytes], known: _Totals, entries: Sequence[Fields]) -> _Totals:
         bars = self._stated_bars(logs)
         journal = Journal(
-            deduplicate=True, night_of=self._nights.night_of, signed_in=known.signed_in, bars=bars, rules=self._rules
+            deduplicate=True,
+            night_of=self._nights.night_of,
+            signed_in=known.signed_in,
+            bars=bars,
+            backdates_refunds=rules_of(self._rules).backdates_aborting_refunds,
         )
         continued, *later = post_shifts(entries, journal)
         records = chain(continued, *later, journal.unposted())

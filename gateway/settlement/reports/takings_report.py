@@ -12,9 +12,9 @@ from typing import Final
 from gateway.settlement.accounting.takings import BarHour, ProductTotals, TakingsReport
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.csv_export import NameCell
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.sales_table import format_sales
 from mesh.payments.formatting.table import format_section, join_sections
 from mesh.payments.views.config.document import VenueConfig
@@ -237,7 +237,7 @@ def takings_rows(
 
 def wristband_rows(posted: dict[bytes, int], unposted: dict[bytes, int], config: VenueConfig) -> Iterator[list[str]]:
     """Yield a CSV header and the wristband balances, largest first. The column `left` sums to what guests are owed."""
-    unposted = unposted if config.rules >= RULES_ADJUSTMENTS else {}
+    unposted = unposted if rules_of(config.rules).reports_all_missing_taps else {}
     balances = posted | {wristband: posted.get(wristband, 0) + minor for wristband, minor in unposted.items()}
     yield (header := ["wristband", "left", "overdrawn", *(["unposted"] if unposted else [])])
     for wristband, balance_minor in sorted(balances.items(), key=lambda item: (-item[1], item[0])):

@@ -18,6 +18,7 @@ from mesh.office.sign_off import SignedOff, check_reason, sign_off
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.views.adjusting import Doubt, TapSearch, UnpostedTaps, Verdict
 from mesh.payments.views.device_views import DeviceViews
@@ -165,7 +166,7 @@ def sign_off_and_post(
     with manager_holdings(venue) as holdings:
         is_close = sign_off_type is SignOffType.CLOSED
         plan = make_plan(holdings.views, ()) if is_close else plan_missing_taps(holdings, devices)
-        if holdings.views.money_rules() < RULES_ADJUSTMENTS and (plan.adjustments or plan.undecided):
+        if not rules_of(holdings.views.money_rules()).has_adjustments and (plan.adjustments or plan.undecided):
             cause = f"Wristbands show missing taps, and posting them needs accounting rules version {RULES_ADJUSTMENTS}"
             advice = advise(cause, ". Update all devices, ", UseNewestRules(), ", then ", SettleMissingTaps(), ".")
             plan = make_plan(holdings.views, (), notes=[advice])

@@ -20,8 +20,9 @@ from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_BANK_PAYOUTS, RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_BANK_PAYOUTS
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.adjusting import Doubt, TapSearch
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
@@ -178,7 +179,7 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
 
 def _estimates(holdings: Holdings, cards: Iterable[bytes] | None = None) -> list[ManagerAdjustment]:
     """Draft the gaps whose amounts a manager must confirm before anything is paid."""
-    if holdings.views.money_rules() < RULES_ADJUSTMENTS:
+    if not rules_of(holdings.views.money_rules()).has_adjustments:
         return []
     found = TapSearch(holdings.views, entry_reader(holdings)).find(cards)
     return [one.draft for one in found if one.is_estimate and one.doubt not in {None, Doubt.IN_SERVICE}]
@@ -186,7 +187,7 @@ def _estimates(holdings: Holdings, cards: Iterable[bytes] | None = None) -> list
 
 def _replacement_obstacles(holdings: Holdings) -> Iterator[str]:
     """Only a lost till's disk names the wristbands that it replaced, so any claim could be for one of them."""
-    if holdings.views.money_rules() < RULES_GUEST_ACCOUNTS or not lost_tills(holdings.views):
+    if not rules_of(holdings.views.money_rules()).recognises_cashless_credits or not lost_tills(holdings.views):
         return
     if numbers := sorted({wristband_number(one.card) for one in _estimates(holdings) if one.may_be_replacement}):
         cause = f"a lost till may have issued {format_list(numbers, _NAMES_SHOWN_MAX)} as a replacement"
@@ -197,7 +198,7 @@ def assume_posted(holdings: Holdings, cards: Iterable[bytes]) -> list[tuple[Kind
     """Return the entries that post these wristbands' proven taps, and change the snapshot as if they were signed."""
     views, manager = holdings.views, holdings.certificate
     logs = (log for log, one in holdings.geneses.items() if one.certificate == manager and one.lane is Lane.CONTROL)
-    if views.money_rules() < RULES_ADJUSTMENTS or (log_id := next(logs, None)) is None:
+    if not rules_of(views.money_rules()).has_adjustments or (log_id := next(logs, None)) is None:
         return []
     found = assign_nights(holdings, TapSearch(views, entry_reader(holdings)).find(cards))
     entries = [(Kind.MANAGER_ADJUSTMENT, one.draft.encode()) for one in found if one.doubt is None]
@@ -239,7 +240,7 @@ def signing_obstacle(holdings: Holdings, rules: int = RULES_BANK_PAYOUTS, subjec
     """Return the reason why this manager's entries about payouts would have no effect."""
     if holdings.certificate.serial in holdings.views.trust.revocations:
         return f"this office's manager, {holdings.certificate.name}, is revoked. Use another manager"
-    if holdings.views.money_rules() < rules:
+    if not rules_of(holdings.views.money_rules()).includes(rules):
         return advise(f"{subject} need accounting rules version {rules}. Upgrade all devices, then ", UseNewestRules())
     return None
 

@@ -28,6 +28,7 @@ from mesh.office.tickets.shop_list import BadShopList, ListedCredit, Place, Shop
 from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.entries.ticket import TicketList
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.tickets.view import TicketsView
@@ -121,7 +122,7 @@ def plan_import(
     views: DeviceViews, shop: ShopList, orders: ShopOrders, products: Collection[str], *, withdraw_absent: bool = False
 ) -> ImportPlan:
     config, notes = event_config(views), list(shop.notes)
-    if config.rules < RULES_TICKETS:
+    if not rules_of(config.rules).has_tickets:
         cause = (
             f"ticket credit needs version {RULES_TICKETS} of the accounting rules, and this event uses {config.rules}"
         )

@@ -20,11 +20,11 @@ from mesh.payments.entries.fields import BODY, KIND, SEQ, TIME_MS
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.night import CloseBody
 from mesh.payments.entries.night_mark import NightEvent, NightMark
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.sale import LineKind, decode_sale
 from mesh.payments.entries.tap_body import peek_tap
 from mesh.payments.entries.trader import Commission
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.night.adjustments import NightAdjustment, night_adjustments
 from mesh.payments.views.night.completeness import measure_nights
 from mesh.payments.views.night.division import DeviceNight, DeviceProgress
@@ -175,7 +175,7 @@ class BarNightReader:
             self._on_progress(self.registers.index(register), len(self.registers))
         parts = list(self._read_nights(register, holder, {}))
         has_unposted = any(line.item is Item.UNPOSTED for _, one, _ in parts for line in one.figures.lines)
-        if has_unposted and self.holdings.views.money_rules() >= RULES_GUEST_ACCOUNTS:
+        if has_unposted and rules_of(self.holdings.views.money_rules()).backdates_aborting_refunds:
             cancelled = _cancelled_receipts(entries for _, _, entries in parts)
             parts = list(self._read_nights(register, holder, dict.fromkeys(cancelled, "")))
         yield from ((bar, one) for bar, one, _ in parts)

@@ -20,7 +20,6 @@ from mesh.payments.entries.definition import InvalidEntry
 from mesh.payments.entries.trader import (
     ADJUSTED_STATEMENT,
     ORGANISER,
-    RULES_TRADERS,
     TRADER,
     TRADER_PAYMENT,
     TRADER_STATEMENT,
@@ -29,6 +28,7 @@ from mesh.payments.entries.trader import (
     IssuedStatement,
     Payment,
 )
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.bars import NO_BARS, Bars, bar_serial
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
@@ -79,7 +79,7 @@ class TraderBook:
         """Collect the records that any of the sources stores."""
         counted: dict[bytes, Record] = {}
         ignored: dict[bytes, Record] = {}
-        if any(source.views.money_rules() >= RULES_TRADERS for source in sources):
+        if any(rules_of(source.views.money_rules()).has_traders for source in sources):
             for source in sources:
                 for entry_id, record, is_cut_off in _read_records(source):
                     (ignored if is_cut_off else counted)[entry_id] = record
@@ -90,7 +90,7 @@ class TraderBook:
     @staticmethod
     def of(views: DeviceViews) -> TraderBook:
         """Return a book with only the assignments, without reading any log."""
-        records = views.assignments.trusted() if views.money_rules() >= RULES_TRADERS else []
+        records = views.assignments.trusted() if rules_of(views.money_rules()).has_traders else []
         return _cached_book(tuple(records), (), views.venue.bars(), tuple(views.devices.all() if records else ()))
 
     def holders(self) -> list[str]:

@@ -26,8 +26,8 @@ from mesh.office.traders.drafts import Refused
 from mesh.office.traders.evidence import Documents, write_evidence
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatement, Statement
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
-from mesh.payments.entries.trader import RULES_TRADERS, Assignment, IssuedStatement, Payment
+from mesh.payments.entries.trader import Assignment, IssuedStatement, Payment
+from mesh.payments.formats.rules_history import INTRODUCED_IN, rules_of
 from mesh.payments.formatting.labels import format_time
 from mesh.payments.running.device import Device, require_edit_quota
 from mesh.payments.service.night import open_holdings
@@ -117,7 +117,7 @@ class TraderOffice:
         """A source that is older than the office's adjustments would silently undo them."""
         cards = self.manager.views.cards
         log_ids, positions = cards.log_ids(), [(one.log, one.seq) for one in cards.adjustments()]
-        if cards.rules() >= RULES_ADJUSTMENTS:
+        if rules_of(cards.rules()).reports_all_missing_taps:
             positions += [(one.log, one.seq) for one, _ in cards.top_up_credits()]
         if any(self.sales.held_seq(log_ids[log]) < seq for log, seq in positions):
             raise Refused(
@@ -215,10 +215,11 @@ async def at_office(
         config = OfficeState.of(venue, manager).config
         with open_holdings(venue / MANAGER_DIRECTORY) as own:
             sources = [own] if source is None else [own, source]
-            if (rules := max(one.views.money_rules() for one in sources)) < RULES_TRADERS:
+            rules = max(holdings.views.money_rules() for holdings in sources)
+            if not rules_of(rules).has_traders:
                 raise Refused(
                     f"this event uses version {rules} of the accounting rules, and traders need version "
-                    f"{RULES_TRADERS}. Update every reader, gateway and settlement service, then ",
+                    f"{INTRODUCED_IN['has_traders']}. Update every reader, gateway and settlement service, then ",
                     UseNewestRules(),
                 )
             if any(manager.certificate.serial in one.views.trust.revocations for one in sources):

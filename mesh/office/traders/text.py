@@ -25,9 +25,9 @@ from mesh.office.traders.evidence import VerifiedStatement
 from mesh.office.traders.figures import amount_due, settlement, sum_amounts
 from mesh.office.traders.office import Issue, local_day
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, Statement
-from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.entries.trader import Amounts, Assignment, Commission, Payment
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.register.sales import format_plain_amount
@@ -95,7 +95,7 @@ class Overview:
         ]
         self._own_minor = sum(bar.figures.owed_minor for bar in accounts.own_bars)
         self._returns_minor = 0
-        if config.rules >= RULES_DEPOSIT_RETURNS:  # Recovered returns name no register.
+        if rules_of(config.rules).returns_deposits:  # Recovered returns name no register.
             unnamed = (one.body for one in reader.adjustments if one.body.serial is None)
             self._returns_minor = sum(max(0, -one.sales_minor) for one in unnamed if one.posts_taps)
         bars = (*accounts.own_bars, *(bar for account, _ in self._rows for bar in account.bars))

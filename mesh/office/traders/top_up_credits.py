@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.entries.top_up_credit import TopUpCredit
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import NightAdjustment
 from mesh.payments.views.night.record import DeviceRecord
@@ -18,7 +18,7 @@ from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 
 def credit_adjustments(views: DeviceViews, last_night: int) -> Iterator[NightAdjustment]:
     """Yield the part of each credit that is in effect, in the last night in which its till may have been open."""
-    if views.money_rules() < RULES_ADJUSTMENTS:
+    if not rules_of(views.money_rules()).reports_all_missing_taps:
         return
     log_ids = views.cards.log_ids()
     for (credit, entry_id, log, seq), granted_minor in views.cards.top_up_credits():

@@ -13,37 +13,27 @@ from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, MONEY_RULES_MAX
 from mesh.payments.entries.definition import EntryDefinition
 from mesh.payments.entries.fields import is_int_in
+from mesh.payments.formats.rules_history import INITIAL_VERSION, INTRODUCED_IN, LATEST_VERSION
 
-RULES_INITIAL: Final = 1
+RULES_INITIAL: Final = INITIAL_VERSION
 """The default for a device without a RULES entry, and for a venue configuration without a version."""
-RULES_CORROBORATION: Final = 2
-"""Adds the rules of :mod:`mesh.payments.views.wristbands.uncorroborated`."""
-RULES_DECISIONS: Final = 3
-"""Adds the rules of :mod:`mesh.payments.views.wristbands.decisions`."""
-RULES_ACCOUNTS: Final = 4
-"""Finds double spends at unposted writes, ties credits to the disputed taps, and adds credits for missing top-ups."""
-RULES_CHIP_KEYS: Final = 4
-"""A reader or till that reports this version can serve keyed wristbands."""
-RULES_BANK_PAYOUTS: Final = 4
-"""Adds the rules of :mod:`mesh.payments.views.wristbands.payouts`."""
-RULES_REISSUE_CODE: Final = 4
-"""A till that reports this version can require an access code for a reissue."""
-RULES_ADJUSTMENTS: Final = 5
-"""Adds the rules of :mod:`mesh.payments.views.wristbands.adjustments`."""
-RULES_TICKETS: Final = 5
-"""Adds the rules of :mod:`mesh.payments.views.tickets`."""
-RULES_GUEST_ACCOUNTS: Final = 6
-"""Keeps one account per guest: across replacements, and with the ticket credit that the shop has cancelled."""
-RULES_PAYOUT_CORRECTIONS: Final = 6
-"""Adds the corrections of :mod:`mesh.payments.views.wristbands.payouts`."""
-RULES_BARS: Final = 6
-"""A device that reports this version follows :mod:`mesh.payments.views.config.bars`."""
-RULES_DEPOSIT_RETURNS: Final = 6
-"""Lets a reader credit returned deposits (`Operation.DEPOSIT_RETURN`)."""
-RULES_NIGHTS: Final = 6
-"""Adds the rules of :mod:`mesh.payments.views.night.reopenings`, and renews caps with each night."""
-RULES_LATEST: Final = 6
+RULES_LATEST: Final = LATEST_VERSION
 RULES_WRITERS: Final = SELLING | {Role.GATEWAY}
+
+# The released names of versions. To find out whether a rule applies, use `rules_of`.
+RULES_CORROBORATION: Final = INTRODUCED_IN["excludes_uncorroborated"]
+RULES_DECISIONS: Final = INTRODUCED_IN["has_decisions"]
+RULES_ACCOUNTS: Final = INTRODUCED_IN["disputes_single_taps"]
+RULES_CHIP_KEYS: Final = INTRODUCED_IN["serves_keyed_wristbands"]
+RULES_BANK_PAYOUTS: Final = INTRODUCED_IN["has_bank_payouts"]
+RULES_REISSUE_CODE: Final = INTRODUCED_IN["checks_reissue_codes"]
+RULES_ADJUSTMENTS: Final = INTRODUCED_IN["has_adjustments"]
+RULES_TICKETS: Final = INTRODUCED_IN["has_tickets"]
+RULES_GUEST_ACCOUNTS: Final = INTRODUCED_IN["carries_over"]
+RULES_PAYOUT_CORRECTIONS: Final = INTRODUCED_IN["corrects_payouts"]
+RULES_BARS: Final = INTRODUCED_IN["has_bars"]
+RULES_DEPOSIT_RETURNS: Final = INTRODUCED_IN["returns_deposits"]
+RULES_NIGHTS: Final = INTRODUCED_IN["renews_caps_nightly"]
 
 
 class BadRules(PeerError):

@@ -15,15 +15,15 @@ from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.payments.entries.definition import EntryDefinition
 from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.tap import show_record
 from mesh.payments.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, decode_record
+from mesh.payments.formats.rules_history import rules_of
 
 
 def logs_sightings(roles: Collection[Role], rules: int) -> bool:
     """Return True if the sightings of a device with these roles count under this version of the accounting rules."""
-    is_reader = Role.READER in roles and rules >= RULES_GUEST_ACCOUNTS
-    return is_reader or (Role.TILL in roles and rules >= RULES_ADJUSTMENTS)
+    is_reader = Role.READER in roles and rules_of(rules).counts_all_sightings
+    return is_reader or (Role.TILL in roles and rules_of(rules).counts_till_sightings)
 
 
 def encode_sighting(sealed: bytes) -> bytes:

@@ -28,8 +28,6 @@ from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefini
 from mesh.payments.entries.fields import DIGEST_BYTES, UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.sale import RATE_MAX
 
-RULES_TRADERS: Final = 4
-"""The accounting rules version from which these entries have an effect."""
 ORGANISER: Final = ""
 """The name under which bars are taken back from their traders."""
 _EPOCH_ORDINAL: Final = date(1970, 1, 1).toordinal()

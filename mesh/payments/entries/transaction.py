@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
-from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
+from mesh.payments.formats.rules_history import rules_of
 
 HASH_PREFIX_BYTES: Final = 16
 BLANK: Final = bytes(HASH_PREFIX_BYTES)
@@ -33,7 +33,7 @@ def is_premature(operation: int, rules: int) -> bool:
 
     Validation cannot decide this, because a tap may arrive before the configuration that allows it.
     """
-    return rules < RULES_DEPOSIT_RETURNS and operation == Operation.DEPOSIT_RETURN
+    return operation == Operation.DEPOSIT_RETURN and not rules_of(rules).returns_deposits
 
 
 class Transaction(NamedTuple):

@@ -15,9 +15,9 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Operation, Role
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOffType
-from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS, RULES_GUEST_ACCOUNTS, RULES_NIGHTS
 from mesh.payments.entries.transaction import CORRECTED, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
@@ -127,7 +127,7 @@ class TapSearch:
         listed = listed_top_ups(views).values()
         self._unfinished = {one.tap.card: one for one in listed if not one.is_refund}
         self._torn_refunds = {(one.tap.card, one.serial) for one in listed if one.is_refund}
-        prices = views.catalogue.current() if views.money_rules() >= RULES_DEPOSIT_RETURNS else None
+        prices = views.catalogue.current() if rules_of(views.money_rules()).returns_deposits else None
         self._deposits_minor = {one.price_minor for one in (prices.deposits if prices else ()) if one.price_minor}
         self._named = {device.serial for device in given_up}
         gone = self._named | lost_serials(views, self._nights)
@@ -179,7 +179,7 @@ class TapSearch:
     def _witnesses(self, card: bytes) -> list[WitnessedRecord]:
         """Add what revoked devices saw after their cutoff, if a trusted device signed it: no thief can forge that."""
         cards = self._views.cards
-        applies = cards.rules() >= RULES_GUEST_ACCOUNTS and card in cards.cards()
+        applies = rules_of(cards.rules()).counts_all_sightings and card in cards.cards()
         seen = map(self._source.verify, cards.sightings.uncounted_records(card) if applies else ())
         return [*self._source.witnesses(card), *(one for one in seen if one.log_key is not None)]
 
@@ -201,7 +201,9 @@ class TapSearch:
             yield replace(
                 found,
                 draft=replace(found.draft, serial=None) if is_ticket and found.draft.top_ups_minor else found.draft,
-                first_night=self._night_of_gap(gap, device, may_reopen=self._views.money_rules() >= RULES_NIGHTS),
+                first_night=self._night_of_gap(
+                    gap, device, may_reopen=rules_of(self._views.money_rules()).confirms_reopenings
+                ),
                 last_night=self._last_night(gap),
                 is_estimate=is_estimate,
                 is_split_guessed=split.is_guess,
@@ -210,7 +212,7 @@ class TapSearch:
     def _may_be_cashless(self, gap: HistoryGap) -> bool:
         """Return True if a credit in this gap may be a replacement or a ticket's. Records do not tell."""
         is_possible = gap.extent.first_seq == 1 or self._views.tickets.is_used
-        return is_possible and self._views.money_rules() >= RULES_GUEST_ACCOUNTS
+        return is_possible and rules_of(self._views.money_rules()).recognises_cashless_credits
 
     def _split(self, gap: HistoryGap, device: DeviceCertificate | None, credit_minor: int) -> GapSplit:
         sales = (txn for txn in self._views.cards.account(gap.card).counted if txn.operation == Operation.SALE)

@@ -13,7 +13,7 @@ from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation, Role
 from mesh.payments.entries.end import UnfinishedTap
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.adjustments import posts_top_up_of
@@ -42,15 +42,15 @@ class UnfinishedTopUp(NamedTuple):
 def listed_top_ups(views: DeviceViews) -> dict[bytes, UnfinishedTopUp]:
     """Return all that were ever listed, by tap id. An event without adjustments has none."""
     listed: dict[bytes, UnfinishedTopUp] = {}
-    rules = views.money_rules()
-    for till in views.devices.all() if rules >= RULES_ADJUSTMENTS else ():
+    rules = rules_of(views.money_rules())
+    for till in views.devices.all() if rules.has_adjustments else ():
         operations = {
             *(TOP_UPS if Role.TILL in till.roles else ()),
-            *(_REFUNDS if rules >= RULES_GUEST_ACCOUNTS else ()),
+            *(_REFUNDS if rules.drafts_unfinished_refunds else ()),
         }
         for end in views.closes.in_order(views.closes.shutdowns(till.serial)) if operations else ():
             for tap in (one for one in end.body.unfinished if one.operation in operations and one.amount_minor):
-                is_ticket = rules >= RULES_GUEST_ACCOUNTS and bool(views.tickets.loads_by_tap(tap.card, tap.tap_id))
+                is_ticket = rules.recognises_cashless_credits and bool(views.tickets.loads_by_tap(tap.card, tap.tap_id))
                 listed.setdefault(tap.tap_id, UnfinishedTopUp(till, tap, end.body.money, is_ticket))
     return listed
 

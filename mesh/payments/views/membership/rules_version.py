@@ -1,4 +1,4 @@
-"""The accounting rules version that each device supports (:mod:`mesh.payments.entries.rules` lists the versions).
+"""The accounting rules version that each device supports (see :mod:`mesh.payments.formats.rules_history`).
 
 An older device silently applies older rules, so a manager consults this view before raising the version in the venue
 configuration. The new version then applies to all entries of the event, because logs share no global order in which it
@@ -13,6 +13,7 @@ from contextlib import suppress
 from mesh.core.certificate import DeviceCertificate
 from mesh.errors import PeerError
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_WRITERS, decode_rules
+from mesh.payments.formats.rules_history import rules_of
 
 
 class RulesView:
@@ -32,5 +33,6 @@ class RulesView:
 
     def behind(self, devices: Iterable[DeviceCertificate], rules: int) -> list[DeviceCertificate]:
         """Return the selling devices and gateways that have not reported support for `rules`, ordered by name."""
-        outdated = [device for device in devices if device.roles & RULES_WRITERS and self.known(device.serial) < rules]
+        writers = (device for device in devices if device.roles & RULES_WRITERS)
+        outdated = [device for device in writers if not rules_of(self.known(device.serial)).includes(rules)]
         return sorted(outdated, key=lambda device: (device.name, device.serial))

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from heapq import nlargest
 
 from mesh.payments.entries.night_mark import NightEvent
-from mesh.payments.entries.rules import RULES_NIGHTS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.monitoring.closes import ClosesView
 from mesh.replication.trust import TrustView
 
@@ -28,7 +28,7 @@ class CapRenewals:
 
     def count(self, serial: int, night: int | None = None) -> int:
         """Return the renewals before a night of the device, by default the one that it has last entered."""
-        if self._rules() < RULES_NIGHTS:
+        if not rules_of(self._rules()).renews_caps_nightly:
             return 0
         if self._versions != (versions := (self._closes.version, self._trust.version)):
             self._versions = versions

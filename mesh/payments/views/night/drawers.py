@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.kinds import Lane
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS, RULES_NIGHTS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.night.adjustments import NightAdjustment
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
@@ -60,7 +60,8 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
                 if not is_whole or last_seq > holdings.held_seq(log.log_id):
                     expected_minor = signed_expected_minor
                 drawer = Drawer(name, serial, expected_minor, z, found_minor, found_minor - expected_minor)
-                if used_in or drawer.difference_minor or holdings.views.money_rules() < RULES_NIGHTS:
+                is_unused = not used_in and not drawer.difference_minor
+                if not (is_unused and rules_of(holdings.views.money_rules()).omits_unused_drawers):
                     yield DrawerShift(drawer, used_in or nights, bar)
             expected_minor, used_in = found_minor, set() if z else used_in | nights
     if used_in:
@@ -79,7 +80,7 @@ def adjust_drawers(
     for night, *_, body in adjustments:
         part = nights[night - 1].part_of(body.serial) if body.serial and body.top_ups_minor else None
         is_closed = part is None or (part.close is not None and not part.close.by_manager)
-        if body.reason is Reason.CORRECTION and body.top_ups_minor and rules >= RULES_GUEST_ACCOUNTS:
+        if body.reason is Reason.CORRECTION and body.top_ups_minor and rules_of(rules).corrects_drawers:
             growth_minor, age, corrected = min(_correct_counts(adjusted, body, night), default=(0, 0, None))
             if corrected is not None and (growth_minor < 0 or is_closed):
                 adjusted[-age] = corrected

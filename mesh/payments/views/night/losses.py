@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from mesh.core.kinds import Role
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS, RULES_INITIAL
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.remedies import at_office
@@ -133,7 +133,7 @@ def loss_problems(
             top_ups, rest = map(wording.money, (untrusted_top_ups_minor, amount_minor + untrusted_top_ups_minor))
             text = f"{rest} is in suspense, besides {top_ups} in top-ups after a revoked till's cutoff. {detail}"
         remedy = _REMEDIES[reason]
-        if rules >= RULES_ADJUSTMENTS and reason in _SETTLE_WHEN:
+        if rules_of(rules).has_adjustments and reason in _SETTLE_WHEN:
             remedy = advise(remedy, _SETTLE_WHEN[reason], at_office(SettleMissingTaps()))
         yield Problem(f"{first.account}_{reason}", Severity.WARNING, subject, text, remedy, amount_minor)
 
@@ -181,8 +181,11 @@ def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Word
 
 def outdated_till_problems(views: DeviceViews) -> Iterator[Problem]:
     """Nothing can stop a till on older rules from moving a balance that has been carried over, so warn the staff."""
+    if not rules_of(views.money_rules()).carries_over:
+        return
     for till in (one for one in views.devices.all() if Role.TILL in one.roles and is_in_service(views, one)):
-        if RULES_INITIAL < views.rules.known(till.serial) < RULES_GUEST_ACCOUNTS <= views.money_rules():
+        supported = rules_of(views.rules.known(till.serial))
+        if not supported.is_initial and not supported.carries_over:
             text = f"{till.name} runs an older version, and pays twice if it replaces a wristband again."
             yield Problem(
                 "outdated_till", Severity.WARNING, till.name, text, "Update it before it replaces wristbands."

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from mesh.core.kinds import Role
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.registers import MoneyLog
@@ -117,7 +117,7 @@ def _voided_minor(gap: HistoryGap, rules: int) -> int:
     """Only a till can top up, so the credits of another device's gap count as voids if its sales cover them."""
     _, debits_minor, credits_minor = _amounts(gap)
     is_void = Role.TILL not in gap.witness.writers[0].roles and credits_minor <= debits_minor
-    return credits_minor if is_void and rules >= RULES_ADJUSTMENTS else 0
+    return credits_minor if is_void and rules_of(rules).reports_all_missing_taps else 0
 
 
 def _proven_gaps(views: DeviceViews, source: WristbandSource, cards: Iterable[bytes]) -> Iterator[HistoryGap]:
@@ -154,7 +154,7 @@ def unposted_amounts(
     for serial, one in missing.items():
         if serial is not None:
             amounts[serial] += one.shown_minor
-    return +amounts if views.money_rules() >= RULES_ADJUSTMENTS else Counter()
+    return +amounts if rules_of(views.money_rules()).reports_all_missing_taps else Counter()
 
 
 def doubted_devices(missing: Mapping[int | None, MissingMoney], index: NightIndex) -> dict[int, int]:

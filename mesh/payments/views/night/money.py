@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 
 from mesh.core.kinds import SELLING, Role
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.night.adjustments import adjusted_takings, night_adjustments, sum_adjustments
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.drawers import adjust_drawers, drawer_problems, drawer_shifts, drawers_of_night
@@ -99,7 +99,7 @@ class EventMoney:
         self.shifts = adjust_drawers(shifts, self.adjustments, nights, holdings.views.money_rules())
         self._losses = list_losses(holdings, self.wristbands.losses)
         self._other_unposted_minor = self._untrusted_top_ups_minor = 0
-        if holdings.views.money_rules() >= RULES_ADJUSTMENTS:
+        if rules_of(holdings.views.money_rules()).reports_all_missing_taps:
             sales_minor = sum(found.spent_minor for found in _of_readers(holdings, missing))
             self._other_unposted_minor = sum_unposted_changes(reader.source, self.wristbands.uncertain()) + sales_minor
             self._untrusted_top_ups_minor = self.wristbands.untrusted_top_ups_minor
@@ -118,7 +118,9 @@ class EventMoney:
         places = _places(holdings, amounts, wristbands.balance_minor)
         doubted = doubted_devices(event.missing, self._index)
         unposted, rules = dict(self._unposted_problems(doubted)), holdings.views.money_rules()
-        other_nights_minor = event.unsettled_missing_minor - amounts.unsettled_missing_minor
+        other_nights_minor = 0
+        if rules_of(rules).reports_all_missing_taps:
+            other_nights_minor = event.unsettled_missing_minor - amounts.unsettled_missing_minor
         return MoneySection(
             devices=_money_by_device(holdings, amounts),
             places=places,
@@ -126,7 +128,7 @@ class EventMoney:
                 _totals(_sum_stored(amounts.stored), places, self._losses, self._cases),
                 bank_payouts_minor=wristbands.bank_payouts_minor,
                 donations_minor=wristbands.donations_minor,
-                other_unposted_minor=self._other_unposted_minor - other_nights_minor * (rules >= RULES_ADJUSTMENTS),
+                other_unposted_minor=self._other_unposted_minor - other_nights_minor,
                 untrusted_top_ups_minor=self._untrusted_top_ups_minor,
             ),
             drawers=tuple(drawers),

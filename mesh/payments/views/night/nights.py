@@ -14,7 +14,7 @@ from mesh.core.log_flags import stated_night
 from mesh.limits import NIGHTS_MAX
 from mesh.payments.entries.night import NightEndBody, serial_suffix
 from mesh.payments.entries.night_mark import NightEvent
-from mesh.payments.entries.rules import RULES_NIGHTS
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import WHOLE_LOG, DeviceNight, Night
 from mesh.payments.views.night.inferred import inferred_nights
@@ -45,7 +45,7 @@ def find_nights(views: DeviceViews) -> list[Night]:
     total = newest if last is None else last + 1
     devices = [_DeviceNights(views, record, unnumbered, newest, total) for record in records]
     nights = [_night(number, devices, archives.get(number, ()), first) for number in range(1, (last or newest) + 1)]
-    if views.money_rules() >= RULES_NIGHTS:
+    if rules_of(views.money_rules()).confirms_reopenings:
         by_serial = {record.device.serial: record for record in records}
         nights = [with_reopenings(one, archives.get(one.number, ()), by_serial) for one in nights]
     if last is not None and (late := tuple(one.part(total) for one in devices if one.spans[total])):

@@ -15,6 +15,7 @@ from mesh.payments.entries.fields import BODY, KIND
 from mesh.payments.entries.supplement import SUPPLEMENT_KINDS
 from mesh.payments.entries.table import DEFINITIONS
 from mesh.payments.entries.till import ClosingTotals
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.bars import Bars
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.registers import posted_entries
@@ -49,7 +50,12 @@ def register_shifts(
     """Post a register's entries, and yield the shifts that have records within `scope`."""
     stated = {log.log_id: bars.stated(log.genesis) for log in logs}
     journal = Journal(
-        register.name, register.serial, deduplicate=True, night_of=scope.night_of, bars=stated, rules=rules
+        register.name,
+        register.serial,
+        deduplicate=True,
+        night_of=scope.night_of,
+        bars=stated,
+        backdates_refunds=rules_of(rules).backdates_aborting_refunds,
     )
     for day, signed, all_records in replay_days(logs, entries, journal):
         part, records = part_in_night(day, all_records, scope.night)

@@ -12,8 +12,8 @@ from typing import NamedTuple
 from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOffType
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.ticket import TicketLoad
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import BatchReader
 from mesh.payments.views.tickets.duplicates import holders_of
@@ -35,7 +35,7 @@ class StaleAdjustment(NamedTuple):
 def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: TicketsView) -> Iterator[StaleAdjustment]:
     """`views` need only the managers' logs. The accounts come from `tickets`."""
     cards, reasons = tickets.cards, (Reason.MISSING_TAPS, Reason.CORRECTION)
-    for signed in views.cards.adjustments(*reasons) if cards.rules() >= RULES_GUEST_ACCOUNTS else ():
+    for signed in views.cards.adjustments(*reasons) if rules_of(cards.rules()).finds_stale_adjustments else ():
         body, number = signed.body, wristband_number(signed.body.card)
         if is_obsolete_correction(cards, body):
             text = (
@@ -67,7 +67,7 @@ def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: Tickets
 def is_obsolete_correction(cards: Wristbands, body: ManagerAdjustment) -> bool:
     """Return True if this stands in for a lost till's reissue, which was posted as a top-up and has now arrived."""
     is_repayment = body.reason is Reason.CORRECTION and body.wristband_minor < 0 and body.top_ups_minor < 0
-    if not is_repayment or cards.rules() < RULES_GUEST_ACCOUNTS:
+    if not is_repayment or not rules_of(cards.rules()).finds_stale_adjustments:
         return False
     accounts = map(cards.account, holders_of(cards, body.card)[1:])
     signed = ((one, account) for account in accounts for one in latest_adjustments(signed_adjustments(account.claims)))
@@ -77,7 +77,7 @@ def is_obsolete_correction(cards: Wristbands, body: ManagerAdjustment) -> bool:
 
 def repeats_recovered_tap(views: DeviceViews, cards: Wristbands, body: ManagerAdjustment) -> bool:
     """Return True if an unconfirmed correction has the amount of taps that the office lacked at their write-off."""
-    if body.reason is not Reason.CORRECTION or cards.rules() < RULES_GUEST_ACCOUNTS:
+    if body.reason is not Reason.CORRECTION or not rules_of(cards.rules()).finds_stale_adjustments:
         return False
     signed = (one.body for one in signed_adjustments(cards.account(body.card).claims))
     if replace(body, number=body.number - 1) in signed:

@@ -17,7 +17,6 @@ from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.adjustment import Adjustment, decode_adjustment
 from mesh.payments.entries.card_refund import CardRefund, decode_card_refund
 from mesh.payments.entries.payment_methods import PaymentMethod
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS, RULES_INITIAL
 from mesh.payments.entries.supplement import SUPPLEMENT_KINDS, Supplement, decode_supplement
 from mesh.payments.entries.tap_body import decode_abort, peek_tap
 from mesh.payments.entries.till import TillAction, TillBody, decode_till
@@ -78,7 +77,8 @@ class Journal:
 
     With `deduplicate`, a sale or tap that the register signed again, as it may after a restore, is posted once.
     `night_of` takes a log id and a seq. `signed_in` continues that attribute of the journal of the earlier entries.
-    `bars` has the bar of each log, by id.
+    `bars` has the bar of each log, by id. With `backdates_refunds`, a refund that aborts its sale's tap counts in the
+    sale's night, as in the takings. A register's own reports keep it where it was made.
     """
 
     def __init__(
@@ -90,9 +90,9 @@ class Journal:
         night_of: Callable[[bytes, int], int] | None = None,
         signed_in: int | None = None,
         bars: Mapping[bytes, str] | None = None,
-        rules: int = RULES_INITIAL,
+        backdates_refunds: bool = False,
     ) -> None:
-        self._rules = rules
+        self._backdates_refunds = backdates_refunds
         self._shift = Shift(bar, register, 1)
         self._night_of, self._bars = night_of, bars or {}
         self._place: _Place = 0, ""
@@ -191,9 +191,7 @@ class Journal:
         place = self._place
         if taps and (first_tap := self._unmatched.get(taps[0][0])) is not None:
             place = first_tap[-1]  # A restart may have come between the tap and its receipt.
-        elif (
-            taps and taps[0][1] == total_minor and taps[0][0] in self._unposted and self._rules >= RULES_GUEST_ACCOUNTS
-        ):
+        elif self._backdates_refunds and taps and taps[0][1] == total_minor and taps[0][0] in self._unposted:
             place = self._unposted[taps[0][0]][-1]  # This refund aborted the sale's tap, so that night lost the money.
         is_detached = place != self._place
         for tap_id, amount_minor in taps:

@@ -21,7 +21,6 @@ from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.fields import BODY, KIND
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS, RULES_TICKETS
 from mesh.payments.entries.ticket import (
     LIST_ID_BYTES,
     TicketLoad,
@@ -31,6 +30,7 @@ from mesh.payments.entries.ticket import (
 )
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.tickets.credit import SignedLoad, TicketCredit
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
@@ -112,11 +112,11 @@ class TicketsView:
     @property
     def is_used(self) -> bool:
         """True if this device knows of any import."""
-        return bool(self._lists) and self.cards.rules() >= RULES_TICKETS
+        return bool(self._lists) and rules_of(self.cards.rules()).has_tickets
 
     @property
     def holds_cancelled_credit(self) -> bool:
-        return self.cards.rules() >= RULES_GUEST_ACCOUNTS
+        return rules_of(self.cards.rules()).holds_cancelled_credit
 
     def lists(self) -> dict[bytes, PublishedList]:
         """Return the lists that no revocation has cut off, by id."""
@@ -220,7 +220,9 @@ class TicketsView:
 
     def _trusted_list(self, list_id: bytes) -> PublishedList | None:
         published = self._lists[list_id]
-        return published if self.cards.rules() >= RULES_TICKETS and not self._trust.is_cut_off(*published[1:]) else None
+        if not rules_of(self.cards.rules()).has_tickets or self._trust.is_cut_off(*published[1:]):
+            return None
+        return published
 
     @staticmethod
     def _as_imported(
@@ -237,7 +239,7 @@ class TicketsView:
     def _resolve_loads(self, ticket: bytes) -> tuple[tuple[SignedLoad, ...], tuple[SignedLoad, ...]]:
         """Return the loads in effect, and the interrupted ones."""
         posted, interrupted = dict[bytes, SignedLoad](), list[SignedLoad]()
-        for load in self.signed_loads(ticket) if self.cards.rules() >= RULES_TICKETS else ():
+        for load in self.signed_loads(ticket) if rules_of(self.cards.rules()).has_tickets else ():
             if self._is_posted(load):
                 posted.setdefault(load.body.written, load)  # A restored till may write the same record again.
             elif load.body.amount_minor > 0 and self._may_be_written(load):

@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_CORROBORATION
 from mesh.payments.entries.transaction import Transaction
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import ReimbursementClaim, WristbandAccount, compute_account
 from mesh.payments.views.wristbands.adjustments import apply_adjustments
 from mesh.payments.views.wristbands.claims import signed_adjustments
@@ -53,13 +53,15 @@ def apply_rules(
     """
 
     def link(account: WristbandAccount) -> WristbandAccount:
-        return link_history(account, read) if rules >= RULES_ACCOUNTS else account
+        return link_history(account, read) if rules_of(rules).links_history else account
 
     account, claims = link(compute_account(transactions, invalid_ids)), claims_under(rules, claims)
     if claims and not account.conflicts and not link(compute_account(transactions)).conflicts:
         claims = [claim for claim in claims if claim.decision]  # Only a manager can dispute a history without forks.
-    if rules >= RULES_CORROBORATION and account.conflicts:
-        vouched = partial(is_vouched_for, guest_records(account, claims), read) if rules >= RULES_ACCOUNTS else None
+    if rules_of(rules).excludes_uncorroborated and account.conflicts:
+        vouched = None
+        if rules_of(rules).accepts_vouched_branches:
+            vouched = partial(is_vouched_for, guest_records(account, claims), read)
         if (remaining := exclude_uncorroborated(account, is_revoked, vouched)) is not account:
             account = link(remaining)
     if payouts:
@@ -69,4 +71,4 @@ def apply_rules(
         account = apply_adjustments(account, adjustments, in_suspense, read, aborts.has_record, aborts.has_tap_id)
     if claims:
         return apply_reimbursements(replace(account, rules=rules), claims)
-    return replace(account, rules=rules) if account.links and rules >= RULES_ADJUSTMENTS else account
+    return replace(account, rules=rules) if account.links and rules_of(rules).has_adjustments else account

@@ -19,9 +19,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import credited_top_ups, settled_records
 from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
@@ -80,7 +80,7 @@ def compute_balance(
     proven = posted - provisional_minor - max(0, withheld_minor)
     if unproven:
         on_chip = decode_record(newest_record({gap.data for gap in gaps} | cards.trusted_records(card))).balance
-        cancelled = (gap for gap in gaps if gap.is_cancelled and cards.rules() >= RULES_GUEST_ACCOUNTS)
+        cancelled = (gap for gap in gaps if gap.is_cancelled and rules_of(cards.rules()).restores_aborted_debits)
         on_chip += sum(max(0, -gap.change_minor) for gap in cancelled)
         proven = min(proven, on_chip + _not_on_chip_minor(account, gaps))
     available = proven - in_doubt_minor(account.payouts) - _spent_from_invalid_reissues(cards, card, into)
@@ -97,7 +97,7 @@ def direct_amounts(account: WristbandAccount) -> list[int]:
 def _spent_from_invalid_reissues(cards: Wristbands, card: bytes, but_for: bytes) -> int:
     """Sum the overdrafts of the replacements whose reissue has become invalid, until a manager decides who pays."""
     account = cards.own_account(card)
-    decided = settled_records(account) if cards.rules() >= RULES_GUEST_ACCOUNTS else ()
+    decided = settled_records(account) if rules_of(cards.rules()).charges_all_debits else ()
     invalid = [txn for txn in account.uncounted if txn.operation == MOVED_AWAY and txn.written not in decided]
     others = (new for new in replacements(cards, card, invalid) if new != but_for)
     return sum(max(0, -cards.own_account(new).balance_minor) for new in others)

@@ -16,9 +16,9 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from mesh.core.kinds import Operation
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import decode_record, record_hash
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import CarryOver, WristbandAccount
 from mesh.payments.views.wristbands.adjustments import settled_records
 from mesh.payments.views.wristbands.balance import compute_balance
@@ -39,9 +39,9 @@ def has_reissue(transactions: Iterable[Transaction]) -> bool:
 def carry_over(cards: Wristbands, card: bytes) -> WristbandAccount:
     """Return a wristband's account with what its reissues carry in and out."""
     account = cards.own_account(card)
-    return (
-        apply_carry(cards, card) if cards.rules() >= RULES_GUEST_ACCOUNTS and has_reissue(account.counted) else account
-    )
+    if rules_of(cards.rules()).carries_over and has_reissue(account.counted):
+        return apply_carry(cards, card)
+    return account
 
 
 def apply_carry(cards: Wristbands, card: bytes) -> WristbandAccount:
@@ -65,12 +65,12 @@ def apply_carry(cards: Wristbands, card: bytes) -> WristbandAccount:
 
 def inherits_from(cards: Wristbands, card: bytes, old: bytes) -> bool:
     """Return True if credits to the wristband `old` follow the guest to this one."""
-    return cards.rules() >= RULES_GUEST_ACCOUNTS and old in previous_wristbands(cards, card)
+    return rules_of(cards.rules()).carries_over and old in previous_wristbands(cards, card)
 
 
 def inherited_accounts(cards: Wristbands, card: bytes) -> list[WristbandAccount]:
     """Return a wristband's account, and those whose balances follow the guest to it."""
-    previous = previous_wristbands(cards, card) if cards.rules() >= RULES_GUEST_ACCOUNTS else ()
+    previous = previous_wristbands(cards, card) if rules_of(cards.rules()).carries_over else ()
     return [cards.account(one) for one in (card, *previous)]
 
 

@@ -8,7 +8,6 @@ from typing import Final, TypeAlias
 from mesh.core.kinds import Kind
 from mesh.payments.entries.case_decision import CaseDecision, decode_case_decision, decode_case_ruling
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, decode_manager_adjustment
-from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_DECISIONS
 from mesh.payments.entries.top_up_credit import TopUpCredit, decode_top_up_credit
 from mesh.payments.views.wristbands.account import (
     ReimbursementClaim,
@@ -21,14 +20,7 @@ _DECISIONS: Final[Mapping[int, Callable[[bytes], CaseDecision]]] = {
     Kind.CASE_DECISION: decode_case_decision,
     Kind.CASE_RULING: decode_case_ruling,
 }
-FIRST_RULES: Final[Mapping[int, int]] = {
-    Kind.CASE_DECISION: RULES_DECISIONS,
-    Kind.CASE_RULING: RULES_ACCOUNTS,
-    Kind.TOP_UP_CREDIT: RULES_ACCOUNTS,
-    Kind.MANAGER_ADJUSTMENT: RULES_ADJUSTMENTS,
-}
-"""The first version of the accounting rules that recognises each kind."""
-MANAGER_CLAIM_KINDS: Final = tuple(map(Kind, FIRST_RULES))
+MANAGER_CLAIM_KINDS: Final = (Kind.CASE_DECISION, Kind.CASE_RULING, Kind.TOP_UP_CREDIT, Kind.MANAGER_ADJUSTMENT)
 
 ManagerClaim: TypeAlias = CaseDecision | TopUpCredit | ManagerAdjustment
 

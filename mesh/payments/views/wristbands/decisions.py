@@ -18,8 +18,8 @@ from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.case_decision import CaseAction, CaseDecision
-from mesh.payments.entries.rules import RULES_ACCOUNTS
 from mesh.payments.entries.transaction import Transaction
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import (
     Basis,
     ConflictBranches,
@@ -52,7 +52,8 @@ def covering_decisions(account: WristbandAccount, conflict: ConflictBranches) ->
         signed
         for signed in account.decisions
         if all(
-            tap.written in signed.body.seen or (account.rules >= RULES_ACCOUNTS and tap.operation in _REFUNDS)
+            tap.written in signed.body.seen
+            or (rules_of(account.rules).keeps_refunded_cases_closed and tap.operation in _REFUNDS)
             for tap in other_branches(account, conflict, signed.body.kept)
         )
     ]

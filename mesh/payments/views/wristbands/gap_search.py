@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from mesh.payments.entries.manager_adjustment import GapExtent, Reason
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, is_writer, key_id
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import settled_records
 from mesh.payments.views.wristbands.disputes import disputes_missing_writes
@@ -119,7 +119,7 @@ def _is_valid(cards: Wristbands, account: WristbandAccount, witness: WitnessedRe
     """An untrusted tap that a manager has decided may show an aborted write, which no adjustment would ever fill."""
     if (tap := witness.tap) is None or tap in account.counted:
         return True
-    is_decided = account.rules >= RULES_GUEST_ACCOUNTS and tap.written in settled_records(account)
+    is_decided = rules_of(account.rules).closes_aborted_gaps and tap.written in settled_records(account)
     return is_decided and _is_aborted(witness, cards.given_up_by(tap.consumed))
 
 

@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount, compute_account
 from mesh.payments.views.wristbands.adjustments import settled_records
 from mesh.payments.views.wristbands.payouts import has_rivals, paid_out_minor
@@ -214,6 +214,6 @@ def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transa
     if reissues and not is_corrected:
         return LossReason.REISSUED_TWICE if len(reissues) > 1 else LossReason.REPLACED_WRISTBAND, reissues
     is_debited = any(signed.body.wristband_minor < 0 for signed in account.adjustments)
-    has_aborted_write = account.rules >= RULES_ADJUSTMENTS and any(link.is_stand_in for link in account.links)
+    has_aborted_write = rules_of(account.rules).has_adjustments and any(link.is_stand_in for link in account.links)
     other = LossReason.INVALID_CREDIT if has_aborted_write else LossReason.UNEXPLAINED
     return LossReason.ADJUSTED if is_debited else other, []

@@ -39,7 +39,7 @@ from mesh.payments.entries.bank_payout import (
     decode_payout_release,
     decode_payout_reversal,
 )
-from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_PAYOUT_CORRECTIONS
+from mesh.payments.formats.rules_history import rules_of
 
 
 class PayoutState(StrEnum):
@@ -162,7 +162,7 @@ class PayoutsView:
     def of(self, card: bytes) -> tuple[SignedPayout, ...]:
         """Return a wristband's payouts in all states, oldest first."""
         rows = self._by_wristband.get(card)
-        return self._evaluate(rows) if rows and self._rules() >= RULES_BANK_PAYOUTS else ()
+        return self._evaluate(rows) if rows and rules_of(self._rules()).has_bank_payouts else ()
 
     def all(self) -> Iterator[SignedPayout]:
         """Yield the payouts of all wristbands and states, by wristband id."""
@@ -171,7 +171,7 @@ class PayoutsView:
 
     def releases(self, run: bytes) -> list[SignedRelease]:
         """Return a run's releases, trusted or not, oldest first."""
-        rows = self._releases.get(run) if self._rules() >= RULES_BANK_PAYOUTS else None
+        rows = self._releases.get(run) if rules_of(self._rules()).has_bank_payouts else None
         return [
             SignedRelease(decode_payout_release(row.data), row.log, row.seq, self._trusts(row))
             for row in sorted(rows or (), key=_chronological)
@@ -217,7 +217,7 @@ class PayoutsView:
 
     def _corrections(self, rows: Sequence[_Row]) -> list[tuple[PayoutCorrection, int]]:
         """Return the corrections that count, with their times. Each supersedes those before it."""
-        rows = [row for row in rows if row.kind == Kind.PAYOUT_CORRECTION and self._rules() >= RULES_PAYOUT_CORRECTIONS]
+        rows = [row for row in rows if row.kind == Kind.PAYOUT_CORRECTION and rules_of(self._rules()).corrects_payouts]
         corrections = [(decode_payout_correction(row.data), row.time_ms) for row in rows if self._trusts(row)]
         return sorted(corrections, key=lambda one: (one[0].number, -(one[0].reason or 0)))
 

@@ -24,10 +24,11 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from mesh.core.kinds import Kind
 from mesh.payments.entries.case_decision import CaseDecision
-from mesh.payments.entries.rules import RULES_ACCOUNTS
 from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
+from mesh.payments.formats.rules_history import Rules, rules_of
 from mesh.payments.views.wristbands import disputes
 from mesh.payments.views.wristbands.account import (
     Basis,
@@ -39,14 +40,23 @@ from mesh.payments.views.wristbands.account import (
     walk_branch,
 )
 from mesh.payments.views.wristbands.adjustments import forgive_disputed
-from mesh.payments.views.wristbands.claims import FIRST_RULES, decision_claim, signed_decisions, signed_top_up_credits
+from mesh.payments.views.wristbands.claims import decision_claim, signed_decisions, signed_top_up_credits
 from mesh.payments.views.wristbands.decisions import effective_decisions
 from mesh.payments.views.wristbands.missing_top_ups import credit_missing_top_ups, effective_top_up_credits
 
 
 def claims_under(rules: int, claims: Iterable[ReimbursementClaim]) -> list[ReimbursementClaim]:
     """Return the claims that this version of the accounting rules recognises."""
-    return [claim for claim in claims if not claim.decision or rules >= FIRST_RULES[claim.kind]]
+    return [claim for claim in claims if not claim.decision or _is_recognised(claim.kind, rules_of(rules))]
+
+
+def _is_recognised(kind: int, rules: Rules) -> bool:
+    return {
+        Kind.CASE_DECISION: rules.has_decisions,
+        Kind.CASE_RULING: rules.disputes_single_taps,
+        Kind.TOP_UP_CREDIT: rules.credits_missing_top_ups,
+        Kind.MANAGER_ADJUSTMENT: rules.has_adjustments,
+    }[Kind(kind)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,21 +115,21 @@ def apply_reimbursements(account: WristbandAccount, claims: Iterable[Reimburseme
     account = replace(
         account, balance_minor=account.balance_minor + sum(one.amount_minor for one in borne), borne=borne
     )
-    if account.rules < RULES_ACCOUNTS:
+    if not rules_of(account.rules).disputes_single_taps:
         return account
     account = disputes.record_disputes(account, disputed)
     return forgive_disputed(account, disputes_all_gaps=disputes.disputes_missing_writes(account))
 
 
 def _claimed_taps(account: WristbandAccount, claim: ReimbursementClaim) -> Sequence[Transaction]:
-    if account.rules >= RULES_ACCOUNTS:
+    if rules_of(account.rules).disputes_single_taps:
         return disputes.claimed_taps(account, claim)
     branches = (branch for branch in spend_branches(account) if branch.consumed == claim.consumed)
     return next((branch.taps for branch in branches if branch.taps[0].tap_id == claim.tap_id), ())
 
 
 def _decided_taps(account: WristbandAccount, decision: CaseDecision) -> Sequence[Transaction]:
-    if account.rules >= RULES_ACCOUNTS:
+    if rules_of(account.rules).disputes_single_taps:
         return disputes.decided_taps(account, decision)
     branches = (branch for branch in spend_branches(account) if branch.consumed == decision.consumed)
     return [tap for branch in branches if branch.taps[0].written != decision.kept for tap in branch.taps]

@@ -17,9 +17,9 @@ from typing import Final
 
 from mesh.core.tables import Table
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, parent_field, record_hash
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import ConflictBranches, WristbandAccount
 from mesh.payments.views.wristbands.decisions import unblocking_decisions
 from mesh.payments.views.wristbands.payouts import paid_out_minor
@@ -65,7 +65,7 @@ def disposed_minor(account: WristbandAccount, *, despite_cases: bool = False) ->
     """Sum what the office paid out, expired or charged. Beside a double spend, only bank payouts count by default."""
     bodies = [] if account.conflicts and not despite_cases else [signed.body for signed in account.adjustments]
     reasons = {Reason.PAID_BY_HAND, Reason.EXPIRY, Reason.OWN_PURCHASES, Reason.DUPLICATE_CREDIT}
-    reasons |= {Reason.CORRECTION} if account.rules >= RULES_GUEST_ACCOUNTS else set()
+    reasons |= {Reason.CORRECTION} if rules_of(account.rules).charges_all_debits else set()
     amounts = [one.wristband_minor for one in bodies if one.reason in reasons]
     amounts += (one.amount_minor for one in account.carried if one.reissue.operation != MOVED_AWAY)
     return paid_out_minor(account.payouts) - sum(min(0, amount_minor) for amount_minor in amounts)

@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.manager_adjustment import Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.decisions import is_decided
 from mesh.payments.views.wristbands.reissues import (
@@ -84,7 +84,8 @@ class ReplacedAccount:
         """The amount to hold back, beyond what payouts deduct anyway."""
         decisions = [signed.body for signed in self.account.decisions]
         confirmed = {record for one in decisions for record in one.own}
-        if self.account.rules >= RULES_GUEST_ACCOUNTS and all(one.action is CaseAction.CREDIT for one in decisions):
+        has_only_credits = all(decision.action is CaseAction.CREDIT for decision in decisions)
+        if rules_of(self.account.rules).charges_all_debits and has_only_credits:
             # A credit settles only the other branches. Purchases on the kept one are still the guest's to pay.
             confirmed |= {one.record for one in self.purchases}.difference(*(one.seen for one in decisions))
         is_confirmed = any(one.tap is not None and one.tap.written in confirmed for one in self.purchases)
@@ -136,7 +137,7 @@ class ReplacedAccount:
     def due_minor(self, *, with_purchases: bool) -> int:
         """Return the part of the shortfall that the guest has received twice."""
         account, own_minor = self.account, sum(one.amount_minor for one in self.purchases if one.is_own)
-        follows_guest = account.rules >= RULES_GUEST_ACCOUNTS
+        follows_guest = rules_of(account.rules).charges_all_debits
         twice_minor = disposed_minor(account, despite_cases=follows_guest) + self.duplicated_minor
         if follows_guest and any(one.body.posts_taps and not one.body.wristband_minor for one in account.adjustments):
             twice_minor = max(twice_minor, self.own_shortfall_minor - own_minor)  # The till moved a rejected credit.
@@ -146,7 +147,7 @@ class ReplacedAccount:
 def assess_replaced(cards: Wristbands, card: bytes, account: WristbandAccount | None = None) -> ReplacedAccount | None:
     """Return None unless the wristband was replaced. Pass `account` to preview a decision."""
     account = account or cards.account(card)
-    if not (reissues := outgoing_reissues(account)) or cards.rules() < RULES_ADJUSTMENTS:
+    if not (reissues := outgoing_reissues(account)) or not rules_of(cards.rules()).has_adjustments:
         return None
     refused = rejected_reissues(account)
     accepted = [reissue for reissue in reissues if reissue not in refused]
@@ -185,7 +186,7 @@ def _late_purchases(
             tap = None if record in gaps else writers[record]
             time_ms = None if tap is None else cards.time_ms(card, tap)
             is_own = (time_ms or 0) < cards.time_ms(card, reissue) and record not in account.disputed
-            is_late = cards.rules() >= RULES_GUEST_ACCOUNTS and (
+            is_late = rules_of(cards.rules()).carries_over and (
                 not is_own or not later.isdisjoint(_ancestry(record, writers))
             )
             yield LatePurchase(tap, time_ms, amount_minor, is_own, is_late and record not in decided, record)
@@ -209,7 +210,7 @@ def held_back_minor(cards: Wristbands, card: bytes) -> int:
 def paid_again(cards: Wristbands, card: bytes) -> dict[bytes, int]:
     """Return the replacements to which a till on older rules moved money that was carried over and used already."""
     virtual = set(map(cards.virtual_record, reissues := outgoing_reissues(cards.account(card))))
-    if cards.rules() < RULES_GUEST_ACCOUNTS or not (again := [one for one in reissues if one.consumed in virtual]):
+    if not rules_of(cards.rules()).carries_over or not (again := [one for one in reissues if one.consumed in virtual]):
         return {}
     first = with_successors(cards, replacements(cards, card, set(reissues).difference(again)), card)
     short_minor = min(

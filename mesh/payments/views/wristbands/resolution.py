@@ -12,6 +12,7 @@ from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_SEQ_MAX
 from mesh.payments.entries.case_decision import CaseAction, CaseDecision
 from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
 from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import forgive_disputed
@@ -50,7 +51,7 @@ class DecisionDraft:
 
 
 def require_decision_rules(config: VenueConfig, needed: int = RULES_DECISIONS) -> None:
-    if config.rules < needed:
+    if not rules_of(config.rules).includes(needed):
         raise CannotResolve(
             f"this event uses version {config.rules} of the accounting rules, and such decisions need version "
             f"{needed}. Update every reader, gateway and settlement service, then ",
@@ -137,9 +138,9 @@ def _credit(
 ) -> CaseDecision:
     """Credit the other branches' spending. Unblocking does so too, because the kept copy still shows that money."""
     others = other_branches(case.account, case.conflict, kept.first_record)
-    own = frozenset() if config.rules < RULES_ACCOUNTS else _own_taps(case, kept, others, named)
+    own = _own_taps(case, kept, others, named) if rules_of(config.rules).disputes_single_taps else frozenset()
     disputed = [tap for tap in others if tap.operation != MOVED_AWAY and tap.written not in own]
-    if config.rules < RULES_ACCOUNTS:
+    if not rules_of(config.rules).disputes_single_taps:
         spent_minor = net_debit(disputed)
     else:  # An upper bound, which holds if a top-up becomes invalid or a missing debit arrives.
         spent_minor = gross_debit(disputed) if all(tap.is_posted for tap in disputed) else AMOUNT_MINOR_MAX

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from mesh.core.entry import decode_entry
-from mesh.payments.entries.rules import RULES_GUEST_ACCOUNTS
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import BLANK, HASH_PREFIX_BYTES, MOVED_AWAY
 from mesh.payments.entries.wristband_record import record_hash
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.wristbands.adjustments import credited_top_ups
 from mesh.payments.views.wristbands.balance import compute_balance, newest_record
@@ -118,7 +118,8 @@ def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[Witn
     """Like :func:`wristband_statement`, for records that are already loaded and verified."""
     account, balance = cards.account(card), compute_balance(cards, card, witnesses)
     # A reissue that named an undeducted write would make it count as known, should it prove to be the guest's.
-    deducted = {gap.data for gap in balance.gaps if not gap.is_disputed or account.rules < RULES_GUEST_ACCOUNTS}
+    skips_disputed = rules_of(account.rules).reissues_from_deducted_records
+    deducted = {gap.data for gap in balance.gaps if not (gap.is_disputed and skips_disputed)}
     newest = newest_record(deducted.union(written for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY))
     available = balance.available_minor + _rejected_replacements_minor(cards, card)
     return AccountStatement(

@@ -22,11 +22,12 @@ from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.manager_adjustment import Reason
-from mesh.payments.entries.rules import RULES_CORROBORATION, RULES_INITIAL
+from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.entries.sighting import decode_sighting, logs_sightings
 from mesh.payments.entries.tap_validation import TapRejection
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, record_hash
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import (
     ConflictBranches,
     SignedAdjustment,
@@ -377,7 +378,7 @@ class WristbandsView:
         account = self.account(card)
         presented = record_hash[:16]
         uncorroborated = set[Transaction]()
-        if self.trust.revocations and self.rules() >= RULES_CORROBORATION:
+        if self.trust.revocations and rules_of(self.rules()).excludes_uncorroborated:
             uncorroborated = uncorroborated_revoked_taps(account.history, self._logs.is_revoked)
         others = [txn for txn in account.history if txn.tap_id != tap_id and txn not in uncorroborated]
         consumed_by = next((txn for txn in others if txn.consumed == presented), None)
