@@ -21,7 +21,7 @@ from gateway.backends.sale_event import AnyEvent
 from gateway.backends.sale_outbox import SaleChange, SaleOutbox
 from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.posted_amounts import WristbandHistory, wristband_revision
-from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION, TAP_RULES_VERSION
+from gateway.settlement.accounting.rebuild import POSTING_GENERATION, TAP_GENERATION
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import close, open_database, open_read_only, select, transaction
@@ -167,11 +167,12 @@ def local_ledger_files(directory: Path) -> list[Path]:
 
 
 def open_local_ledger(path: Path, root: VenueRoot) -> LocalLedger:
-    """Open the ledger, recreating it if it is damaged or if its version of the rules posts taps differently."""
-    rules, has_accounts = _stored_rules(path, root), path.name == ACCOUNTS_LEDGER_FILE
-    if rules is not None and not has_accounts and TAP_RULES_VERSION <= rules < POSTING_RULES_VERSION:
-        _adopt_current_rules(path, root)
-    elif path.exists() and rules != POSTING_RULES_VERSION:
+    """Open the ledger, recreating it if it is damaged or if its generation posts taps differently."""
+    generation = _stored_generation(path, root)
+    has_accounts = path.name == ACCOUNTS_LEDGER_FILE
+    if generation is not None and not has_accounts and TAP_GENERATION <= generation < POSTING_GENERATION:
+        _adopt_current_generation(path, root)
+    elif path.exists() and generation != POSTING_GENERATION:
         try:
             for name in (path, Path(f"{path}-wal"), Path(f"{path}-shm")):
                 name.unlink(missing_ok=True)
@@ -180,8 +181,8 @@ def open_local_ledger(path: Path, root: VenueRoot) -> LocalLedger:
     return AccountsLedger(path, root) if has_accounts else LocalLedger(path, root)
 
 
-def _stored_rules(path: Path, root: VenueRoot) -> int | None:
-    """Return the ledger's version of the posting rules, or None if the file is missing or unusable."""
+def _stored_generation(path: Path, root: VenueRoot) -> int | None:
+    """Return the ledger's posting generation, or None if the file is missing or unusable."""
     try:
         with closing(open_read_only(path, root.venue_id)) as db:
             return next((number for (number,) in select(db, "SELECT number FROM rules")), None)
@@ -189,12 +190,12 @@ def _stored_rules(path: Path, root: VenueRoot) -> int | None:
         return None
 
 
-def _adopt_current_rules(path: Path, root: VenueRoot) -> None:
+def _adopt_current_generation(path: Path, root: VenueRoot) -> None:
     """Avoid a rebuild that would change only the stock, bank payouts and adjustments, which this file ignores."""
     db = open_database(path, root.venue_id)
     try:
         with transaction(db):
-            db.execute("UPDATE rules SET number = ?", (POSTING_RULES_VERSION,))
+            db.execute("UPDATE rules SET number = ?", (POSTING_GENERATION,))
     finally:
         close(db)
 

@@ -23,12 +23,12 @@ from gateway.settlement.accounting.posted_amounts import (
     independent_amount,
     posted_amounts,
 )
-from gateway.settlement.accounting.rebuild import TAP_RULES_VERSION
+from gateway.settlement.accounting.rebuild import TAP_GENERATION
 from gateway.settlement.storage.database import select
 from mesh.payments.entries.transaction import Transaction
 
-FIRST_RULES: Final = 2
-"""The posting rules version of the first outbox. All revisions rise whenever taps are posted differently."""
+FIRST_GENERATION: Final = 2
+"""The posting generation of the first outbox. All revisions rise whenever taps are posted differently."""
 _TABLES: Final = f"""
 CREATE TABLE IF NOT EXISTS worth (
     change INTEGER PRIMARY KEY, name BLOB NOT NULL UNIQUE, revision INTEGER NOT NULL, card BLOB NOT NULL,
@@ -98,7 +98,7 @@ class BackendOutbox(Outbox[OutboxChange]):
     def _write(self, amounts: Iterable[PostedAmount]) -> None:
         rows = []
         for change, posted in enumerate(amounts, self.newest + 1):
-            rows.append((change, *posted._replace(revision=posted.revision + TAP_RULES_VERSION - FIRST_RULES)))
+            rows.append((change, *posted._replace(revision=posted.revision + TAP_GENERATION - FIRST_GENERATION)))
         self._db.executemany(_WRITE, rows)
         self.newest += len(rows)
 

@@ -13,7 +13,7 @@ from typing import Any, cast
 
 from gateway.guest_page.ledger_source import LedgerSource
 from gateway.guest_page.statement import GuestLedger, Statement
-from gateway.settlement.accounting.rows import LedgerRows, LedgerUnavailable, RulesRow
+from gateway.settlement.accounting.rows import GenerationRow, LedgerRows, LedgerUnavailable
 from mesh.core.certificate import VenueRoot
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
@@ -100,4 +100,4 @@ class LedgerReader:
 
 def _version(rows: LedgerRows) -> object:
     """Return a value that changes with every upload, rebuild and restore."""
-    return rows.epoch, rows.held(RulesRow)
+    return rows.epoch, rows.held(GenerationRow)

@@ -34,7 +34,7 @@ _SELECT_ALL: Final[dict[type, str]] = {
     AbortRow: "SELECT tap_id, log, seq, id FROM abort",
     rows.ClaimRow: "SELECT card, consumed, tap_id, amount_minor, entry_id, log, seq FROM claim",
     CheckRow: "SELECT card, record, log, verdict, allowed_minor, entries, changed FROM question",
-    rows.RulesRow: "SELECT number, changed FROM rules",
+    rows.GenerationRow: "SELECT number, changed FROM rules",
     rows.OrderRow: "SELECT place, id, state, bar, product, name, quantity, still FROM shop_order ORDER BY place",
 }
 _UPSERT: Final[dict[type, str]] = {
@@ -48,7 +48,7 @@ _UPSERT: Final[dict[type, str]] = {
     AbortRow: "INSERT INTO abort VALUES (?, ?, ?, ?)",
     rows.ClaimRow: "INSERT INTO claim VALUES (?, ?, ?, ?, ?, ?, ?)",
     CheckRow: "INSERT OR REPLACE INTO question VALUES (?, ?, ?, ?, ?, ?, ?)",
-    rows.RulesRow: "INSERT OR REPLACE INTO rules (rowid, number, changed) VALUES (1, ?, ?)",
+    rows.GenerationRow: "INSERT OR REPLACE INTO rules (rowid, number, changed) VALUES (1, ?, ?)",
     rows.OrderRow: "INSERT OR REPLACE INTO shop_order VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
     rows.QuarantineRow: "INSERT OR IGNORE INTO set_aside VALUES (?, ?, ?, ?)",
 }

@@ -11,7 +11,7 @@ from typing import Any, Final
 import apsw
 import pytest
 
-from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION
+from gateway.settlement.accounting.rebuild import POSTING_GENERATION
 from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.audit import LedgerOutdated, audit
 from gateway.settlement.reports.report import ledger_report
@@ -81,7 +81,7 @@ def test_rebuild_repeats_only_after_the_old_version_has_written(path: Path) -> N
 def test_old_indexes_force_a_rebuild_whatever_the_rules_version(path: Path, new: SqliteLedger) -> None:
     with closing(apsw.Connection(str(path))) as database:
         database.execute("CREATE TABLE rules (number INTEGER NOT NULL, changed INTEGER NOT NULL)")
-        database.execute("INSERT INTO rules SELECT ?, max(changed) FROM log", (POSTING_RULES_VERSION,))
+        database.execute("INSERT INTO rules SELECT ?, max(changed) FROM log", (POSTING_GENERATION,))
     with closing(SqliteLedger(path, ROOT)) as ledger:
         assert snapshot(ledger) == snapshot(new)
     assert indexes_of(path) == indexes_of(path.with_name("new.db")) != indexes_of(OLD)

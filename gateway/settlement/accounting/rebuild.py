@@ -1,7 +1,8 @@
-"""Rebuilds a ledger from its entries after the posting rules have changed.
+"""Rebuilds a ledger from its entries after an upgrade has changed how they are posted.
 
-The ledger records its rules version and the last log change posted under it. The first release does not update that
-row, so its writes show up as a mismatch in the change number.
+A *posting generation* numbers the ways in which releases have posted entries. It belongs to the program, whereas the
+version of the accounting rules belongs to the event. The ledger records its generation and the last log change posted
+under it. The first release does not update that row, so its writes show up as a mismatch in the change number.
 
 A rebuild is one transaction, so a power cut leaves either the old postings or the new ones. State that does not derive
 from the entries is preserved: the epoch, signature verification results and online check decisions.
@@ -15,21 +16,21 @@ from typing import Final
 from gateway.settlement.accounting.accounts import WristbandAccounts
 from gateway.settlement.accounting.ingest import BAD_SIGNATURE, LedgerIngest
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
-from gateway.settlement.accounting.rows import LedgerDamaged, LedgerRows, RulesRow
+from gateway.settlement.accounting.rows import GenerationRow, LedgerDamaged, LedgerRows
 from mesh.errors import PeerError
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.payouts import PayoutsView
 
-POSTING_RULES_VERSION: Final = 7
+POSTING_GENERATION: Final = 7
 """Increase this whenever a stored entry would be posted differently, or would move other stock."""
-TAP_RULES_VERSION: Final = 3
-"""The oldest version that posts and quarantines entries as the current one does, except for managers' entries."""
-STOCK_RULES_VERSION: Final = 4
-"""The oldest version that also moves the same stock."""
-PAYOUT_RULES_VERSION: Final = 5
-"""The oldest version that also posts bank payouts. It does not know the accounting rules with adjustments."""
-ADJUSTMENT_RULES_VERSION: Final = 6
-"""The oldest version that also posts adjustments. It carries no balance over to a replacement."""
+TAP_GENERATION: Final = 3
+"""The oldest generation that posts and quarantines entries as the current one does, except for managers' entries."""
+STOCK_GENERATION: Final = 4
+"""The oldest generation that also moves the same stock."""
+PAYOUT_GENERATION: Final = 5
+"""The oldest generation that also posts bank payouts. It does not know the accounting rules with adjustments."""
+ADJUSTMENT_GENERATION: Final = 6
+"""The oldest generation that also posts adjustments. It carries no balance over to a replacement."""
 PROGRESS_INTERVAL_ENTRIES: Final = 50_000
 REBUILD_NEEDED: Final = (
     "this ledger was written by an earlier version of tapmesh with different posting rules. No entries are lost: "
@@ -37,24 +38,24 @@ REBUILD_NEEDED: Final = (
 )
 
 
-def current_rules_row(logs: LedgerLogs) -> RulesRow:
+def current_generation_row(logs: LedgerLogs) -> GenerationRow:
     """Return the row that an up-to-date ledger contains."""
-    return RulesRow(POSTING_RULES_VERSION, logs.changes)
+    return GenerationRow(POSTING_GENERATION, logs.changes)
 
 
 def is_posted_since(oldest: int, rows: LedgerRows, logs: LedgerLogs) -> bool:
-    """Return True if every entry was posted under version `oldest` of the rules, or a later one up to the current."""
-    versions = range(oldest, POSTING_RULES_VERSION + 1)
-    return any(row.number in versions and row.changed == logs.changes for row in rows.held(RulesRow))
+    """Return True if every entry was posted under generation `oldest`, or a later one up to the current."""
+    generations = range(oldest, POSTING_GENERATION + 1)
+    return any(row.number in generations and row.changed == logs.changes for row in rows.held(GenerationRow))
 
 
 def _oldest_equivalent(logs: LedgerLogs, payouts: PayoutsView) -> int:
-    """Return the oldest version that posts this event as the current one does."""
+    """Return the oldest generation that posts this event as the current one does."""
     if rules_of(logs.rules_version()).carries_over:
-        return POSTING_RULES_VERSION
+        return POSTING_GENERATION
     if rules_of(logs.rules_version()).has_adjustments:
-        return ADJUSTMENT_RULES_VERSION
-    return TAP_RULES_VERSION if payouts.is_empty else PAYOUT_RULES_VERSION
+        return ADJUSTMENT_GENERATION
+    return TAP_GENERATION if payouts.is_empty else PAYOUT_GENERATION
 
 
 def has_current_postings(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsView) -> bool:
@@ -64,7 +65,7 @@ def has_current_postings(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsVie
 
 def has_current_stock(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsView) -> bool:
     """Return True if a rebuild would not change the stored stock movements either."""
-    return is_posted_since(max(STOCK_RULES_VERSION, _oldest_equivalent(logs, payouts)), rows, logs)
+    return is_posted_since(max(STOCK_GENERATION, _oldest_equivalent(logs, payouts)), rows, logs)
 
 
 def replay_entries(

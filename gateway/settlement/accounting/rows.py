@@ -94,8 +94,8 @@ class ClaimRow(NamedTuple):
     seq: int
 
 
-class RulesRow(NamedTuple):
-    """The posting rules version and the last log change posted under it. A ledger has at most one such row."""
+class GenerationRow(NamedTuple):
+    """The posting generation and the last log change posted under it. The table `rules` has at most one such row."""
 
     number: int
     changed: int
@@ -138,7 +138,7 @@ CachedRow = TypeVar(
     AbortRow,
     ClaimRow,
     CheckRow,
-    RulesRow,
+    GenerationRow,
     OrderRow,
 )
 WritableRow: TypeAlias = (
@@ -151,7 +151,7 @@ WritableRow: TypeAlias = (
     | AbortRow
     | ClaimRow
     | CheckRow
-    | RulesRow
+    | GenerationRow
     | OrderRow
     | QuarantineRow
 )

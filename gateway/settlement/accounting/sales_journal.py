@@ -14,7 +14,7 @@ from gateway.settlement.accounting.accounts import WristbandAccounts
 from gateway.settlement.accounting.ingest import BAD_SIGNATURE
 from gateway.settlement.accounting.ledger import CONTRA_ACCOUNT
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
-from gateway.settlement.accounting.rebuild import TAP_RULES_VERSION, is_posted_since
+from gateway.settlement.accounting.rebuild import TAP_GENERATION, is_posted_since
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.chain import Fields
 from mesh.core.codec import decode_all_validated
@@ -34,7 +34,7 @@ _PAGE_ENTRIES: Final = 2000
 class SalesJournalReader:
     def __init__(self, rows: LedgerRows, logs: LedgerLogs, accounts: WristbandAccounts) -> None:
         self._rows, self._logs, self._accounts = rows, logs, accounts
-        self._is_current = is_posted_since(TAP_RULES_VERSION, rows, logs)
+        self._is_current = is_posted_since(TAP_GENERATION, rows, logs)
         """If False, the stored postings and verdicts cannot be relied on, and everything is validated again."""
 
     def shifts(self, scope: Scope) -> Iterator[RegisterShift]:

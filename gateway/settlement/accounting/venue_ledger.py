@@ -13,7 +13,7 @@ from gateway.settlement.accounting.ledger_reports import LedgerReports
 from gateway.settlement.accounting.logs import BranchHead, LedgerLog, LedgerLogs
 from gateway.settlement.accounting.online_checks import OnlineCheckTable
 from gateway.settlement.accounting.rebuild import (
-    current_rules_row,
+    current_generation_row,
     has_current_postings,
     has_current_stock,
     replay_entries,
@@ -108,7 +108,7 @@ class VenueLedger:
             if count := len(self._ingest.dirty):
                 progress(f"all entries read; recomputing {count:,} wristbands with irregular histories")
             self._accounts.recompute_dirty()
-            self._rows.keep(current_rules_row(self._logs))
+            self._rows.keep(current_generation_row(self._logs))
         self.is_up_to_date = True
 
     def order(self, wanted: ShopOrderRequest) -> OrderRow:
@@ -138,7 +138,7 @@ class VenueLedger:
             self._accounts.post_pending()
             if self._logs.changes != before:
                 # Skipped for an upload of duplicates, which then needs no write and no fsync.
-                self._rows.keep(current_rules_row(self._logs))
+                self._rows.keep(current_generation_row(self._logs))
 
     # -- Reading ---------------------------------------------------------------------------------------------------
 

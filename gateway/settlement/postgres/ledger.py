@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from gateway.settlement.accounting.rebuild import POSTING_RULES_VERSION
-from gateway.settlement.accounting.rows import RulesRow
+from gateway.settlement.accounting.rebuild import POSTING_GENERATION
+from gateway.settlement.accounting.rows import GenerationRow
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.postgres.connection import VenueDatabase
 from gateway.settlement.postgres.rows import PostgresRows
@@ -30,7 +30,7 @@ def load_ledger(
     A new epoch begins if `new_epoch` is set, or if the schema was restored from a dump.
     """
     rows = PostgresRows(session)
-    require_known_rules(rows, session.database)
+    require_known_generation(rows, session.database)
     if new_epoch or rows.epoch == BACKUP_EPOCH or session.execute(_RESTORED):
         rows.begin_epoch()
     ledger = VenueLedger(rows, root)
@@ -39,9 +39,9 @@ def load_ledger(
     return ledger
 
 
-def require_known_rules(rows: PostgresRows, database: VenueDatabase) -> None:
-    """Refuse newer posting rules. An old standby and an upgraded one would rebuild the ledger at every takeover."""
-    if any(rules.number > POSTING_RULES_VERSION for rules in rows.held(RulesRow)):
+def require_known_generation(rows: PostgresRows, database: VenueDatabase) -> None:
+    """Refuse a newer generation. An old standby and an upgraded one would rebuild the ledger at every takeover."""
+    if any(row.number > POSTING_GENERATION for row in rows.held(GenerationRow)):
         raise LocalError(
             f"a newer version of tapmesh has written to the ledger in {database}. Nothing was changed: upgrade "
             f"tapmesh on this machine"

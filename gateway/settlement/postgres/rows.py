@@ -43,7 +43,7 @@ _TABLES: Final[dict[type, tuple[tables.Table, str]]] = {
     AbortRow: (tables.ABORT, "tap_id, log, seq, id"),
     rows.ClaimRow: (tables.CLAIM, "entry_id"),
     CheckRow: (tables.QUESTION, "card, record"),
-    rows.RulesRow: (tables.RULES, "number"),
+    rows.GenerationRow: (tables.RULES, "number"),
     rows.OrderRow: (tables.SHOP_ORDER, "place"),
 }
 """The table of each cached row type, and the order in which SQLite returns its rows."""

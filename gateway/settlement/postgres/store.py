@@ -15,7 +15,7 @@ from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.postgres.connection import Session, VenueDatabase
 from gateway.settlement.postgres.fiscal import PostgresFiscalConnection
 from gateway.settlement.postgres.lease import RENEW_S, Lease, read_details
-from gateway.settlement.postgres.ledger import load_ledger, require_known_rules
+from gateway.settlement.postgres.ledger import load_ledger, require_known_generation
 from gateway.settlement.postgres.metrics import ReplicationCollector
 from gateway.settlement.postgres.rehearsal import Rehearsal, rehearse_activation, require_privileges
 from gateway.settlement.postgres.rows import PostgresRows
@@ -58,7 +58,7 @@ class PostgresStore:
 
         def check_ledger(session: Session) -> None:
             self._lease.check_holder(session)
-            require_known_rules(PostgresRows(session), self.database)
+            require_known_generation(PostgresRows(session), self.database)
             self._require_migrated(has_entries=bool(session.execute("SELECT 1 FROM {schema}.entry LIMIT 1")))
 
         self._lease.identity = _identity(service)

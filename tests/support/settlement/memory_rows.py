@@ -22,7 +22,7 @@ KEY_FIELDS = {
     rows.ForkedRow: 1,
     rows.RefusedForkRow: 1,
     CheckRow: 2,
-    rows.RulesRow: 0,
+    rows.GenerationRow: 0,
 }
 """The number of leading fields that form a row's key. Other row types are keyed by all their fields."""
 

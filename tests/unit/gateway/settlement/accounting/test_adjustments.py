@@ -9,7 +9,7 @@ import pytest
 from gateway.settlement.accounting import ledger as posting_rules
 from gateway.settlement.accounting import log_contents
 from gateway.settlement.accounting.authorisation import CheckDecision, decide_check
-from gateway.settlement.accounting.rebuild import PAYOUT_RULES_VERSION
+from gateway.settlement.accounting.rebuild import PAYOUT_GENERATION
 from gateway.settlement.audit import audit
 from gateway.settlement.checkpoint import refresh_checkpoint
 from gateway.settlement.sqlite_store import SqliteLedger
@@ -105,7 +105,7 @@ def test_adjustments_that_an_earlier_version_only_stored_are_posted_by_the_rebui
         patch.setattr(log_contents, "MANAGER_CLAIM_KINDS", ())
         assert accounts(night) == UNCHANGED
     with closing(apsw.Connection(str(night.ledger / DATABASE_FILE))) as database:
-        database.execute("UPDATE rules SET number = ?", (PAYOUT_RULES_VERSION,))
+        database.execute("UPDATE rules SET number = ?", (PAYOUT_GENERATION,))
     assert accounts(night) == CHARGED
 
 

@@ -9,7 +9,7 @@ import pytest
 from gateway.backends.local_ledger import open_local_ledger
 from gateway.settlement.accounting.authorisation import CheckDecision, decide_check, decide_reissue
 from gateway.settlement.accounting.ledger import Account
-from gateway.settlement.accounting.rebuild import PAYOUT_RULES_VERSION
+from gateway.settlement.accounting.rebuild import PAYOUT_GENERATION
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
@@ -92,7 +92,7 @@ def test_payouts_that_an_earlier_version_only_stored_are_posted_by_the_rebuild(t
         earlier.accept(uploads(scene.logs))
         assert earlier.totals().accounts[Account.BANK_PAYOUTS] == 0
     with closing(apsw.Connection(str(path))) as database:
-        database.execute("UPDATE rules SET number = ?", (PAYOUT_RULES_VERSION - 1,))
+        database.execute("UPDATE rules SET number = ?", (PAYOUT_GENERATION - 1,))
     with closing(SqliteLedger(path, VENUE.root, read_only=True)) as ledger:
         assert scene.guest.card not in ledger.reports.wristband_balances()
         with pytest.raises(LocalError, match="not available"):
@@ -106,7 +106,7 @@ def test_a_ledger_of_the_previous_version_without_payouts_needs_no_rebuild(tmp_p
     with closing(SqliteLedger(path, VENUE.root)) as ledger:
         ledger.accept(uploads(scene.logs))
     with closing(apsw.Connection(str(path))) as database:
-        database.execute("UPDATE rules SET number = ?", (PAYOUT_RULES_VERSION - 1,))
+        database.execute("UPDATE rules SET number = ?", (PAYOUT_GENERATION - 1,))
     scene.pay(scene.guest)
     for _ in range(2):
         with closing(SqliteLedger(path, VENUE.root, progress=progress.append)) as ledger:

@@ -11,7 +11,7 @@ from pathlib import Path
 import apsw
 import pytest
 
-from gateway.settlement.accounting.rebuild import STOCK_RULES_VERSION
+from gateway.settlement.accounting.rebuild import STOCK_GENERATION
 from gateway.settlement.accounting.stock import InvalidShopOrder, OrderIdReused, ShopOrderRequest, ShopOrderState
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.audit import audit
@@ -287,7 +287,7 @@ def test_invalid_sale_is_quarantined_and_uses_no_stock(ledger: SqliteLedger) -> 
     assert ledger.reports.stock()[0].left == 7
 
 
-@pytest.mark.parametrize("version", [2, STOCK_RULES_VERSION - 1])
+@pytest.mark.parametrize("version", [2, STOCK_GENERATION - 1])
 def test_upgrade_rebuilds_the_stock(tmp_path: Path, version: int) -> None:
     path = tmp_path / "settlement.db"
     with closing(SqliteLedger(path, VENUE.root)) as ledger:
