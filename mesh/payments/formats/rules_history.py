@@ -69,7 +69,7 @@ class Rules:
     @property
     def is_initial(self) -> bool:
         """True for the first version, which is also assumed of a device that has reported none."""
-        return self.version <= INITIAL_VERSION
+        return self.version == INITIAL_VERSION
 
     @property
     def is_latest(self) -> bool:

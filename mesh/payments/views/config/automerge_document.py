@@ -36,6 +36,7 @@ from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
 from mesh.payments.formats.currency import CURRENCY_EXPONENT_MAX, is_currency_code
 from mesh.payments.formats.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.bars import KEY_PREFIXES, decode_bars
 from mesh.payments.views.config.setting_types import Setting, ValueType, binary, integer
 from mesh.payments.views.config.settings import DECLARATIONS, PER_TAP_CAP, SELLER_TEXT, SETTINGS, OptionalFields
@@ -228,7 +229,7 @@ def make_initial_change(actor: bytes, fields: ConfigFields) -> bytes:
     """Return the change that creates a venue's configuration. See :func:`make_change`."""
     check_fields(fields)
     values = {key: getattr(fields, key) for key in _FIELDS if key not in BOUNDS}
-    values["rules"] = None if fields.rules == RULES_INITIAL else fields.rules
+    values["rules"] = None if rules_of(fields.rules).is_initial else fields.rules
     values["fiscal"] = None if fields.fiscal is None else fields.fiscal.value
     values["cash_rounding_minor"] = None if fields.cash_rounding_minor == NO_ROUNDING else fields.cash_rounding_minor
     return make_change((), actor, ConfigEdit(zones_added=fields.zones, limits=fields.limits, **values))
