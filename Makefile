@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment play demo test test-full test-wine coverage durations check check-js javascript-tools docs reference bench pictures soak mutants requirements package lock clean
+.PHONY: help environment play demo test test-full test-slow test-wine coverage durations check check-js javascript-tools docs reference bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -11,7 +11,7 @@ BIN := .venv/bin
 ARGS ?=
 WORKERS = $(shell nproc)
 # More workers than cores: many slow tests wait for programs, or until a network notices something.
-test-full: WORKERS = $(shell expr $$(nproc) \* 5 / 2)
+test-full test-slow: WORKERS = $(shell expr $$(nproc) \* 5 / 2)
 REPORTS := build/reports
 PYTEST = -m pytest -n $(WORKERS) --dist worksteal --durations=10 --durations-log=$(REPORTS)/$@.jsonl --junitxml=$(REPORTS)/$@.xml
 QUICK_TESTS := --tier=quick --hypothesis-profile=quick
@@ -36,11 +36,15 @@ play: environment ## A small festival to play in a browser, until Ctrl-C
 demo: environment ## Four bars, a cloned wristband, a courier and idempotent settlement, in about a minute
 	@$(BIN)/tapmesh demo $(ARGS)
 
-test: environment ## Test every subsystem, in about two minutes on two cores; ARGS='-n0 --pdb' runs serially
+test: environment ## Test every subsystem, in two to four minutes, depending on the machine; ARGS='-n0 --pdb' runs serially
 	$(BIN)/python $(PYTEST) $(QUICK_TESTS) $(ARGS)
 
 test-full: environment ## The slower tests: a few seeds per sweep, whole evenings, and properties with more examples
 	$(BIN)/python $(PYTEST) --tier=full $(ARGS)
+
+# Workers take one test at a time, so that they keep to the order and have little to finish after a failure.
+test-slow: environment ## The tests of `make test-full`, the last failed and the cheapest first, up to the first failure
+	$(BIN)/python $(PYTEST) --tier=full --dist load --maxschedchunk=1 --cheapest-first --failed-first --exitfirst $(ARGS)
 
 test-wine: environment ## Run the library and the demos with Windows' Python; needs idle cores, wine, binutils and micromamba
 	@$(BIN)/python -m tools.wine

@@ -11,8 +11,9 @@ import pytest
 
 from tests.support.paths import TREE
 from tests.support.suite.balancing import deal
-from tests.support.suite.durations import LONG_S, SLOW_TESTS, long_tests, slow_tests
+from tests.support.suite.durations import LONG_S, SLOW_TESTS, long_tests, module_means, slow_tests
 
+USE_RECORD = "import pathlib, tests.support.suite.balancing as plugin; plugin.RECORD = pathlib.Path('record')"
 LOGGED = """
 import os, pytest
 @pytest.mark.parametrize("name", ["skipped1", "skipped2", *"abcdefg"])
@@ -68,10 +69,26 @@ def test_system_tests_go_to_the_workers_that_exceed_the_cores():
 def test_each_worker_begins_with_its_share_of_the_long_tests(tmp_path):
     durations = {f"test_it.py::test[{name}]": seconds for name, seconds in {"e": 20, "f": 30, "g": 90}.items()}
     (tmp_path / "record").write_text(json.dumps(durations))
-    use_record = "import pathlib, tests.support.suite.balancing as plugin; plugin.RECORD = pathlib.Path('record')"
     options = ("-n2", "--dist=worksteal", "-k", "not skipped")
-    assert "7 passed" in run_suite(tmp_path, f"{use_record}; plugin.CORES = 2{LOGGED}", "balancing", *options)
+    assert "7 passed" in run_suite(tmp_path, f"{USE_RECORD}; plugin.CORES = 2{LOGGED}", "balancing", *options)
     assert {(tmp_path / worker).read_text()[:2] for worker in ("gw0", "gw1")} == {"ga", "fe"}
+
+
+@pytest.mark.full
+def test_last_failure_runs_first_and_then_the_cheapest_tests(tmp_path):
+    durations = {"test_it.py": 1, "test_it.py::test[a]": 90, "test_it.py::test[b]": 20, "test_dear.py": 5}
+    (tmp_path / "record").write_text(json.dumps(durations))
+    (tmp_path / "test_dear.py").write_text(LOGGED.replace("abcdefg", "X"))
+    source = f"{USE_RECORD}{LOGGED}    assert name != os.environ['BROKEN']"
+    options = ("-n1", "--cheapest-first", "--failed-first", "--exitfirst", "-k", "not skipped")
+    assert "1 failed, 6 passed" in run_suite(tmp_path, source, "balancing", *options, BROKEN="b")
+    assert "8 passed" in run_suite(tmp_path, source, "balancing", *options, BROKEN="")
+    assert (tmp_path / "gw0").read_text() == "cdefgXb" + "bcdefgXa"
+
+
+def test_module_is_recorded_with_the_mean_of_its_slow_tests():
+    seconds = {"a::quick": 0, "a::x": 2, "a::y": 6, "a::long": LONG_S, "b::x": 0.2}
+    assert module_means({"test": test, "wall_s": wall_s} for test, wall_s in seconds.items()) == {"a": 4}
 
 
 @pytest.mark.full

@@ -1,7 +1,7 @@
 """A pytest plugin that logs how long each test takes.
 
-`python -m tests.support.suite.durations LOG...` makes two records from the logs of both tiers: the long tests, which
-start first, and the slow ones, which `make test` leaves to `make test-full`.
+`python -m tests.support.suite.durations LOG...` makes two records from the logs of both tiers: the durations that
+order the tests, and the slow tests, which `make test` leaves to `make test-full`.
 """
 
 import json
@@ -9,6 +9,7 @@ import os
 import sys
 from collections import Counter, defaultdict
 from pathlib import Path
+from statistics import mean
 
 import pytest
 
@@ -16,6 +17,7 @@ from tests.support.paths import TREE
 from tests.support.processes.programs import forked_cpu_s
 
 RECORD = TREE / "tests" / "durations.json"
+"""The seconds of each long test by node id, and the mean of a module's other slow tests by its path."""
 SLOW_TESTS = "tests/slow_tests.txt"
 """A node id per line, or a module's path if it has no quick test."""
 LONG_S = 15
@@ -79,6 +81,16 @@ def long_tests(rows):
     return {row["test"]: round(row["wall_s"]) for row in rows if row["wall_s"] >= LONG_S}
 
 
+def module_means(rows):
+    """Return the mean seconds of each module's tests that are neither quick nor long, unless it rounds to zero."""
+    modules = defaultdict(list)
+    for row in rows:
+        if SLOW_CPU_S <= row["wall_s"] < LONG_S:
+            modules[row["test"].partition("::")[0]].append(row["wall_s"])
+    means = {module: round(mean(seconds)) for module, seconds in modules.items()}
+    return {module: seconds for module, seconds in means.items() if seconds}
+
+
 def slow_tests(rows):
     """Return the lines of `SLOW_TESTS`. A marker in the source overrides the measurement."""
     modules = defaultdict(dict)
@@ -109,5 +121,6 @@ def _quick_tests(candidates, rows):
 
 if __name__ == "__main__":
     logged = read_logs(sys.argv[1:])
-    RECORD.write_text(json.dumps(long_tests(logged), indent=1, sort_keys=True) + "\n", encoding="utf-8")
+    durations = long_tests(logged) | module_means(logged)
+    RECORD.write_text(json.dumps(durations, indent=1, sort_keys=True) + "\n", encoding="utf-8")
     (TREE / SLOW_TESTS).write_text("".join(f"{line}\n" for line in slow_tests(logged)), encoding="utf-8")
