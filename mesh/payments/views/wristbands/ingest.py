@@ -38,6 +38,7 @@ from mesh.payments.views.wristbands.state import POSITION, WristbandState
 _TAP: Final = int(Kind.TAP)
 _ABORT: Final = int(Kind.ABORT)
 _REIMBURSEMENT: Final = int(Kind.BORNE)
+_WRISTBAND_ID: Final = slice(1, 9)  # Of an encoded record.
 
 TapListener: TypeAlias = "Callable[[bytes, Sequence[bytes], Sequence[TapValues | None], Sequence[TapValidation]], None]"
 
@@ -71,6 +72,12 @@ class WristbandIngest:
         for card in to_check:
             self._state.candidates[card] = self._state.packed[card]
         return to_check
+
+    def tapped_candidates(self, batch: EntryBatch) -> list[bytes]:
+        """Return the candidates that the batch's taps wrote to."""
+        taps = decode_taps([fields[BODY] for fields in batch.fields if fields[KIND] == _TAP])
+        wristbands = (written[_WRISTBAND_ID] for _, _, _, _, written, *_ in filter(None, taps))
+        return [card for card in wristbands if card in self._state.candidates]
 
     def _fold_taps(
         self, number: int, taps: Sequence[Fields], ids: Sequence[bytes], listener: TapListener | None

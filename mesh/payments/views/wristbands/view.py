@@ -127,6 +127,9 @@ class WristbandsView:
         if self.trust.version != version:
             # A revoked device's log now connects to its cutoff, so entries folded earlier may have become valid.
             return self._newly_conflicted(to_check + sorted(self._state.candidates))
+        if self.trust.revocations:
+            # A tap that contradicts no other can still corroborate a revoked device's branch.
+            to_check += self._ingest.tapped_candidates(run)
         return self._newly_conflicted(to_check) if to_check else []
 
     def fold_decision(
@@ -173,15 +176,18 @@ class WristbandsView:
     def _note_new_conflicts(self, card: bytes) -> bool:
         """Mark the wristband's conflicts as reported, and return True if any of them is new.
 
-        A conflict is new unless two of its taps were already reported. So a resolved conflict does not hide a later
-        one, while a conflict that gains a tap, or disappears and returns, is not reported twice.
+        A provable conflict is new unless two of its valid taps were already reported. So a resolved conflict does not
+        hide a later one, while a conflict that gains a tap, or disappears and returns, is not reported twice. One that
+        only links reveal is reported once, and again when it becomes provable, because only a report starts a proof.
         """
         is_new = False
         for branches in blocking_conflicts(self.own_account(card)):
+            is_new |= (card, branches.consumed) not in self._reported
             reported = self._reported.setdefault((card, branches.consumed), set())
-            taps = {txn.entry_id for txn in branches.facts}
-            is_new |= len(taps & reported) <= 1
-            reported |= taps
+            if provable := _provable_part(branches):
+                taps = {txn.entry_id for txn in provable.facts}
+                is_new |= len(taps & reported) <= 1
+                reported |= taps
         return is_new
 
     def contest(self, log_id: bytes, from_seq: int) -> list[bytes]:

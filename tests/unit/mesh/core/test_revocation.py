@@ -20,12 +20,12 @@ from mesh.core.revocation import (
 )
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, REVOCATION_CUT_LOGS_MAX, REVOCATION_NUMBER_MAX
-from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.messages import Announce, BatchMessage, Bye
 from mesh.replication.trust import TrustView
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.replication.batches import FILLER, filled
 from tests.support.replication.network import Puppet, World, runs_of
+from tests.support.rules import make_wristbands_view
 
 VENUE = Venue("Revocation")
 OFFICE = VENUE.device("office", Role.MANAGER)
@@ -197,11 +197,13 @@ def test_clone_that_a_raised_cutoff_brings_to_light_is_reported_then():
     clone = band.clone()
     band.sell(bar, 650)
     clone.sell(other, 700)
-    view = WristbandsView()
+    band.top_up(till, 100)  # Corroborates the revoked bar's sale.
+    view = make_wristbands_view()
     view.revoke(parse_revocation(VENUE.revocation(BAR, (bar, 0)), VENUE.root))
     for log in (till, bar, other):
         view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
-        assert [view.fold(batch) for batch in runs_of(log)] == [[]]
+        for batch in runs_of(log):
+            view.fold(batch)
     assert view.conflicts(band.card) == ()
     assert view.revoke(parse_revocation(VENUE.revocation(BAR, (bar, 1), number=2), VENUE.root)) == [band.card]
     assert len(view.conflicts(band.card)) == 1

@@ -1,44 +1,52 @@
 """The incremental wristband view: queries, rejections, aborts, and reporting each conflict once."""
 
 import hashlib
-from itertools import permutations
+from itertools import permutations, product
 
 import pytest
 
 from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import parse_revocation
+from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.payments.entries.tap_body import AbortBody, TapBody
 from mesh.payments.entries.tap_validation import TapRejection
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import key_id, record_hash
-from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.account import compute_account
 from mesh.payments.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
-from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.trust import TrustView
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.replication.network import runs_of
+from tests.support.rules import make_wristbands_view
 
 VENUE = Venue("Wristbands")
 TILL = VENUE.device("till", Role.TILL)
 BAR, OTHER = VENUE.device("bar", Role.READER), VENUE.device("other", Role.READER)
+KIOSK = VENUE.device("kiosk", Role.READER, Role.TILL)
 UNUSED_TAP_ID = bytes(16)
 FILLER = 999
+
+# From rules 2 on, a sale that only a revoked device has seen is no double spend (docs/spec/money.md, "Uncorroborated
+# branches"). A top-up still is one.
+with_branches_that_survive_revocation = pytest.mark.parametrize(
+    ("rules", "operation"), [(RULES_LATEST, Operation.TOP_UP), (RULES_INITIAL, Operation.SALE)]
+)
 
 
 def hash_prefix(record):
     return hashlib.sha256(record[:42]).digest()[:16] if record else bytes(16)
 
 
-def empty_view(*logs):
-    view = WristbandsView()
+def empty_view(*logs, rules=RULES_LATEST):
+    view = make_wristbands_view(rules=rules)
     for log in logs:
         view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
     return view
 
 
-def view_of(*logs, length=512):
-    view = empty_view(*logs)
+def view_of(*logs, length=512, rules=RULES_LATEST):
+    view = empty_view(*logs, rules=rules)
     for log in logs:
         for batch in runs_of(log, length=length):
             view.fold(batch)
@@ -138,9 +146,9 @@ def test_unknown_wristband_is_open_and_empty():
     assert view.standing(b"stranger", bytes(32), bytes(8), UNUSED_TAP_ID) == WristbandStanding(
         WristbandStatus.OPEN, (), None, None, None
     )
-    assert view.account(b"stranger") == WristbandAccount(0, (), (), ())
+    assert view.account(b"stranger") == compute_account([])
     assert not view.writes(b"stranger", bytes(32))
-    assert WristbandsView().counted() == set() and list(WristbandsView().cards()) == []
+    assert make_wristbands_view().counted() == set() and list(make_wristbands_view().cards()) == []
 
 
 def test_account_lists_trusted_and_untrusted_transactions():
@@ -253,11 +261,32 @@ def test_tap_uses_119_bytes_and_duplicates_use_none():
         assert [len(positions) for _, positions in view._state.aborts_by_tap.items()] == [1]
 
 
+def evidence(view, band):
+    """Return whether the wristband is blocked, and whether two valid taps prove why."""
+    standing = view.standing(band.card, bytes(32), bytes(8), UNUSED_TAP_ID)
+    return standing.status is WristbandStatus.HELD, bool(view.conflicts(band.card))
+
+
 def assert_one_conflict_is_reported(band, *logs):
-    for order in permutations(logs):
-        view = empty_view(*order)
-        assert [card for log in order for batch in runs_of(log, length=1) for card in view.fold(batch)] == [band.card]
+    """Check in every order that a double spend is reported exactly when it blocks, and when it becomes provable.
+
+    A link can reveal the double spend before its second tap arrives (docs/spec/money.md, "History").
+    """
+    for rules, order in product((RULES_LATEST, RULES_INITIAL), permutations(logs)):
+        view = empty_view(*order, rules=rules)
+        for batch in (batch for log in order for batch in runs_of(log, length=1)):
+            before = evidence(view, band)
+            reported = view.fold(batch)
+            assert reported == ([] if evidence(view, band) == before else [band.card])
         assert len(view.conflicts(band.card)) == 1
+
+
+@pytest.mark.proves("M4")
+def test_clones_second_sale_is_reported_before_its_first_arrives():
+    later = LogWriter(KIOSK)
+    CLONED.clone.clone().sell(later, 100)
+    assert add_log(view_of(CLONED.till, CLONED.bar), later) == [CLONED.band.card]
+    assert_one_conflict_is_reported(CLONED.band, *CLONED.logs, later)
 
 
 @pytest.mark.proves("M4")
@@ -441,27 +470,92 @@ def test_conflict_is_reported_from_a_batch_that_also_has_an_abort():
     assert add_log(view_of(CLONED.till, CLONED.bar), other) == [CLONED.band.card]
 
 
+def revocation_at_head(log):
+    return parse_revocation(VENUE.revocation(log.device, (log, log.head_seq)), VENUE.root)
+
+
+def clone_at_kiosk(operation):
+    """Return the logs of a till, of the bar where a wristband paid and of its clone's kiosk, and the clone."""
+    till, bar, band = new_wristband()
+    kiosk = LogWriter(KIOSK)
+    clone = band.clone()
+    band.sell(bar, 650)
+    clone.tap(kiosk, operation, 400)
+    return till, bar, kiosk, clone
+
+
 @pytest.mark.proves("M4", "M7")
-def test_conflict_is_reported_from_the_batch_that_reaches_a_cutoff():
-    view = view_of(CLONED.till, CLONED.bar)
-    view.revoke(parse_revocation(VENUE.revocation(OTHER, (CLONED.other, 1)), VENUE.root))
-    assert add_log(view, CLONED.other) == [CLONED.band.card]
+@with_branches_that_survive_revocation
+def test_conflict_is_reported_from_the_batch_that_reaches_a_cutoff(rules, operation):
+    till, bar, kiosk, clone = clone_at_kiosk(operation)
+    view = view_of(till, bar, rules=rules)
+    view.revoke(revocation_at_head(kiosk))
+    assert add_log(view, kiosk) == [clone.card]
+    assert len(view.conflicts(clone.card)) == 1
 
 
-def hidden_conflict():
+@pytest.mark.proves("M4", "M7")
+def test_sale_of_a_revoked_device_is_reported_once_another_bar_corroborates_it():
+    till, bar, kiosk, clone = clone_at_kiosk(Operation.SALE)
+    view = view_of(till, bar)
+    view.revoke(revocation_at_head(kiosk))
+    assert add_log(view, kiosk) == []
+    assert view.account(clone.card).balance_minor == 2000 - 650
+    other = LogWriter(OTHER)
+    clone.sell(other, 100)
+    other.append(Kind.TAP, b"garbage")
+    assert add_log(view, other) == [clone.card]
+    [conflict] = view.conflicts(clone.card)
+    assert {tap.log_id for tap in conflict.taps} == {bar.log_id, kiosk.log_id}
+    assert view.account(clone.card).balance_minor == 2000 - 650 - 400 - 100
+
+
+@pytest.mark.proves("M4", "M7")
+def test_linked_conflict_is_reported_again_when_a_cutoff_makes_it_provable():
+    till, bar, kiosk, clone = clone_at_kiosk(Operation.SALE)
+    kiosk.append(FILLER, b"")
+    other = LogWriter(OTHER)
+    clone.sell(other, 100)
+    view = empty_view(till, bar, kiosk)
+    view.revoke(revocation_at_head(kiosk))
+    for batch in (*runs_of(till), *runs_of(bar), *runs_of(kiosk, 0, 1)):
+        assert view.fold(batch) == []
+    assert add_log(view, other) == [clone.card]
+    assert view.conflicts(clone.card) == ()
+    assert view.fold(runs_of(kiosk, 2)[0]) == [clone.card]
+    assert len(view.conflicts(clone.card)) == 1
+
+
+@pytest.mark.proves("M4")
+def test_three_copies_with_missing_taps_are_reported_when_two_are_provable():
+    till, bar, band = new_wristband()
+    late, lost, other = (LogWriter(device) for device in (KIOSK, VENUE.device("lost", Role.READER), OTHER))
+    for log in (late, lost):
+        clone = band.clone()
+        clone.sell(log, 400)
+        clone.sell(other, 100)
+    band.sell(bar, 650)
+    view = view_of(till, bar, other)
+    assert view.conflicts(band.card) == ()
+    assert add_log(view, late) == [band.card]
+    assert len(view.conflicts(band.card)) == 1
+    assert add_log(view, lost) == []
+
+
+def hidden_conflict(operation=Operation.SALE):
     """Return logs with a hidden conflict, their wristband, and the tap that hides it.
 
     `first` and `second` share a tap id, so the double spend in `second` is a duplicate while `first` is valid.
     """
     for number in range(64):
         till, other = LogWriter(TILL), LogWriter(OTHER)
-        first, second = LogWriter(BAR, number=2 * number), LogWriter(BAR, number=2 * number + 1)
+        first, second = LogWriter(KIOSK, number=2 * number), LogWriter(KIOSK, number=2 * number + 1)
         band = Wristband(VENUE, 1)
         band.issue(till, 2000)
         copy = band.clone()
         band.sell(other, 300)
         tap = band.sell(first, 100)
-        copy.tap(second, Operation.SALE, 50, tap_id=tap.tap_id)
+        copy.tap(second, operation, 50, tap_id=tap.tap_id)
         if first.ids[1] < second.ids[1]:
             return till, other, first, second, band, tap
     raise AssertionError("64 pairs of hashes in descending order")
@@ -505,19 +599,21 @@ def test_conflict_that_appears_when_a_tap_is_aborted_is_reported_then():
     assert view.fold(runs_of(first, 2)[0]) == []
 
 
-def test_conflict_that_appears_by_a_revocation_is_reported_then():
-    till, other, first, second, band, _ = hidden_conflict()
-    view = view_of(till, other, first, second)
-    statement = parse_revocation(VENUE.revocation(BAR, (second, 1)), VENUE.root)
+@with_branches_that_survive_revocation
+def test_conflict_that_appears_by_a_revocation_is_reported_then(rules, operation):
+    till, other, first, second, band, _ = hidden_conflict(operation)
+    view = view_of(till, other, first, second, rules=rules)
+    statement = revocation_at_head(second)
     assert view.revoke(statement) == [band.card]
     assert view.revoke(statement) == []
 
 
-def test_conflict_that_appears_when_a_revoked_log_reaches_its_cutoff_is_reported_then():
-    till, other, first, second, band, _ = hidden_conflict()
+@with_branches_that_survive_revocation
+def test_conflict_that_appears_when_a_revoked_log_reaches_its_cutoff_is_reported_then(rules, operation):
+    till, other, first, second, band, _ = hidden_conflict(operation)
     second.append(FILLER, b"")
-    view = empty_view(till, other, first, second)
-    view.revoke(parse_revocation(VENUE.revocation(BAR, (second, 2)), VENUE.root))
+    view = empty_view(till, other, first, second, rules=rules)
+    view.revoke(revocation_at_head(second))
     for batch in (*runs_of(till), *runs_of(other), *runs_of(second, 0, 1)):
         assert view.fold(batch) == []
     assert view.fold(runs_of(second, 2)[0]) == [band.card]
@@ -526,7 +622,7 @@ def test_conflict_that_appears_when_a_revoked_log_reaches_its_cutoff_is_reported
 def test_look_again_reports_conflicts_after_an_external_trust_change():
     till, other, first, second, band, _ = hidden_conflict()
     trust = TrustView()
-    view = WristbandsView(trust)
+    view = make_wristbands_view(trust)
     for log in (till, other, first, second):
         add_log(view, log)
     assert view.trust is trust
@@ -535,10 +631,13 @@ def test_look_again_reports_conflicts_after_an_external_trust_change():
 
 
 @pytest.mark.proves("M4")
-def test_transient_conflict_during_replay_is_reported_when_it_returns():
-    view = view_of(*CLONED.logs)  # Startup replays the logs silently, then applies the stored fork proofs.
+@with_branches_that_survive_revocation
+def test_transient_conflict_during_replay_is_reported_when_it_returns(rules, operation):
+    till, bar, kiosk, clone = clone_at_kiosk(operation)
+    # Startup replays the logs silently, then applies the stored fork proofs.
+    view = view_of(till, bar, kiosk, rules=rules)
     view.forget_reports()
-    assert view.contest(CLONED.other.log_id, 1) == []
+    assert view.contest(kiosk.log_id, 1) == []
     assert view.look_again() == []
-    assert view.revoke(parse_revocation(VENUE.revocation(OTHER, (CLONED.other, 1)), VENUE.root)) == [CLONED.band.card]
+    assert view.revoke(revocation_at_head(kiosk)) == [clone.card]
     assert view.look_again() == []
