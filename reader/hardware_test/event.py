@@ -17,6 +17,7 @@ from typing import Final
 from mesh.core.kinds import Role
 from mesh.limits import ALLOWANCE_TAPS_MAX
 from mesh.office.venue import accept_response, create_venue, edit_document, enrol
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.chip_keys import KEY_NUMBERS, ChipKeys
 from mesh.payments.formats.currencies import known_currency
 from mesh.payments.formats.offline_limits import ConfiguredLimits
@@ -70,7 +71,9 @@ async def open_throwaway_till() -> AsyncIterator[Device]:
     with TemporaryDirectory(prefix="tapmesh-hardware-test-") as directory:
         office, till, currency = Path(directory, "office"), Path(directory, "till"), TERMS.currency
         limits = ConfiguredLimits(offline_taps_max=ALLOWANCE_TAPS_MAX, velocity_taps_max=ALLOWANCE_TAPS_MAX)
-        fields = ConfigFields(NAME, currency.code, currency.exponent, ("test",), TERMS.per_tap_cap_minor, b"", b"")
+        fields = ConfigFields(
+            NAME, currency.code, currency.exponent, ("test",), TERMS.per_tap_cap_minor, b"", b"", rules=RULES_LATEST
+        )
         await create_venue(office, "Office", replace(fields, limits=limits), is_test=True)
         await edit_document(office, ConfigEdit(event=EVENT, card_id_key=TERMS.card_id_key))
         _, response = await enrol(office, make_device(till, NAME), frozenset({Role.READER, Role.TILL}))

@@ -31,6 +31,7 @@ from mesh.office.lists import record_prices
 from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.spreadsheets.prices import PriceRow
 from mesh.office.venue import accept_response, build_bootstrap, create_venue, edit_document, enrol
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
 from mesh.payments.formats.currency import Currency
 from mesh.payments.service.bootstrap_import import submit_bootstrap
@@ -100,7 +101,9 @@ async def make_stall(
         request = make_device(register, name)
         manager = next(candidate for candidate in _MANAGER_NAMES if not same_device_name(candidate, name))
         # A single device sees every tap, so double spending is impossible and no cap is needed.
-        fields = ConfigFields(name, currency.code, currency.exponent, (ZONE,), AMOUNT_MINOR_MAX, b"", b"")
+        fields = ConfigFields(
+            name, currency.code, currency.exponent, (ZONE,), AMOUNT_MINOR_MAX, b"", b"", rules=RULES_LATEST
+        )
         await create_venue(office, manager, replace(fields, cash_rounding_minor=cash_rounding_minor))
         if prices:
             await record_prices(office, prices)

@@ -24,12 +24,13 @@ from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.tap_validation import ValidTap, author_of, read_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_BYTES, key_id
 from mesh.payments.formats.acknowledgement import verify_acknowledgement
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.payments.views.config.document import VenueConfigView
 from mesh.payments.views.wristbands.evidence import verify_proof
 from reader.card import BlankWristband, ValidWristband, is_child, read_card
 from tests.fuzz.targets import ACK_BATCH, RECEIPT, WORLD, A, B, Target
 from tests.support.factory import EnrolledDevice, seal
+from tests.support.rules import make_config
 from tests.vectors.make import BAR_A, BAR_B, SETTLEMENT, TILL, VENUE, payload_of, resigned
 
 _AUTHORITY: Final = VENUE._key
@@ -37,7 +38,7 @@ _AUTHOR: Final = author_of(BAR_A.certificate)
 _ED25519: Final = bytes.fromhex("300506032b6570")
 _MAGIC: Final = bytes.fromhex("856f4a83")
 _MANAGERS_LOG: Final = b"M" * 16
-_FIELDS: Final = ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
+_FIELDS: Final = make_config(zones=("north", "south"), event=b"2031", card_id_key=b"k" * 16)
 _FIRST: Final = make_initial_change(_MANAGERS_LOG, _FIELDS)
 _SECOND: Final = make_change([_FIRST], b"N" * 16, ConfigEdit(name="Lakeside"))
 

@@ -16,6 +16,7 @@ from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.summary import closing_summary, replica_summary
 from gateway.settlement.reports.takings_report import stored_balances, wristband_rows
 from mesh.core.kinds import Kind
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.scope import WHOLE_EVENT
 from mesh.payments.views.night.shifts import stored_shifts
@@ -27,12 +28,13 @@ from tests.support.histories.payouts import PaidOutHistory
 from tests.support.night.logs import HeldLogs
 from tests.support.night.reports import troubled_night
 from tests.support.settlement.auditor import assert_matches_ledger, assert_matches_views, audit, build_views
-from tests.support.tiers import seed_sweep
+from tests.support.tiers import first_is_quick, seed_sweep
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(5), quick=1))
-def test_the_summary_and_the_export_agree_with_the_audit(ledgers, seed, tmp_path):
-    history = PaidOutHistory(seed)
+@pytest.mark.parametrize("has_older_rules", first_is_quick([False, True]))
+def test_the_summary_and_the_export_agree_with_the_audit(ledgers, seed, has_older_rules, tmp_path):
+    history = PaidOutHistory(seed, has_older_rules=has_older_rules)
     arrived = history.deliveries()
     with ledgers.open(tmp_path, VENUE.root) as ledger:
         upload(ledger, arrived.runs)
@@ -64,8 +66,9 @@ def test_the_summary_and_the_export_agree_with_the_audit(ledgers, seed, tmp_path
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(16), quick=3))
-def test_devices_and_the_night_report_agree_with_the_audit(seed):
-    history = PaidOutHistory(seed)
+@pytest.mark.parametrize("has_older_rules", first_is_quick([False, True]))
+def test_devices_and_the_night_report_agree_with_the_audit(seed, has_older_rules):
+    history = PaidOutHistory(seed, has_older_rules=has_older_rules)
     for arrived in (history.deliveries(0.7), complete := history.deliveries()):
         views = build_views(arrived)
         assert_matches_views(audited := audit(arrived, history.rng, views.money_rules()), views)
@@ -80,8 +83,9 @@ def test_devices_and_the_night_report_agree_with_the_audit(seed):
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(100), quick=2, in_ci=2, keep=[48]))
-def test_adjustments_are_posted_alike_in_any_order(new_ledger, seed):
-    assert_posted_alike(new_ledger, AdjustedHistory(seed))
+@pytest.mark.parametrize("rules", first_is_quick([RULES_LATEST, RULES_ADJUSTMENTS]))
+def test_adjustments_are_posted_alike_in_any_order(new_ledger, seed, rules):
+    assert_posted_alike(new_ledger, AdjustedHistory(seed, rules))
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(100), quick=1, in_ci=3))

@@ -13,16 +13,15 @@ from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.reports.report import ledger_report
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.entries.rules import RULES_ACCOUNTS
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.wristbands.cases import find_cases
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import BARS, TILL, VENUE, Replica
 from tests.support.histories.decisions import upload
 from tests.support.histories.disputes import DisputedHistory
-from tests.support.histories.nights import document
+from tests.support.rules import config_log
 from tests.support.settlement.auditor import assert_matches_ledger, assert_matches_views, audit, build_views
-from tests.support.tiers import seed_sweep
+from tests.support.tiers import first_is_quick, seed_sweep
 
 
 def case_output(source, wristbands):
@@ -34,8 +33,9 @@ def case_output(source, wristbands):
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(150), quick=10))
-def test_devices_agree_with_the_audit_in_any_order(seed):
-    history = DisputedHistory(seed)
+@pytest.mark.parametrize("has_older_rules", first_is_quick([False, True]))
+def test_devices_agree_with_the_audit_in_any_order(seed, has_older_rules):
+    history = DisputedHistory(seed, has_older_rules=has_older_rules)
     replica = history.replica()
     wristbands = list(replica.views.cards.cards())
     expected = case_output(replica.source, wristbands), [replica.accepts(chip) for chip in history.chips]
@@ -52,8 +52,9 @@ def test_devices_agree_with_the_audit_in_any_order(seed):
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(40), quick=4))
-def test_ledger_agrees_with_devices_and_the_audit(ledgers, seed, tmp_path):
-    history = DisputedHistory(seed)
+@pytest.mark.parametrize("has_older_rules", first_is_quick([False, True]))
+def test_ledger_agrees_with_devices_and_the_audit(ledgers, seed, has_older_rules, tmp_path):
+    history = DisputedHistory(seed, has_older_rules=has_older_rules)
     replica, arrived = history.replica(), history.deliveries()
     with ledgers.open(tmp_path, VENUE.root) as ledger:
         upload(ledger, arrived.runs)
@@ -68,9 +69,10 @@ def test_ledger_agrees_with_devices_and_the_audit(ledgers, seed, tmp_path):
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(15), quick=2))
-def test_backends_converge_on_the_audited_accounts(seed, tmp_path):
+@pytest.mark.parametrize("has_older_rules", first_is_quick([False, True]))
+def test_backends_converge_on_the_audited_accounts(seed, has_older_rules, tmp_path):
     """A backend keeps the highest revision of each amount, from whichever gateway and at whatever stage it was sent."""
-    history, revisions = DisputedHistory(seed), defaultdict(dict)
+    history, revisions = DisputedHistory(seed, has_older_rules=has_older_rules), defaultdict(dict)
     for gateway in ("north", "south"):
         arrived = history.deliveries()
         with closing(open_local_ledger(tmp_path / gateway, VENUE.root)) as ledger:
@@ -100,7 +102,7 @@ def test_missing_writes_never_make_a_double_spend_of_one_wristband(seed):
 def test_credit_restores_the_balance_from_before_the_clone(seed):
     """The clone's first entries may arrive only after the decision."""
     history = DisputedHistory(seed, is_empty=True)
-    history.edit(rules=RULES_ACCOUNTS, limits=ConfiguredLimits(copy_cap_minor=50000))
+    history.edit(limits=ConfiguredLimits(copy_cap_minor=50000))
     chip = Wristband(VENUE, 3)
     chip.issue(history.till, 20000)
     clone = chip.clone()
@@ -116,7 +118,7 @@ def test_credit_restores_the_balance_from_before_the_clone(seed):
 
 def test_late_taps_from_before_the_clone_are_not_credited():
     history, chip = DisputedHistory(0, is_empty=True), Wristband(VENUE, 3)
-    history.edit(rules=RULES_ACCOUNTS, limits=ConfiguredLimits(copy_cap_minor=50000))
+    history.edit(limits=ConfiguredLimits(copy_cap_minor=50000))
     chip.issue(history.till, 5000)
     chip.sell(history.missing, 100)
     clone, lost = chip.clone(), LogWriter(BARS[2], number=1)
@@ -139,7 +141,7 @@ def branch_shapes(length_max):
 @pytest.mark.parametrize("length_max", [2, pytest.param(4, marks=pytest.mark.full)])
 def test_every_wristband_with_a_conflict_is_a_candidate(length_max):
     """Try all pairs of branches with up to three stored taps, in every order. Each tap has a log of its own."""
-    config = document(VENUE, RULES_ACCOUNTS)
+    config = config_log(VENUE)
     for shapes in combinations_with_replacement(branch_shapes(length_max), 2):
         if len("".join(shapes).replace("m", "")) > 3:
             continue

@@ -4,7 +4,7 @@ import pytest
 
 from gateway.settlement.reports.report import ledger_report
 from mesh.payments.entries.bank_payout import ReversalReason
-from mesh.payments.entries.rules import RULES_PAYOUT_CORRECTIONS
+from mesh.payments.entries.rules import RULES_LATEST
 from tests.support.histories.clone_case import VENUE
 from tests.support.histories.decisions import upload
 from tests.support.histories.payouts import PaidOutHistory
@@ -14,12 +14,12 @@ from tests.support.tiers import seed_sweep
 
 @pytest.mark.parametrize("seed", seed_sweep(range(12), quick=1))
 def test_corrected_payouts_agree_with_the_audit(ledgers, seed, tmp_path):
-    history = PaidOutHistory(seed)
+    history = PaidOutHistory(seed, has_older_rules=True)  # The corrections may arrive before the new rules.
     rng, reasons = history.rng, [None, None, ReversalReason.RETURNED, ReversalReason.WITHDRAWN]
     for payout in history.payouts * 2:
         history.correct_payout(payout, rng.randint(1, 2), rng.choice(reasons), by=history.manager())
         history.reverse_one(None)
-    history.edit(rules=RULES_PAYOUT_CORRECTIONS)
+    history.edit(rules=RULES_LATEST)
     for arrived in (history.deliveries(0.7), history.deliveries()):
         views = build_views(arrived)
         assert_matches_views(audited := audit(arrived, rng, views.money_rules()), views)

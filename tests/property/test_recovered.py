@@ -19,6 +19,7 @@ from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.monitoring.lost_devices import RecoveryView
 from mesh.payments.views.wristbands.view import WristbandsView
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import make_wristbands_view
 
 VENUE: Final = Venue("Recovered")
 LOST: Final = VENUE.device("bar", Role.READER)
@@ -81,7 +82,7 @@ def surviving_batches(evening: Evening, lost: set[tuple[int, int]]) -> list[Entr
 
 def view_of(evening: Evening, runs: list[EntryBatch], cards: WristbandsView | None = None) -> RecoveryView:
     """Build a recovery view. Pass `cards` to inspect the underlying wristband view too."""
-    cards, devices = cards or WristbandsView(), DevicesView(VENUE.root)
+    cards, devices = cards or make_wristbands_view(), DevicesView(VENUE.root)
     view = RecoveryView(cards, devices, VENUE.root)
     for log in evening.logs:
         genesis = parse_genesis(log.entries[0], VENUE.root)
@@ -174,7 +175,7 @@ def test_gaps_explain_the_account_difference_and_block_nobody(data: st.DataObjec
     """The account covers only signed entries. Adding the gaps gives the wristband's last seen balance."""
     evening = data.draw(evenings())
     lost = losses(data, evening)
-    cards = WristbandsView()
+    cards = make_wristbands_view()
     shown = view_of(evening, surviving_batches(evening, lost), cards).all_shown()
     assert cards.all_conflicts() == []
     for card in cards.cards():

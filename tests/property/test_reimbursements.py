@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from mesh.core.kinds import Kind, Role
 from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.rules import RULES_DECISIONS, RULES_LATEST
 from mesh.payments.entries.tap_body import AbortBody, TapBody
 from mesh.payments.entries.wristband_record import RECORD_BYTES
 from mesh.payments.views.wristbands.reissues import record_after_reissue
@@ -97,11 +98,19 @@ def test_aborted_unauthorised_or_unfounded_reimbursement_is_ignored() -> None:
     identifier = hashlib.sha256(given_up.reimburse(given_up.till, given_up.stolen, 200)).digest()
     given_up.till.append(Kind.ABORT, AbortBody(identifier[:16], identifier).encode())
     by_a_reader.reimburse(by_a_reader.one, by_a_reader.stolen, 200)
-    later = no_double_spend.copy.sell(no_double_spend.other, 10)
-    no_double_spend.reimburse(no_double_spend.till, later, 10)
-    for scene, left in ((given_up, 1700), (by_a_reader, 1700), (no_double_spend, 1690)):
+    no_double_spend.other = no_double_spend.other.fork(1)
+    no_double_spend.reimburse(no_double_spend.till, no_double_spend.own, 100)
+    for scene, left in ((given_up, 1700), (by_a_reader, 1700), (no_double_spend, 1900)):
         for view, _ in every_order(scene.till, scene.one, scene.other):
             assert balance(view, scene.band) == left
+
+
+@pytest.mark.parametrize(("rules", "left"), [(RULES_LATEST, 1700), (RULES_DECISIONS, 1690)])
+def test_reimbursement_of_a_clones_later_tap_counts_from_rules_4(rules: int, left: int) -> None:
+    scene = ClonedWristband()
+    scene.reimburse(scene.till, scene.copy.sell(scene.other, 10), 10)
+    for view, _ in every_order(scene.till, scene.one, scene.other, rules=rules):
+        assert balance(view, scene.band) == left
 
 
 def test_clone_of_a_clone_is_reimbursed_once() -> None:

@@ -25,6 +25,7 @@ from mesh.core.chain import EntryBatch, encode_batch, parse_genesis
 from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation, sign_revocation
+from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.trust import TrustView
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
@@ -41,6 +42,7 @@ from tests.support.histories.wristbands import (
     expect,
 )
 from tests.support.replication.network import MemoryHost, World, runs_of
+from tests.support.rules import make_wristbands_view
 from tests.support.tiers import costly_examples
 
 Trusted = Callable[[bytes, LogWriter], bool]
@@ -126,7 +128,7 @@ def test_statements_forks_and_entries_in_any_order_come_to_what_the_rules_say(da
     arriving = data.draw(st.permutations([*arriving, *data.draw(st.lists(st.sampled_from(arriving), max_size=3))]))
     stop = data.draw(st.integers(0, len(arriving)))
     genesis_of = {log.log_id: log.entries[0] for log in evening.logs}
-    view, reported = WristbandsView(), list[bytes]()
+    view, reported = make_wristbands_view(rules=RULES_INITIAL), list[bytes]()  # The version that `expect` models.
     for part in (arriving[:stop], arriving):
         for piece in part:
             reported += arrive(view, piece, genesis_of)
@@ -142,6 +144,26 @@ def test_statements_forks_and_entries_in_any_order_come_to_what_the_rules_say(da
         # A wristband is reported again only for a new double spend, so each report needs at least one new tap.
         account = view.account(card)
         assert reported.count(card) < len(account.counted) + len(account.uncounted)
+
+
+@pytest.mark.proves("M4", "M7")
+@settings(max_examples=costly_examples(200))
+@given(st.data())
+@pytest.mark.full
+def test_every_double_spend_is_reported_as_soon_as_it_is_provable(data: st.DataObject) -> None:
+    """A device builds a proof only on a report, from the conflicts that the view has then."""
+    evening = data.draw(evenings())
+    arriving = data.draw(st.permutations([*draw_deliveries(evening, data), *data.draw(revocations(evening))]))
+    genesis_of = {log.log_id: log.entries[0] for log in evening.logs}
+    view = make_wristbands_view()
+
+    def provable(wristbands):
+        return {(conflict.card, conflict.consumed) for card in wristbands for conflict in view.conflicts(card)}
+
+    proven = set()
+    for piece in arriving:
+        proven |= provable(arrive(view, piece, genesis_of))
+        assert provable(view.cards()) <= proven
 
 
 def assert_validity(view: WristbandsView, logs: Sequence[LogWriter], stored: set[bytes], trusted: Trusted) -> None:

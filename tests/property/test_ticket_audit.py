@@ -10,7 +10,7 @@ import pytest
 from gateway.settlement.reports.report import ledger_report
 from mesh.core.codec import encode
 from mesh.core.kinds import Kind, Lane
-from mesh.payments.entries.rules import RULES_TICKETS
+from mesh.payments.entries.rules import RULES_LATEST, RULES_TICKETS
 from mesh.payments.entries.ticket import TicketList
 from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.money.search import draw_history, parse_history, play
@@ -55,7 +55,7 @@ def test_audit_agrees_during_and_after_a_random_event(seed, tmp_path):
         assert register["drawers"][-1]["expected"] == till["shifts"][-1]["expected_minor"]
 
 
-def totals(scene, rules=RULES_TICKETS):
+def totals(scene, rules=RULES_LATEST):
     arrived = Deliveries(scene.venue.root, [batch for log in scene.logs for batch in runs_of(log)])
     return +Counter(AUDITOR.ticket_audit.sum_totals(audit(arrived, random.Random(0), rules).tickets))
 

@@ -31,13 +31,14 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, derive_tap_id
 from mesh.payments.formats.access_code import access_code
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.web.http import Request
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import make_config
 from tests.support.settlement.stores import SqliteLedgers
 
 IBAN, OTHER_IBAN = "DE89370400440532013000", "FR1420041010050500013M02606"
@@ -56,7 +57,7 @@ class OfficeVenue(Venue):
 
 def create_office(directory):
     """Create an event, and return its directory and the settings for its page."""
-    trio.run(create_venue, directory, "office", ConfigFields("Riverside", "EUR", 2, ("main",), 5000, b"", b""))
+    trio.run(create_venue, directory, "office", make_config(zones=("main",)))
     return directory, make_settings(trio.run(load_office, directory), ORGANISER)
 
 

@@ -4,7 +4,6 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from tests.support.backends.example_receiver import BAR, Bar, shop
 from tests.support.backends.gateway import gateway, secret_of
 from tests.support.processes.nodes import own_venue
@@ -14,7 +13,7 @@ from tests.support.processes.programs import eventually
 @pytest.mark.full
 def test_only_the_backend_that_opts_in_gets_an_adjustment(tmp_path):
     bar = Bar(own_venue(), tmp_path)
-    bar.open_event(rules=RULES_ADJUSTMENTS)
+    bar.open_event()
     bar.sell(1, 3)
     serial, secret = bar.device.certificate.serial, secret_of(bar.directory)
     correction = ManagerAdjustment(reason=Reason.CORRECTION, subject=bytes(16), serial=serial, sales_minor=30)

@@ -25,7 +25,6 @@ from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.reimbursement import ReimbursementBody
-from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.sale import DiscountReason, LineKind, OrderLine, Tender
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.web.connection_limit import ConnectionLimit
@@ -103,7 +102,7 @@ def manage_in_every_way(register):
 @pytest.mark.proves("C7")
 def test_every_event_type_is_described_and_either_secret_verifies_it(tmp_path):
     register = Register(own_venue(), tmp_path)
-    register.open_event(rules=RULES_LATEST)
+    register.open_event()
     trade_in_every_way(register)
     manage_in_every_way(register)
     keys = [secret_of(register.directory), format_secret(secrets.token_bytes(32))]

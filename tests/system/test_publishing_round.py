@@ -8,11 +8,12 @@ from mesh.limits import TRACKED_REPLICAS_MAX
 from mesh.office.publishing import PublishingRound
 from mesh.office.venue import accept_response, create_venue, edit_document, enrol
 from mesh.payments.running.device import open_device
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
+from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.replication.frontier import Frontier
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from tests.support.processes.deployment import HOST
+from tests.support.rules import make_config
 
 
 async def run_device(directory, peers=(), *, task_status):
@@ -26,7 +27,7 @@ async def run_device(directory, peers=(), *, task_status):
 async def test_devices_confirm_without_ever_having_the_same_digest(tmp_path, nursery, monkeypatch):
     monkeypatch.setattr(Frontier, "main_digest", lambda frontier: id(frontier).to_bytes(32, "big"))
     venue, bars = tmp_path / "event", []
-    await create_venue(venue, "manager", ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"", b""))
+    await create_venue(venue, "manager", make_config())
     for name in map(str, range(TRACKED_REPLICAS_MAX + 1)):
         _, answer = await enrol(venue, make_device(tmp_path / name, name), frozenset({Role.READER}))
         accept_response(tmp_path / name, answer)
@@ -44,7 +45,7 @@ async def test_connected_device_is_awaited_beyond_the_timeouts_for_finding_one(t
     monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
     monkeypatch.setattr("mesh.office.publishing._NEXT_S", 0)
     venue = tmp_path / "event"
-    await create_venue(venue, "manager", ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"", b""))
+    await create_venue(venue, "manager", make_config())
     _, answer = await enrol(venue, make_device(tmp_path / "bar", "bar"), frozenset({Role.READER}))
     accept_response(tmp_path / "bar", answer)
     bar = await nursery.start(run_device, tmp_path / "bar")

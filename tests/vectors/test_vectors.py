@@ -45,8 +45,8 @@ from mesh.payments.formats.fiscal_mark import verify_mark
 from mesh.payments.formats.online_check import decode_check_request, verify_check_response
 from mesh.payments.formats.succession import verify_succession
 from mesh.payments.views.wristbands.evidence import verify_proof
-from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.messages import decode_message, encode_message
+from tests.support.rules import make_wristbands_view
 from tests.vectors.make import DIRECTORY, make
 
 FILES: Final = (
@@ -253,7 +253,7 @@ def test_tap_counts_for_nothing(vector: dict[str, Any]) -> None:
 
 
 def test_a_wristbands_life_comes_to_the_balances_of_the_vector() -> None:
-    view = WristbandsView()
+    view = make_wristbands_view()
     for log in TAPS["logs"]:
         entries = [bytes.fromhex(entry) for entry in log]
         run = validate_batch(entry_id(entries[0])[:16], entries)

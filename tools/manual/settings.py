@@ -7,6 +7,7 @@ from typing import Final
 
 from gateway.office.text.settings import format_value
 from mesh.office.limits import LIMITS
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.currency import Currency
 from mesh.payments.service.settings import SETTING_SPECS
 from mesh.payments.views.config.document import VenueConfig
@@ -14,7 +15,7 @@ from mesh.payments.views.config.setting_types import Setting
 from mesh.payments.views.config.settings import settings_in
 from tools.manual.markdown import code, escape, page, table
 
-_EXAMPLE: Final = VenueConfig("", Currency("EUR", 2), (), 5000, b"", b"", b"")
+_EXAMPLE: Final = VenueConfig("", Currency("EUR", 2), (), 5000, b"", b"", b"", rules=RULES_LATEST)
 _VENUE: Final = """\
 Change these on the office's **Settings** page, or with [`tapmesh venue edit`](commands/venue.md#tapmesh-venue-edit).
 The defaults are those of an event in euros with a per-tap cap of 50.00. Default amounts grow with the cap."""

@@ -15,12 +15,11 @@ import trio
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import StorageError
 from mesh.payments.entries.catalogue import Catalogue, Product
-from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.staff import Cashier, StaffList, hash_pin
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.running.device import open_device
 from mesh.payments.service.program import Program, ProgramOptions
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.testing.disk import simulated_disk
 from mesh.testing.virtual.authority import VenueAuthority
@@ -30,6 +29,7 @@ from reader.program.equipment import EquipmentOptions
 from tests.simulators.shell.checkout import CheckoutHardware
 from tests.simulators.shell.machine import SimMachine
 from tests.simulators.shell.transport import MemoryNetwork, MemoryTransport
+from tests.support.rules import make_config
 
 CUP, GLASS = 7, 8
 PRODUCTS = (
@@ -52,17 +52,12 @@ REGISTERS = (
 )
 VOUCHER_KEY = b"m" * 16
 UNLIMITED = 10**6
-CONFIG = ConfigFields(
-    "Riverside",
-    "EUR",
-    2,
-    ("field",),
-    20_000,
-    b"2031",
-    bytes(16),
-    ConfiguredLimits(UNLIMITED, 200, 200, top_up_cap_minor=UNLIMITED, payout_cap_minor=UNLIMITED),
-    VOUCHER_KEY,
-    RULES_LATEST,
+CONFIG = make_config(
+    zones=("field",),
+    per_tap_cap_minor=20_000,
+    event=b"2031",
+    limits=ConfiguredLimits(UNLIMITED, 200, 200, top_up_cap_minor=UNLIMITED, payout_cap_minor=UNLIMITED),
+    card_mac_key=VOUCHER_KEY,
 )
 OPENING_MS = 1_940_860_800_000
 """2031-07-03 16:00 UTC."""

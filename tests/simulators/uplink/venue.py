@@ -11,11 +11,12 @@ from mesh.core.log_flags import LogFlag
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from tests.simulators.shell.transport import MemoryNetwork
 from tests.simulators.uplink.internet import Ledger, Router
 from tests.simulators.uplink.machine import Machine
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import make_config
 
 PORT = 7442
 MARKER_KIND = 4712
@@ -49,7 +50,7 @@ class SimVenue:
         self.split(self.main, self.camp)
         manager = self._authority.device("remote office", Role.MANAGER)
         self._office = LogWriter(manager, Lane.CONTROL, flags=_FLAGS)
-        fields = ConfigFields("Riverside", "EUR", 2, ("north",), 9000, bytes(4), bytes(16), ledger=address(PORT))
+        fields = make_config(per_tap_cap_minor=9000, ledger=address(PORT))
         self._changes = [make_initial_change(self._office.log_id, fields)]
         self._office.append(Kind.VENUE_CHANGE, self._changes[0])
         for device in (*self.machines, self.ledger):

@@ -21,13 +21,14 @@ import trio
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.tap_body import TapBody
 from mesh.payments.running.device import open_device
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.testing.virtual.authority import VenueAuthority
 from tests.support.deadline import DEADLINE_S
 from tests.support.factory import Wristband
 from tests.support.network.openapi import check_webhook
 from tests.support.paths import TREE
 from tests.support.processes.nodes import Enrolled
+from tests.support.rules import make_config
 
 PAGE: Final = TREE / "docs" / "BACKENDS.md"
 _RECORDER: Final = Path(__file__).with_name("request_recorder.py")
@@ -46,7 +47,7 @@ class Bar(Enrolled):
 
     def open_event(self, **settings: Any) -> None:
         """Publish the venue configuration."""
-        fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16), **settings)
+        fields = make_config(event=b"2031", **settings)
 
         async def work() -> None:
             async with open_device(self.directory) as device:

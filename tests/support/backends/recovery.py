@@ -15,7 +15,7 @@ from gateway.settlement_api import OfferedBatch
 from gateway.upstreams.postgres import PostgresAddress
 from mesh.core.kinds import Role
 from tests.support.factory import LogWriter, Venue, Wristband
-from tests.support.histories.nights import document
+from tests.support.rules import config_log
 from tests.support.settlement.postgres import postgres
 
 
@@ -57,7 +57,7 @@ async def gateway(path, address, name="Recovery"):
     venue, table = Venue(name), backend.PostgresBackend(PostgresAddress(address))
     table.probe_s = 0
     async with open_ledger_updater(path, venue.root, trio.lowlevel.checkpoint) as updater:
-        await updater.post_runs([OfferedBatch(*run) for run in document(venue, 2).runs()])
+        await updater.post_runs([OfferedBatch(*run) for run in config_log(venue).runs()])
         try:
             yield Gateway(venue, updater, table)
         finally:

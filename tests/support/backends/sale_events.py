@@ -13,8 +13,9 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.payments.entries.staff import Cashier, StaffList, decode_staff
 from mesh.payments.entries.till import TillAction, TillBody
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from tests.support.factory import NOON_MS, LogWriter, Venue
+from tests.support.rules import make_config
 
 TAPS = "shop"
 SALES = sales_key(TAPS)
@@ -31,7 +32,7 @@ class Evening:
         self.root, self._replaces = self.venue.root, ()
         self.logs = [LogWriter(self.venue.device(f"office {n}", Role.MANAGER), Lane.CONTROL) for n in range(3)]
         self.config, self.prices, self.staff = self.logs
-        fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16))
+        fields = make_config(event=b"2031")
         self.config.append(Kind.VENUE_CHANGE, make_initial_change(self.config.log_id, fields))
         self.prices.append(Kind.CATALOGUE, PRICES)
         self.publish_staff(self.staff, {1: "Ana", 2: "Ben"})

@@ -26,7 +26,7 @@ from gateway.settlement_api import BatchStatus, OfferedBatch
 from gateway.upstreams.addresses import WebAddress, parse_upstreams
 from mesh.core.kinds import Role
 from tests.support.factory import LogWriter, Venue, Wristband
-from tests.support.histories.nights import document
+from tests.support.rules import config_log
 
 SALES = 250
 UNANSWERED = 0
@@ -133,7 +133,7 @@ async def open_rig(
         band.issue(till, 10_000)
     for number in range(sales - len(bands)):
         bands[number % 5].sell(bar, 100)
-    logs = [document(venue, 2), till, bar]
+    logs = [config_log(venue), till, bar]
     shop.secret = read_secrets(directory)[0]
     notices: list[BackendNotice] = []
     async with trio.open_nursery() as nursery:

@@ -17,11 +17,11 @@ from mesh.payments.courier.server import PhoneServer
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.payments.running.device import Device, open_device
-from mesh.payments.views.config.automerge_document import ConfigFields
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import import_bootstrap
 from tests.support.network.http_clients import ask
+from tests.support.rules import make_config
 
 CASH_SALE = SaleBody(
     1, bytes(16), Order(b"", 0, 0, 0, (open_amount_line(500),)), (Tender(PaymentMethod.CASH, 500, b""),)
@@ -35,9 +35,7 @@ class Office:
         self.directory = directory
 
     async def create(self, *devices):
-        await create_venue(
-            self.directory, "office", ConfigFields("Fair", "EUR", 2, ("main",), 5000, bytes(4), bytes(16))
-        )
+        await create_venue(self.directory, "office", make_config("Fair", zones=("main",)))
         for name in devices:
             await self.enrol(name)
         return self

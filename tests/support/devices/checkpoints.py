@@ -13,7 +13,7 @@ from mesh.payments.entries.health import Fault, Health
 from mesh.payments.entries.heartbeat import ContactType, Heartbeat, PastContact
 from mesh.payments.entries.latency_body import Measure, TapTimes, summarise_taps
 from mesh.payments.entries.payment_methods import PaymentMethod
-from mesh.payments.entries.rules import RULES_CORROBORATION, encode_rules
+from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST, encode_rules
 from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.payments.formats.acknowledgement_batch import (
     AcknowledgedHead,
@@ -23,13 +23,14 @@ from mesh.payments.formats.acknowledgement_batch import (
 from mesh.payments.formats.fiscal_mark import sign_mark
 from mesh.payments.formats.offline_limits import Caps
 from mesh.payments.formats.online_check import CheckResponse, CheckVerdict, sign_check_response
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.payments.views.register.voucher_number import make_voucher_number
 from mesh.replication.events import BatchImported
 from mesh.shell.system.runtime import Runtime
 from tests.support.factory import LogWriter
 from tests.support.fiscal.acknowledgements import mark_about
 from tests.support.histories.wristbands import BARS, VENUE
+from tests.support.rules import make_config
 
 MANAGER = VENUE.device("manager", Role.MANAGER)
 GATEWAY = VENUE.device("gateway", Role.GATEWAY)
@@ -61,20 +62,20 @@ def deliver(device, log, batch):
 
 
 def office_log(revocations):
-    """Return a manager's log that creates the venue, revokes devices and then enables the newer money rules."""
+    """Return a manager's log that creates the venue, revokes devices and then enables the newest accounting rules."""
     log = LogWriter(MANAGER, Lane.CONTROL)
-    first = make_initial_change(log.log_id, ConfigFields("Riverside", "EUR", 2, ("north",), 9000, bytes(4), bytes(16)))
+    first = make_initial_change(log.log_id, make_config(per_tap_cap_minor=9000, rules=RULES_INITIAL))
     log.append(Kind.VENUE_CHANGE, first)
     for body in revocations:
         log.append(Kind.REVOCATION, body)
-    log.append(Kind.VENUE_CHANGE, make_change([first], log.log_id, ConfigEdit(rules=RULES_CORROBORATION)))
+    log.append(Kind.VENUE_CHANGE, make_change([first], log.log_id, ConfigEdit(rules=RULES_LATEST)))
     return log
 
 
 def gateway_log(money_logs):
     """Return a gateway's log with two rounds of the settlement service's statements, and a phone's pickup."""
     log, der = LogWriter(GATEWAY, Lane.CONTROL), SERVICE.certificate.der
-    log.append(Kind.RULES, encode_rules(RULES_CORROBORATION))
+    log.append(Kind.RULES, encode_rules(RULES_LATEST))
     heads = sorted({one.log_id: one.head_seq for one in money_logs}.items())
     log.append(Kind.CARRIED, encode_pickup(Pickup(bytes(8), tuple(heads))))
     for turn in (1, 2):

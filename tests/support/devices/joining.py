@@ -20,10 +20,10 @@ from mesh.payments.formats.join import DeviceAssignment
 from mesh.payments.formats.join_code import JoinCode
 from mesh.payments.join.client import JoinResult, join_venue
 from mesh.payments.join.stream import APPLICATION_PROTOCOL
-from mesh.payments.views.config.automerge_document import ConfigFields
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.output import Output
 from tests.support.deadline import DEADLINE_S
+from tests.support.rules import make_config
 
 LOOPBACK: Final = "127.0.0.1"
 NOON_S: Final = 1_780_000_000.0
@@ -78,7 +78,7 @@ class OpenOffice:
 
 async def make_event(directory: Path, name: str = "Riverside") -> Path:
     """An event with the zones north and south."""
-    fields = ConfigFields(name, "EUR", 2, ("north", "south"), 5000, b"", b"")
+    fields = make_config(name, zones=("north", "south"))
     await create_venue(directory, "manager", fields)
     return directory
 

@@ -8,6 +8,7 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.clocks import ClockOffset, encode_clocks
 from mesh.payments.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.config.document import VenueConfig
@@ -56,7 +57,9 @@ class Site:
     def __init__(self, observer=GATE, clocks=(), courier_zones=()):
         self.certificate, self.clocks, self.logs = observer.certificate, dict(clocks), {}
         self.settled = {}
-        self.config = VenueConfig("Site", EUR, ("north",), 5000, b"", b"", b"", courier_zones=courier_zones)
+        self.config = VenueConfig(
+            "Site", EUR, ("north",), 5000, b"", b"", b"", rules=RULES_LATEST, courier_zones=courier_zones
+        )
 
     def write(self, device, seconds, kind, body, lane=Lane.TELEMETRY):
         time_ms, name = at(seconds + self.clocks.get(device.certificate.name, 0)), device.certificate.name

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from gateway.fiscal.company import EXAMPLE
-from mesh.payments.views.config.automerge_document import ConfigFields
+from tests.support.rules import make_config
 
-FIELDS = ConfigFields("Champs", "EUR", 2, ("north",), 5000, b"2031", b"k" * 16)
+FIELDS = make_config("Champs", event=b"2031", card_id_key=b"k" * 16)
 RELEASED = """
 [company]
 legal_name = "Riverside Festival SAS"

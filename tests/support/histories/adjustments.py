@@ -2,7 +2,7 @@
 
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from tests.support.factory import LogWriter
 from tests.support.histories.disputes import BROKEN
@@ -29,11 +29,14 @@ def fill(log, taps, **fields):
 
 
 class AdjustedHistory(PaidOutHistory):
-    def __init__(self, seed):
-        super().__init__(seed)
+    """Adds adjustments to an older event, which then adopts `rules`."""
+
+    def __init__(self, seed, rules=RULES_LATEST):
+        super().__init__(seed, has_older_rules=True)
         self.clerk = LogWriter(self.office.device, Lane.CONTROL, number=1)
         self.logs.append(self.clerk)  # Its entries can arrive before the change of the rules.
-        self.rules, self.dead_logs = RULES_ADJUSTMENTS, 0
+        self.rules = rules
+        self.dead_logs = 0
         weights = {self.fill_gap: 6, self.settle_tap: 4, self.close_balance: 3, self.correct: 3, self.sell: 2}
         weights |= {
             self.decide_taps: 2,
@@ -95,13 +98,13 @@ class ReplacedHistory(AdjustedHistory):
     """Adds chains of replacements whose old wristbands go on being used, and adopts the rules that carry balances."""
 
     def __init__(self, seed):
-        super().__init__(seed)
+        super().__init__(seed, RULES_ADJUSTMENTS)
         weights = {self.reissue: 5, self.merge: 1.5, self.top_up: 4, self.void: 1, self.sell: 2, self.fill_gap: 1}
         weights |= {self.close_balance: 2, self.correct: 2, self.pay_out: 2, self.decide_case: 1, self.settle_tap: 1}
         for index, step in enumerate(self.rng.choices(list(weights), list(weights.values()), k=20)):
             step(self.rng.choice(self.chips[-5:]))
             if index == 10:
-                self.rules = RULES_GUEST_ACCOUNTS
+                self.rules = RULES_LATEST
                 self.edit(rules=self.rules)
 
     def merge(self, chip):

@@ -10,12 +10,13 @@ from mesh.payments.entries.reimbursement import ReimbursementBody
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.payments.formats.offline_limits import ConfiguredLimits
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.wristbands.cases import find_cases
 from mesh.payments.views.wristbands.resolution import draft_decision
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import make_config
 
 VENUE = Venue()
 TILL = VENUE.device("Till", Role.TILL)
@@ -67,7 +68,7 @@ class ClonedWristband:
         self.office, self.deputy = (LogWriter(manager, Lane.CONTROL) for manager in MANAGERS)
         limits = ConfiguredLimits(copy_cap_minor=cap_minor)
         event = VENUE.root.venue_id[:4]
-        fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, event, bytes(16), limits=limits, rules=rules)
+        fields = make_config(event=event, limits=limits, rules=rules)
         self._changes = [make_initial_change(self.office.log_id, fields)]
         self.office.append(Kind.VENUE_CHANGE, self._changes[0])
         self.till, self.bar_a, self.bar_b, self.bar_c = map(LogWriter, (TILL, *BARS))

@@ -7,7 +7,7 @@ from dataclasses import replace
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.reimbursement import ReimbursementBody
-from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS, RULES_LATEST
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.wristbands.cases import NoSuchCase, branch_name
 from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
@@ -51,9 +51,10 @@ class RenewedWristband(Wristband):
 class DisputedHistory(ClonedWristband):
     """Adds a second wristband, which starts without a double spend, a revoked device and one whose log may be lost."""
 
-    def __init__(self, seed, *, is_empty=False):
+    def __init__(self, seed, *, is_empty=False, has_older_rules=False):
         self.rng = rng = random.Random(seed)
-        self.rules = rng.choice([RULES_DECISIONS, RULES_ACCOUNTS, RULES_ACCOUNTS])
+        older_rules = rng.choice([RULES_DECISIONS, RULES_ACCOUNTS, RULES_ACCOUNTS])
+        self.rules = older_rules if has_older_rules else RULES_LATEST
         super().__init__(rng.choice([700, 3500, 15000]), self.rules)
         self.bars, self.sales = [self.bar_a, self.bar_b, self.bar_c], []
         self.untrusted, self.missing = LogWriter(STOLEN), LogWriter(BROKEN)

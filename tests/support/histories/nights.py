@@ -12,17 +12,17 @@ from hypothesis import strategies as st
 from gateway.settlement.api.service import find_bad_signatures
 from mesh.core.chain import EntryBatch, validate_batch
 from mesh.core.entry import BadSignature
-from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.payments.entries.rules import RULES_DECISIONS, RULES_INITIAL, RULES_LATEST
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.core.kinds import Kind, Lane, Operation
+from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.payments.views.wristbands.reissues import record_after_reissue
-from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.ledger import Evening
 from tests.support.histories.revocations import CONTROL, revocations
 from tests.support.histories.wristbands import VENUE, evenings
+from tests.support.rules import config_log
 from tests.support.settlement.auditor import MAC_KEY, Night
 
-RULES: Final = st.sampled_from([RULES_LATEST, RULES_DECISIONS, RULES_INITIAL])
+OLDER_RULES: Final = range(RULES_INITIAL, RULES_LATEST)
 GOES_ON: Final = (
     "sell sell copy top_up give_up take_back fork prove void reissue bear bear lose "
     "refund return_cup return_cup pay_out correct follow void_twice sign_twice restart restart forge revoke"
@@ -106,24 +106,17 @@ class ExtendedEvening(Evening):
 
 
 @st.composite
-def nights(draw: st.DrawFn) -> Night:
+def nights(draw: st.DrawFn, versions: Sequence[int] = (RULES_LATEST,)) -> Night:
     """Generate mostly realistic histories, and some in which devices sign arbitrary taps."""
+    rules = draw(st.sampled_from(versions))
     if draw(st.integers(0, 3)):
         busy = ExtendedEvening(draw(st.integers(0, 2**32)))
-        return Night(busy.venue.root, [document(busy.venue, draw(RULES)), *busy.logs])
+        return Night(busy.venue.root, [config_log(busy.venue, rules), *busy.logs])
     evening = draw(evenings())
     office = LogWriter(CONTROL, Lane.CONTROL)
     for word in draw(revocations(evening)):
         office.append(Kind.REVOCATION, word.body)
-    return Night(VENUE.root, [document(VENUE, draw(RULES)), office, *evening.logs])
-
-
-def document(venue: Venue, rules: int) -> LogWriter:
-    """Return a manager's log whose venue configuration selects this version of the money rules."""
-    log = LogWriter(venue.device("manager of rules", Role.MANAGER), Lane.CONTROL)
-    fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16), rules=rules)
-    log.append(Kind.VENUE_CHANGE, make_initial_change(log.log_id, fields))
-    return log
+    return Night(VENUE.root, [config_log(VENUE, rules), office, *evening.logs])
 
 
 def split_into_batches(logs: Sequence[LogWriter], rng: random.Random) -> list[EntryBatch]:

@@ -72,8 +72,8 @@ class PayoutScene(PayingOffice, ClonedWristband):
 class PaidOutHistory(PayingOffice, DisputedHistory):
     """A disputed history followed by payout runs of two managers, late taps and revocations."""
 
-    def __init__(self, seed):
-        super().__init__(seed)
+    def __init__(self, seed, *, has_older_rules=False):
+        super().__init__(seed, has_older_rules=has_older_rules)
         self.upgrade(None)
         self.payouts = []
         for number in range(200, 203):

@@ -10,9 +10,10 @@ from mesh.payments.entries.tap_body import TapBody
 from mesh.payments.entries.ticket import CreditPart, TicketList, TicketLoad, encode_ticket_ack
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 from mesh.payments.formats.ticket_code import ticket_id
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.night.logs import HeldLogs
+from tests.support.rules import make_config
 
 VENUE, KEY = Venue(), bytes(16)
 FIRST, SECOND = ticket_id(KEY, "first-ticket-code"), ticket_id(KEY, "second-ticket-code")
@@ -28,7 +29,7 @@ class Load(NamedTuple):
 class TicketScene:
     def __init__(self, rules=RULES_LATEST):
         self.venue, self.office = VENUE, LogWriter(VENUE.device("office", Role.MANAGER), Lane.CONTROL)
-        fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, VENUE.root.venue_id[:4], KEY, rules=rules)
+        fields = make_config(event=VENUE.root.venue_id[:4], card_id_key=KEY, rules=rules)
         self._changes = [make_initial_change(self.office.log_id, fields)]
         self.office.append(Kind.VENUE_CHANGE, self._changes[0])
         self.gates = [LogWriter(VENUE.device(f"Gate {name}", Role.TILL)) for name in "AB"]

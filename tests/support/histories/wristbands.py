@@ -2,6 +2,9 @@
 
 A history has issues, sales, clones, rollbacks, repeated taps, aborts, restarts, forks and unauthorised operations. Its
 logs are delivered as shuffled, partly duplicated batches, which must not affect the view's result.
+
+The model has rules version 1: the valid taps, on which all later versions build. The oracle for those versions is the
+independent audit, which `tests/property/test_reckoning.py` runs on the same histories.
 """
 
 from __future__ import annotations
@@ -19,11 +22,13 @@ from hypothesis import strategies as st
 
 from mesh.core.chain import EntryBatch, parse_genesis
 from mesh.core.kinds import Kind, Operation, Role
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.tap_body import TapBody
 from mesh.payments.views.wristbands.standing import Conflict, WristbandStatus
 from mesh.payments.views.wristbands.view import WristbandsView
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.replication.network import runs_of
+from tests.support.rules import make_wristbands_view
 
 VENUE: Final = Venue("Cards")
 TILL: Final = VENUE.device("till", Role.TILL)
@@ -331,8 +336,10 @@ def draw_deliveries(evening: Evening, data: st.DataObject) -> list[EntryBatch | 
     return data.draw(st.permutations(found))
 
 
-def view_of(arrived: Iterable[EntryBatch | Distrust], logs: Sequence[LogWriter]) -> tuple[WristbandsView, list[bytes]]:
-    view, reported = WristbandsView(), list[bytes]()
+def view_of(
+    arrived: Iterable[EntryBatch | Distrust], logs: Sequence[LogWriter], rules: int = RULES_LATEST
+) -> tuple[WristbandsView, list[bytes]]:
+    view, reported = make_wristbands_view(rules=rules), list[bytes]()
     genesis_of = {log.log_id: log.entries[0] for log in logs}
     for piece in arrived:
         view.open_log(piece.log_id, parse_genesis(genesis_of[piece.log_id], VENUE.root))
@@ -368,14 +375,14 @@ def assert_as_expected(view: WristbandsView, expected: Expected) -> None:
 
 
 def every_order(
-    *logs: LogWriter, contested: dict[bytes, int] | None = None
+    *logs: LogWriter, contested: dict[bytes, int] | None = None, rules: int = RULES_LATEST
 ) -> Iterable[tuple[WristbandsView, list[bytes]]]:
     """Yield the view and its reports for each permutation of the logs' entries."""
     steps: list[EntryBatch | Distrust] = [run for log in logs for run in runs_of(log, 1, length=1)]
     steps += [Distrust(log_id, seq) for log_id, seq in (contested or {}).items()]
     assert len(steps) <= 6
     for order in permutations(steps):
-        yield view_of(order, logs)
+        yield view_of(order, logs, rules)
 
 
 def balance(view: WristbandsView, band: Wristband) -> int:

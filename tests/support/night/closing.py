@@ -20,9 +20,10 @@ from mesh.payments.formats.acknowledgement_batch import (
     AcknowledgementBatch,
     sign_acknowledgement_batch,
 )
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import make_config
 
 ID_KEY, MAC_KEY, PIN_HASH = b"wristband id key", b"small chips' key", b"hash of Ada' PIN"
 
@@ -43,7 +44,7 @@ class ClosingNight:
         self.office = self.open(self.venue.device("Office", Role.MANAGER), Lane.CONTROL)
         self.till = self.open(self.venue.device("Till", Role.TILL))
         self.bar = self.open(self.venue.device(bar_name, Role.READER))
-        config = ConfigFields("Field", "EUR", 2, ("main",), 5000, self.venue.root.venue_id[:4], ID_KEY)
+        config = make_config("Field", zones=("main",), event=self.venue.root.venue_id[:4], card_id_key=ID_KEY)
         config = replace(config, card_mac_key=MAC_KEY, rules=rules)
         self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, config))
         self.office.append(Kind.STAFF, StaffList(bytes(16), (Cashier(1, "Ada", PIN_HASH),)).encode())

@@ -6,12 +6,13 @@ from mesh.payments.device.closing import StepWriter, archive_drafts, close_step,
 from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
 from mesh.payments.entries.night_mark import NightMark, SignOffType
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.completeness import measure_nights
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from tests.support.factory import NOON_MS, LogWriter, Venue
+from tests.support.rules import make_config
 
 
 def head(log):
@@ -53,7 +54,7 @@ class Event:
         self.office.append(Kind.DEVICE, self.venue.device("ledger", Role.SETTLEMENT).certificate.der)
 
     def configure(self, **settings):
-        fields = ConfigFields("Field", "EUR", 2, ("main",), 5000, self.venue.root.venue_id[:4], bytes(16), **settings)
+        fields = make_config("Field", zones=("main",), event=self.venue.root.venue_id[:4], **settings)
         self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, fields))
 
     def open(self, device, lane, known, **options):

@@ -50,6 +50,7 @@ from reader.wristbands.statement import MiniStatement, mini_statement
 from reader.wristbands.terms import VenueTerms
 from reader.wristbands.unlogged_records import is_unposted_write
 from tests.support.factory import EnrolledDevice, LogWriter, Venue
+from tests.support.rules import make_wristbands_view
 
 EUR = Currency("EUR", 2)
 CAP_MINOR = 5000
@@ -111,7 +112,7 @@ class World:
         self.terms: VenueTerms | None = VenueTerms(
             self.event, CARD_ID_KEY, EUR, CAP_MINOR, bytes(32), card_mac_key=MAC_KEY
         )
-        self.view = WristbandsView()
+        self.view = make_wristbands_view()
         self._vouchers: dict[int, VouchersView] = {}
         self._card_refunds: dict[int, CardRefundsView] = {}
         self.keys: dict[bytes, list[bytes]] = {}

@@ -20,6 +20,7 @@ from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.revocation import parse_revocation
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.acknowledgement_batch import sign_acknowledgement_batch
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.device_views import DeviceViews
@@ -31,6 +32,7 @@ from reader.tap.ports import ReaderIdentity
 from reader.tap.venue_views import VenueViews
 from tests.support.factory import LogWriter
 from tests.support.register.checkout import Counter, World, greens, notices
+from tests.support.rules import config_log
 from tests.support.settlement.stores import SqliteLedgers
 
 
@@ -40,6 +42,7 @@ class Replica:
     def __init__(self, site, own_logs=()):
         self.site, self.counts = site, {}
         self.views = DeviceViews(site.root, own_logs={log.log_id for log in own_logs})
+        self.receive(site.config, len(site.config.entries))
 
     def receive(self, log, count):
         known = self.counts.get(log, 0)
@@ -78,8 +81,9 @@ class Gateway(Replica):
 class Site:
     """A per-tap cap of 50.00, and so an offline ceiling of 150.00 unless `limits` say otherwise."""
 
-    def __init__(self, directory, ledgers=None, **limits):
+    def __init__(self, directory, ledgers=None, rules=RULES_LATEST, **limits):
         self.world = World()
+        self.config = config_log(self.world.venue, rules, limits=ConfiguredLimits(**limits))
         self.world.terms = replace(self.world.terms, stated=ConfiguredLimits(**limits))
         self.root, self._directory, self._ledgers = self.world.venue.root, directory, ledgers or SqliteLedgers()
         self.service = self.world.venue.device("settlement", Role.SETTLEMENT)

@@ -12,7 +12,7 @@ from mesh.payments.entries.receipt_print import decode_print
 from mesh.payments.entries.sale import Order, SaleBody
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import open_device
-from mesh.payments.views.config.automerge_document import ConfigFields, FiscalCountry, make_initial_change
+from mesh.payments.views.config.automerge_document import FiscalCountry, make_initial_change
 from reader.register import printer as driver
 from reader.register.commands import Register
 from reader.register.drawer import load_drawer
@@ -21,8 +21,9 @@ from reader.register.print_queue import PrintQueue
 from tests.support.factory import Venue
 from tests.support.hardware.printer import FakePrinter, listening
 from tests.support.register.money_log import cash, line
+from tests.support.rules import make_config
 
-CONFIG = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16))
+CONFIG = make_config(event=b"2031")
 FRENCH = replace(
     CONFIG,
     fiscal=FiscalCountry.FR,

@@ -29,7 +29,6 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import RevocationStatement
 from mesh.device.outbox import Outbox
 from mesh.limits import BATCH_ENTRIES_MAX, KEEPALIVE_S
-from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.ports import Chunk
 from mesh.replication import events
 from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
@@ -38,6 +37,7 @@ from mesh.replication.frontier import Segment
 from mesh.replication.messages import BatchMessage, Hello, Message, decode_message, encode_message
 from mesh.replication.node import Node
 from tests.support.factory import EnrolledDevice, LogWriter
+from tests.support.rules import make_wristbands_view
 
 STEP_S: Final = 0.05
 """Clock advance per random tick."""
@@ -176,7 +176,7 @@ class MemoryHost:
         self.device = device
         self.node = Node(device.certificate, device.venue.root, zone)
         self.store = MemoryStore(world.random)
-        self.cards = WristbandsView()
+        self.cards = make_wristbands_view()
         self.ends: dict[int, End] = {}
         self.questions: deque[events.ReadBack] = deque()
         self.in_step: list[int] = []

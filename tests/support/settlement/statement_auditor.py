@@ -32,7 +32,7 @@ TAP_EFFECTS = {
 }
 
 
-def audit_traders(root_pem, entries, withheld=(), rules=5):
+def audit_traders(root_pem, entries, withheld=(), rules=AUDITOR.LATEST_RULES):
     """Return by trader the event's `due`, `commission` with its VAT, and `paid`; and each night's `earned`."""
     root_key = AUDITOR.parse_root(root_pem)
     ledger = AUDITOR.audit(root_pem, entries, withheld=withheld)

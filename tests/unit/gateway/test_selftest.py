@@ -23,9 +23,10 @@ from mesh.office.spreadsheets.stock import read_stock
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import SaleBody, Tender
 from mesh.payments.formats.currency import currency_of
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from tests.support.factory import Venue
 from tests.support.register.stock import Office, Register, cash_sale, offered
+from tests.support.rules import make_config
 
 EUR = currency_of("EUR")
 SHELF = ProductStock("Bar A", "Beer", 3, ())
@@ -221,7 +222,7 @@ def test_missing_prerequisites_are_reported_with_commands(tmp_path):
     prices, delivery = missing()
     products = {product.name: number for number, product in enumerate(read_prices(prices, EUR), 1)}
     assert read_stock(delivery, products, [bar.name]) == {(bar.name, products["Lemonade"]): 1}
-    fields = ConfigFields("Trial", "EUR", 2, ("north",), 5000, bytes(4), bytes(16))
+    fields = make_config("Trial")
     office.log.append(Kind.VENUE_CHANGE, make_initial_change(office.log.log_id, fields))
     receive(office)
     (delivery,) = missing()

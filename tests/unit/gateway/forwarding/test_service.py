@@ -11,12 +11,13 @@ from gateway.upstreams.addresses import parse_upstreams
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.running.device import open_device
 from mesh.payments.service.program import Program, ProgramOptions, report_state
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.shell.net.network import Network
 from mesh.shell.system.output import Output
 from tests.support.devices.checkpoints import GATEWAY, MANAGER, deliver, office_log, run_virtually, runtime
 from tests.support.factory import LogWriter
 from tests.support.replication.network import runs_of
+from tests.support.rules import make_config
 
 
 def reported(device):
@@ -55,7 +56,7 @@ def test_slow_shutdown_does_not_report_failed_upstreams_as_recovered(tmp_path):
 def test_setting_keeps_a_gateway_off_the_configured_address(tmp_path, uplink):
     async def scenario(port):
         directory, office = GATEWAY.write_directory(tmp_path / "gate"), LogWriter(MANAGER, Lane.CONTROL)
-        fields = ConfigFields("Riverside", "EUR", 2, ("north",), 9000, bytes(4), bytes(16))
+        fields = make_config(per_tap_cap_minor=9000)
         fields = replace(fields, ledger=f"https://127.0.0.1:{port}")
         office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, fields))
         options = ProgramOptions(directory, None, None, (), False, None, True, False, uplink=uplink)

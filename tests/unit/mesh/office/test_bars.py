@@ -20,7 +20,7 @@ from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.trader import Assignment, Commission
 from mesh.payments.formats.currency import Currency
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.payments.views.config.bars import ALL_METHODS, NO_BARS, Bar, Bars, Placement, bar_serial, bar_tag, decode_bars
 from mesh.payments.views.lists.stock import StockPlaces
 from mesh.payments.views.night.nights import find_nights
@@ -28,6 +28,7 @@ from mesh.payments.views.night.scope import NightIndex
 from tests.support.factory import Venue
 from tests.support.night.logs import HeldLogs
 from tests.support.register.stock import Office, Register, offered
+from tests.support.rules import make_config
 
 EUR = Currency("EUR", 2)
 MAIN, BEACH = Bar("Main", frozenset()), Bar("Beach")
@@ -94,7 +95,7 @@ def evening(tmp_path):
     moves = (*IN_MAIN, Placement(2, "One", "Beach"))
     one.restart(night=1, bar=bar_tag("Beach"))
     one.sell({2: 4})
-    fields = ConfigFields("Field", "EUR", 2, ("main",), 5000, venue.root.venue_id[:4], bytes(16))
+    fields = make_config("Field", zones=("main",), event=venue.root.venue_id[:4])
     office.log.append(Kind.VENUE_CHANGE, first := make_initial_change(office.log.log_id, fields))
     before = HeldLogs(venue, logs := [office.log, *one.logs, *two.logs])
     edit = ConfigEdit(bars=Bars((MAIN, BEACH), moves))

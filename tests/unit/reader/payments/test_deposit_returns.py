@@ -37,7 +37,6 @@ from tests.support.register.tap_scenarios import balance
 def world():
     world = World()
     world.terms = replace(world.terms, returns_deposits=True)
-    world.view.rules = lambda: 6
     return world
 
 

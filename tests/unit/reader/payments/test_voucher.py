@@ -13,7 +13,6 @@ from mesh.payments.views.register.voucher_number import (
     strip_separators,
     voucher_value,
 )
-from mesh.payments.views.wristbands.view import WristbandsView
 from reader.display.lines import format_line
 from reader.display.panels import steady_panel, transient_panel
 from reader.payments import voucher
@@ -38,6 +37,7 @@ from tests.support.register.orders import (
     tenders,
 )
 from tests.support.register.tap_scenarios import balance, scenario
+from tests.support.rules import make_wristbands_view
 
 VOUCHER = PaymentMethod.VOUCHER
 KEY = b"k" * 16
@@ -128,7 +128,7 @@ def test_invalid_voucher_number_changes_nothing(world, bar):
 
 @scenario
 def test_voucher_is_rejected_where_its_redemption_is_known(world, bar):
-    other, partitioned = world.counter("Bar B"), world.counter("Bar C", view=WristbandsView())
+    other, partitioned = world.counter("Bar B"), world.counter("Bar C", view=make_wristbands_view())
 
     def pay(counter: Counter) -> list[Screen]:
         order(counter, 1000)

@@ -10,7 +10,7 @@ from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.errors import LocalError
 from mesh.payments.formats.access_code import access_code, derive_access_key
 from mesh.payments.running.device import open_device
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.payments.views.config.override_pin import new_override_pin
 from mesh.payments.views.wristbands.number import wristband_number
 from reader.orders.operations import BALANCE_SYNC, OPERATIONS
@@ -21,6 +21,7 @@ from reader.wristbands.authorisation import DeclineReason, TapRefusal
 from reader.wristbands.statement import MiniStatement
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import make_config
 
 MAC_KEY, PAGE = b"m" * 16, "https://example.org/"
 PIN, STORED_PIN = new_override_pin(random.Random(1).randbytes)
@@ -32,7 +33,7 @@ async def open_till(directory, card_key_id=bytes(16), override_pin=STORED_PIN, *
     venue = Venue()
     till, office = venue.device("Entrance", Role.TILL), LogWriter(venue.device("Office", Role.MANAGER), Lane.CONTROL)
     settings = {"card_key_id": card_key_id, "override_pin": override_pin, **more}
-    fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, venue.root.venue_id[:4], bytes(16), **settings)
+    fields = make_config(event=venue.root.venue_id[:4], **settings)
     office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, fields))
     other, band = LogWriter(venue.device("Gate", Role.TILL)), Wristband(venue, 1)
     band.issue(other, 2000)

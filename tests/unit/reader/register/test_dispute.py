@@ -11,9 +11,9 @@ import pytest
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.running.device import Device, open_device
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.payments.views.wristbands.number import wristband_number
 from reader.register.dispute import CannotReimburse
 from reader.register.permissions import PinNeeded
@@ -24,12 +24,15 @@ from reader.wristbands.authorisation import DeclineReason, TapRefusal
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.histories import clone_case
+from tests.support.rules import config_log
 
 
 class ClonedWristband:
     """EUR 20.00; its owner paid 1.00 at Bar A, and the copy 2.00 and 4.00 at Bar B."""
 
-    def __init__(self, directory: Path, cap_minor: int = 1000, role: Role = Role.TILL) -> None:
+    def __init__(
+        self, directory: Path, cap_minor: int = 1000, role: Role = Role.TILL, rules: int = RULES_LATEST
+    ) -> None:
         self.venue = Venue()
         self.desk = self.venue.device("desk", role)
         self.till, bar_a, bar_b = (LogWriter(self._device(name)) for name in ("Till", "Bar A", "Bar B"))
@@ -41,17 +44,11 @@ class ClonedWristband:
         copy.sell(bar_b, 400)
         self.number = wristband_number(self.band.card)
         self.directory = self.desk.write_directory(directory / "desk")
-        store_logs(self.directory, self._document(cap_minor), self.till, bar_a, bar_b)
+        config = config_log(self.venue, rules, limits=ConfiguredLimits(copy_cap_minor=cap_minor))
+        store_logs(self.directory, config, self.till, bar_a, bar_b)
 
     def _device(self, name: str) -> EnrolledDevice:
         return self.venue.device(name, Role.TILL, Role.READER)
-
-    def _document(self, cap_minor: int) -> LogWriter:
-        office = LogWriter(self.venue.device("office", Role.MANAGER), Lane.CONTROL)
-        event, limits = self.venue.root.venue_id[:4], ConfiguredLimits(copy_cap_minor=cap_minor)
-        fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, event, bytes(16), limits=limits)
-        office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, fields))
-        return office
 
     async def side_of(self, device: Device, bar: str) -> int:
         """Return the number of the double-spend branch with the payments at `bar`."""
@@ -130,6 +127,23 @@ async def test_staff_who_chose_the_wrong_side_choose_again(tmp_path):
 
 async def test_reimbursement_after_a_reissue_can_only_increase(tmp_path):
     scene = ClonedWristband(tmp_path)
+    new = Wristband(scene.venue, 2)
+    async with open_device(scene.directory) as device:
+        own, stolen = [f"reissue {scene.number} not {await scene.side_of(device, bar)}" for bar in ("Bar A", "Bar B")]
+        order = await parse_account_command(own, device, None)
+        tap = new.propose(scene.desk, Operation.REISSUE, order.amount_minor, about=order.about)
+        await device.append(Lane.MONEY, Kind.TAP, tap.encode())
+        assert device.cards.account(new.card).balance_minor == 1400
+        with pytest.raises(CannotReissue, match="The dispute was recorded"):
+            await parse_account_command(stolen, device, None)
+        with pytest.raises(CannotReimburse, match="already been moved"):
+            await parse_account_command(own, device, None)
+        assert device.cards.account(new.card).balance_minor == 1900
+        assert device.cards.conflicts(new.card) == ()
+
+
+async def test_under_rules_5_a_further_reissue_moves_an_increased_reimbursement(tmp_path):
+    scene = ClonedWristband(tmp_path, rules=RULES_ADJUSTMENTS)
     new = Wristband(scene.venue, 2)
     async with open_device(scene.directory) as device:
         own, stolen = [f"reissue {scene.number} not {await scene.side_of(device, bar)}" for bar in ("Bar A", "Bar B")]

@@ -9,7 +9,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.card_refund import CardRefund, RefundState
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import open_device
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.payments.views.night.irregularities import card_refund_problems
 from mesh.payments.views.night.wording import Wording
 from mesh.replication.events import BatchImported
@@ -20,6 +20,7 @@ from reader.register.last_top_up import build_correction
 from reader.register.recovery import open_recovery
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import make_config
 
 EUR = Currency("EUR", 2)
 
@@ -32,7 +33,7 @@ def till(tmp_path):
         venue.device("Entrance", Role.TILL),
         LogWriter(venue.device("Office", Role.MANAGER), Lane.CONTROL),
     )
-    fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, venue.root.venue_id[:4], bytes(16))
+    fields = make_config(event=venue.root.venue_id[:4])
     office.append(Kind.VENUE_CHANGE, make_initial_change(office.log_id, fields))
     directory = enrolled.write_directory(tmp_path / "till")
     store_logs(directory, office)

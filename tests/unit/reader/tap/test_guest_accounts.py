@@ -10,8 +10,7 @@ from mesh.core.kinds import Kind, Operation, Role
 from mesh.core.revocation import parse_revocation
 from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.manager_adjustment import Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_GUEST_ACCOUNTS
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.views.payable import assess_payable
 from reader.program.closing import unfinished_taps
 from reader.tap.events import TapNotice
@@ -22,12 +21,10 @@ from tests.support.register.partitions import Site
 
 
 @pytest.fixture
-def site(request, tmp_path):
-    with closing(Site(tmp_path, velocity_taps_max=1000)) as site:
+def site(tmp_path, request):
+    rules = getattr(request, "param", RULES_LATEST)
+    with closing(Site(tmp_path, rules=rules, velocity_taps_max=1000)) as site:
         site.reader("Till"), site.reader("Bar", Role.READER), site.reader("Spare", Role.READER)
-        rules = getattr(request, "param", RULES_GUEST_ACCOUNTS)
-        fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, bytes(4), bytes(16), rules=rules)
-        site.publish(Kind.VENUE_CHANGE, make_initial_change(site.office.log_id, fields))
         for reader in site.readers:
             site.publish(Kind.DEVICE, reader.signer.certificate.der)
         yield site

@@ -7,7 +7,6 @@ import pytest
 from mesh.core.kinds import Operation
 from mesh.payments.entries.wristband_record import SIGNED_RECORD_BYTES
 from mesh.payments.formats.offline_limits import Limit
-from mesh.payments.views.wristbands.view import WristbandsView
 from reader.display.lines import fields, format_line
 from reader.tap.events import TapNotice
 from reader.tap.phases import Armed, Idle, Unfinished
@@ -15,6 +14,7 @@ from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.terms import VenueTerms
 from tests.support.register.checkout import CAP_MINOR, EUR, Chip, Counter, greens, notices, reds
 from tests.support.register.tap_scenarios import balance, declined, scenario
+from tests.support.rules import make_wristbands_view
 
 # --- The plain tap ----------------------------------------------------------------------------------------------
 
@@ -140,7 +140,7 @@ def test_corrupt_wristbands_are_declined_with_a_specific_reason(world, bar):
 def test_a_clone_spent_at_two_bars_is_declined_at_the_third_naming_both_taps(world):
     chip = world.chip(2000)
     clone = chip.clone()
-    partitioned = WristbandsView()
+    partitioned = make_wristbands_view()
     world.fold(world._bank_log, 0, partitioned)
     bar, far = world.counter("bar A"), world.counter("bar C", view=partitioned)
     for counter, band in ((bar, chip), (far, clone)):
@@ -171,7 +171,7 @@ def test_a_clone_and_a_rolled_back_wristband_show_an_older_state_and_are_decline
 def test_clone_spent_at_a_partitioned_bar_is_declined(world, bar):
     chip = world.chip(2000)
     clone = chip.clone()
-    partitioned = WristbandsView()
+    partitioned = make_wristbands_view()
     world.fold(world._bank_log, 0, partitioned)
     far = world.counter("bar C", view=partitioned)
     far.sale(100)

@@ -117,10 +117,12 @@ def test_torn_void_and_top_up_reach_the_account_of_a_replaced_wristband(world, b
         bar.cancel()
         assert not bar.tick()
         reissue(world, till, known, 1500)
-        till.hold(world.chip(0))
+        replacement = world.chip(0)
+        till.hold(replacement)
         assert notices(bar.tick()) == [notice]
         bar.served()
-        assert balance(bar, chip) == owed_minor and not bar.stored and not bar.tick()
+        assert (balance(bar, chip), balance(bar, replacement)) == (0, 1500 + owed_minor)
+        assert not bar.stored and not bar.tick()
 
 
 @scenario
@@ -135,9 +137,11 @@ def test_torn_ticket_load_reaches_a_replaced_wristband_unless_another_tap_took_i
             till.sale(spent_minor)
             till.hold(chip)
         reissue(world, till, chip, 2000 - spent_minor)
-        till.hold(world.chip(0))
+        replacement = world.chip(0)
+        till.hold(replacement)
         assert notices(bar.tick()) == [notice]
-        assert world.view.account(chip.card).balance_minor == (0 if spent_minor else 700)
+        loaded_minor = 0 if spent_minor else 700
+        assert (balance(bar, chip), balance(bar, replacement)) == (0, 2000 - spent_minor + loaded_minor)
 
 
 def cancel_top_up(bar, chip, **trouble):

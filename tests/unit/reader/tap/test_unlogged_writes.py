@@ -8,11 +8,10 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.sighting import encode_sighting
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.views.adjusting import TapSearch, Verdict
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.payments.views.payable import Hold, assess_payable
 from mesh.payments.views.register.day import business_days
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
@@ -31,11 +30,10 @@ from tests.support.register.tap_scenarios import balance
 
 
 @pytest.fixture
-def site(tmp_path):
-    with closing(Site(tmp_path, velocity_taps_max=1000)) as site:
+def site(tmp_path, request):
+    rules = getattr(request, "param", RULES_LATEST)
+    with closing(Site(tmp_path, rules=rules, velocity_taps_max=1000)) as site:
         site.reader("Till"), site.reader("Bar")
-        fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, bytes(4), bytes(16), rules=RULES_ADJUSTMENTS)
-        site.publish(Kind.VENUE_CHANGE, make_initial_change(site.office.log_id, fields))
         yield site
 
 
@@ -210,6 +208,7 @@ def test_till_logs_only_unexplained_records_up_to_a_limit(site, chip, monkeypatc
         assert logged(till) == expected
 
 
+@pytest.mark.parametrize("site", [RULES_ADJUSTMENTS], indirect=True)
 def test_sighting_must_be_well_formed_and_under_rules_5_a_tills(site, chip):
     till, bar = site.readers
     bar.is_online = False

@@ -6,9 +6,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.entries.wristband_record import record_hash
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.register.partitions import Site
 
 
@@ -16,8 +14,6 @@ from tests.support.register.partitions import Site
 def site(tmp_path):
     with closing(Site(tmp_path, velocity_taps_max=1000)) as site:
         site.reader("Till"), site.reader("Bar")
-        fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, bytes(4), bytes(16), rules=RULES_ADJUSTMENTS)
-        site.publish(Kind.VENUE_CHANGE, make_initial_change(site.office.log_id, fields))
         yield site
 
 

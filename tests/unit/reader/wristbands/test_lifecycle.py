@@ -10,7 +10,6 @@ from mesh.core.entry import decode_entry
 from mesh.core.kinds import Operation, Role
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.wristband_record import key_id
-from mesh.payments.views.wristbands.view import WristbandsView
 from reader.card import ValidWristband, read_card
 from reader.display import balance_text
 from reader.tap.events import Balance, DropIntent, TapNotice
@@ -18,6 +17,7 @@ from reader.tap.phases import Armed, Idle
 from reader.wristbands.authorisation import DeclineReason
 from tests.support.register.checkout import EUR, greens, notices, reds
 from tests.support.register.tap_scenarios import balance, declined, scenario
+from tests.support.rules import make_wristbands_view
 
 
 @scenario
@@ -238,7 +238,7 @@ def test_the_last_five_lines_are_shown_newest_first_and_nothing_is_written(world
 
 
 def test_statement_includes_an_unreplicated_payment_from_the_wristband(world, bar):
-    apart = WristbandsView()
+    apart = make_wristbands_view()
     world.fold(world._bank_log, 0, apart)
     chip, dead = world.chip(2000), world.counter("dead", view=apart)
     world.fold(world._bank_log, len(world._bank_log.entries) - 1, apart)

@@ -4,7 +4,6 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod, PayoutReversal, ReversalReason
-from mesh.payments.entries.rules import RULES_BANK_PAYOUTS
 from reader.wristbands.authorisation import DeclineReason
 from tests.support.factory import LogWriter
 from tests.support.register.checkout import greens, reds
@@ -14,7 +13,6 @@ from tests.support.register.tap_scenarios import declined, scenario
 class Office:
     def __init__(self, world):
         self.view, self.log = world.view, LogWriter(world.device("office", Role.MANAGER), Lane.CONTROL)
-        self.view.rules = lambda: RULES_BANK_PAYOUTS
         world.fold(self.log, 0)
 
     def sign(self, kind, body):

@@ -7,9 +7,7 @@ import pytest
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.device_return import DeviceReturn
 from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason
-from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.entries.wristband_record import record_hash
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.factory import LogWriter
 from tests.support.register.partitions import Site
 
@@ -97,8 +95,6 @@ def test_stolen_manager_cannot_report_itself_back(site):
 @BOTH_CHIPS
 @pytest.mark.parametrize("reason", [Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP])
 def test_wristband_passes_an_online_check_once_its_top_up_is_settled(site, is_small, reason):
-    fields = ConfigFields("Test", "EUR", 2, ("north",), 5000, bytes(4), bytes(16), rules=RULES_ADJUSTMENTS)
-    site.publish(Kind.VENUE_CHANGE, make_initial_change(site.office.log_id, fields))
     till, lost = site.readers
     chip = site.top_up(till, 2000, is_small=is_small)
     assert lost.perform(chip, Operation.TOP_UP, 30_000)

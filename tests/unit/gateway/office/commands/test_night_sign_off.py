@@ -13,13 +13,14 @@ from mesh.office.join_codes import open_office
 from mesh.office.venue import build_bootstrap
 from mesh.payments.entries.night_mark import NightEvent, NightMark, SignOffType
 from mesh.payments.service.night import open_holdings, read_night
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.devices.office import write_office
 from tests.support.devices.replicas import OFFLINE, device_with, office_with, store_logs
 from tests.support.histories.clone_case import ClonedWristband
 from tests.support.night.closing import ID_KEY, ClosingNight, tapmesh
 from tests.support.night.event import Bar, Event, ReleasedBar
+from tests.support.rules import make_config
 
 PRINTED = re.compile(r"[Rr]un(?: at the office| on .+?)?: tapmesh (.*)$", re.MULTILINE)
 SYNCING = {"write-off", "close-for", "end-event", "publish"}
@@ -42,7 +43,7 @@ class Office:
         event = self.event
         event.logs.clear()
         event.office = event.open(event.venue.device("deputy", Role.MANAGER), Lane.CONTROL, [])
-        config = ConfigFields("Field", "EUR", 2, ("main",), 5000, event.venue.root.venue_id[:4], ID_KEY)
+        config = make_config("Field", zones=("main",), event=event.venue.root.venue_id[:4], card_id_key=ID_KEY)
         event.office.append(Kind.VENUE_CHANGE, make_initial_change(event.office.log_id, config))
 
     def bars(self, *names, released=()):

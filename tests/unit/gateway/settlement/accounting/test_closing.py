@@ -38,7 +38,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import ConfiguredLimits, Limit
 from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
 from mesh.payments.service.status_text import format_duration
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL
 from mesh.payments.views.sales.takings import Takings, sum_takings
 from mesh.payments.views.wristbands.number import wristband_number
@@ -46,6 +46,7 @@ from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.pricing import PricedOrder
 from reader.payments.refunds import plan_refund
 from tests.support.factory import NOON_MS, LogWriter, Venue, Wristband
+from tests.support.rules import make_config
 from tests.support.settlement.report_text import section
 
 NOW_MS: Final = NOON_MS + 7_200_000
@@ -64,7 +65,7 @@ class Night:
         self.control = LogWriter(self.bars[0].device, Lane.CONTROL)
 
     def configure(self, limits: ConfiguredLimits) -> None:
-        fields = ConfigFields("Night", "EUR", 2, ("Main",), 5000, self.venue.root.venue_id[:4], bytes(16), limits)
+        fields = make_config("Night", zones=("Main",), event=self.venue.root.venue_id[:4], limits=limits)
         self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, fields))
 
     def settle(self) -> list[str]:

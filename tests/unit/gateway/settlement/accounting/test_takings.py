@@ -25,11 +25,12 @@ from mesh.limits import AMOUNT_MINOR_MAX, TIME_MS_MAX
 from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.payments.entries.sale import LineKind, OrderLine, Tender, decode_sale
 from mesh.payments.entries.till import TillAction
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from tests.support.devices.replicas import put
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.register.money_log import RegisterLog, by_tap, cash, line
+from tests.support.rules import make_config
 from tests.support.settlement.report_text import section
 
 
@@ -39,7 +40,7 @@ class Office:
         self.directory = self.venue.device("Settlement", Role.SETTLEMENT).write_directory(directory)
         self.ledger = SqliteLedger(self.directory / "settlement.db", self.venue.root)
         self.config = LogWriter(self.venue.device("Office", Role.MANAGER), Lane.CONTROL)
-        fields = ConfigFields("Night", "EUR", 2, ("Main",), 5000, self.venue.root.venue_id[:4], bytes(16))
+        fields = make_config("Night", zones=("Main",), event=self.venue.root.venue_id[:4])
         self.config.append(Kind.VENUE_CHANGE, make_initial_change(self.config.log_id, fields))
         self.bar, self.band = RegisterLog(self.venue), Wristband(self.venue, 1)
 

@@ -16,10 +16,10 @@ from mesh.office.planning.plan import BadPlan
 from mesh.office.planning.plan_file import EXAMPLE
 from mesh.office.planning.profile import SpendingProfile, suggest
 from mesh.payments.formats.offline_limits import OfflineLimits
-from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
 from tests.support.planning import figures, run
+from tests.support.rules import make_wristbands_view
 
 LIMITS = OfflineLimits(ceiling_minor=6000, taps_max=20, velocity_taps_max=4, velocity_window_s=600, periods=1, period=0)
 THREAT = CloneThreat(LIMITS, 2000, balance_minor=10_000, wristbands=3, noticed_s=3600.0, pace_s=60.0)
@@ -102,7 +102,7 @@ card_cloned = 5
 
 def at_risk_minor(world):
     """Compute the clones' spending by merging the logs of isolated devices."""
-    merged = WristbandsView()
+    merged = make_wristbands_view()
     for device in world.devices.values():
         own = device.storage.own
         for log_id in own.log_ids():

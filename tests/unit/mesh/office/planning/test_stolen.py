@@ -25,11 +25,11 @@ from mesh.payments.entries.wristband_record import (
 )
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import ConfiguredLimits, OfflineLimits
-from mesh.payments.views.wristbands.view import WristbandsView
 from reader.card import BLANK_SLOT, seal
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from tests.support.planning import figures
 from tests.support.register.checkout import MAC_KEY, World, greens
+from tests.support.rules import make_wristbands_view
 from tests.support.tiers import examples
 
 LIMITS = OfflineLimits(
@@ -75,7 +75,7 @@ def test_ceiling_below_the_cap_bounds_each_tap():
 
 def isolated_bars(world, number):
     """Return readers that are isolated from each other."""
-    return [world.counter(f"bar {at}", Role.READER, view=WristbandsView()) for at in range(number)]
+    return [world.counter(f"bar {at}", Role.READER, view=make_wristbands_view()) for at in range(number)]
 
 
 def spend(bar, chip, amount_minor):

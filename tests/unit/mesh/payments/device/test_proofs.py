@@ -4,11 +4,11 @@ from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.kinds import Role
 from mesh.limits import DOUBLE_SPEND_TAPS_MAX
 from mesh.payments.device.proofs import DoubleSpendProofs, find_signed_tap
-from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.events import SignatureFailed
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.replication.batches import genesis_of
 from tests.support.replication.network import runs_of
+from tests.support.rules import make_wristbands_view
 
 VENUE = Venue("Proofs")
 BAND = Wristband(VENUE, 1)
@@ -19,7 +19,7 @@ for _number, _log in enumerate(LOGS):
 
 
 def conflict_of(logs):
-    cards = WristbandsView()
+    cards = make_wristbands_view()
     for log in logs:
         cards.open_log(log.log_id, genesis_of(log))
         cards.fold(runs_of(log)[0])

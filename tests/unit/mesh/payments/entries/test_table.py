@@ -16,8 +16,9 @@ from mesh.payments.entries.table import body_fields, entry_fields, kind_name
 from mesh.payments.entries.tap_body import AbortBody
 from mesh.payments.entries.wristband_record import RECORD_BYTES
 from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from tests.support.factory import NO_DOCUMENT, NOON_MS, LogWriter, Venue, Wristband
+from tests.support.rules import make_config
 
 VENUE = Venue("Shown")
 BAR = VENUE.device("bar A", Role.READER, Role.TILL)
@@ -182,10 +183,10 @@ def test_bundle_key_shows_its_generation_and_recipients():
 
 def test_venue_change_shows_its_hash_its_number_and_its_operations():
     log = LogWriter(OFFICE, Lane.CONTROL)
-    fields = ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", b"k" * 16)
+    fields = make_config(event=b"2031", card_id_key=b"k" * 16)
     raw = make_initial_change(log.log_id, fields)
     assert display(Kind.VENUE_CHANGE, raw) == {
         "change": hashlib.sha256(raw[8:]).hexdigest(),
         "change_seq": 1,
-        "operations": 8,
+        "operations": 9,
     }

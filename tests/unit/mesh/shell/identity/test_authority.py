@@ -17,13 +17,14 @@ from mesh.office import venue as office_venue
 from mesh.payments.entries.rules import RULES_LATEST, encode_rules
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import open_device
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields
+from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.replication.events import BatchImported
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.lock import StoreInUse, lock_directory
 from tests.support.devices.enrolment import enrol
+from tests.support.rules import make_config
 
 COMMANDS = LazyGroup(
     name="tapmesh",
@@ -79,9 +80,7 @@ async def old_venue(tmp_path):
     """An event from before NTAG keys and versioned rules."""
     venue = tmp_path / "event"
     venue.mkdir()
-    await office_venue._fill_venue(
-        venue, "manager", ConfigFields("Old", "EUR", 2, ("north",), 5000, b"2024", bytes(16))
-    )
+    await office_venue._fill_venue(venue, "manager", make_config("Old", event=b"2024"))
     return venue
 
 

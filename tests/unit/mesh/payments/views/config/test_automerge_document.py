@@ -12,9 +12,10 @@ from mesh.payments.entries.automerge_change import parse_change
 from mesh.payments.views.config import automerge_document as config
 from mesh.payments.views.config.automerge_document import BadConfig, BadEdit, ConfigEdit, UnreadableChange, make_change
 from mesh.payments.views.config.document import VenueConfigView
+from tests.support.rules import make_config
 
 LOG_A, LOG_B = b"A" * 16, b"B" * 16
-FIELDS = config.ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
+FIELDS = make_config(zones=("north", "south"), event=b"2031", card_id_key=b"k" * 16)
 FIRST = config.make_initial_change(LOG_A, FIELDS)
 
 
@@ -46,7 +47,7 @@ def put(key, kind, value):
 def test_initial_change_round_trip():
     assert load_fields([FIRST]) == FIELDS
     change = parse_change(FIRST)
-    assert (change.actor, change.seq, change.start_op, change.operations) == (LOG_A, 1, 1, 9)
+    assert (change.actor, change.seq, change.start_op, change.operations) == (LOG_A, 1, 1, 10)
     document = config.load([FIRST])
     found = document.get(ROOT, "zones")
     assert found is not None and found[0] == ObjType.Map

@@ -15,12 +15,12 @@ from mesh.core.kinds import Role
 from mesh.core.revocation import RevocationStatement
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.payments.entries.automerge_change import BadChange, ChangeTooBig, parse_change
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.config.automerge_document import (
     BadEdit,
     ConfigEdit,
-    ConfigFields,
     make_change,
     make_initial_change,
 )
@@ -29,10 +29,11 @@ from mesh.payments.views.config.document import RefusedChange, StrandedChange, V
 from mesh.replication.trust import TrustView
 from tests.support.automerge_changes import content as change_content
 from tests.support.automerge_changes import framed, signed, unsigned
+from tests.support.rules import make_config
 
 MANAGER = frozenset({Role.MANAGER})
 LOG_A, LOG_B, LOG_C = b"A" * 16, b"B" * 16, b"C" * 16
-FIELDS = ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"2031", b"k" * 16)
+FIELDS = make_config(zones=("north", "south"), event=b"2031", card_id_key=b"k" * 16)
 FIRST = make_initial_change(LOG_A, FIELDS)
 
 CAP = make_change([FIRST], LOG_B, ConfigEdit(per_tap_cap_minor=700))
@@ -265,7 +266,9 @@ def digest_of(*heads):
 
 
 def test_configuration_has_every_field_and_the_digest_of_its_heads():
-    initial = VenueConfig("Riverside", Currency("EUR", 2), FIELDS.zones, 5000, b"2031", b"k" * 16, digest_of(FIRST))
+    initial = VenueConfig(
+        "Riverside", Currency("EUR", 2), FIELDS.zones, 5000, b"2031", b"k" * 16, digest_of(FIRST), rules=RULES_LATEST
+    )
     assert _view([(LOG_A, 1, FIRST)]).document() == initial
     merged = replace(initial, zones=("north", "south", "west"), per_tap_cap_minor=700, digest=digest_of(CAP, WEST))
     for order in permutations([(LOG_A, 1, FIRST), (LOG_B, 1, CAP), (LOG_C, 1, WEST)]):

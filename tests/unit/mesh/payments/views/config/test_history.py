@@ -8,13 +8,12 @@ from gateway.office.text.office_warnings import merge_lines
 from mesh.core.kinds import Role
 from mesh.payments.entries.automerge_change import parse_change
 from mesh.payments.formats.offline_limits import BOUNDS, ConfiguredLimits
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.payments.views.config.document import VenueConfigView
 from mesh.payments.views.config.history import ReplacedValue, field_values, lost_edits
+from tests.support.rules import make_config
 
-BASE = [
-    make_initial_change(b"a" * 16, ConfigFields("Riverside", "EUR", 2, ("north", "south"), 5000, b"even", bytes(16)))
-]
+BASE = [make_initial_change(b"a" * 16, make_config(zones=("north", "south"), event=b"even"))]
 
 
 def edited(changes, *edits):

@@ -7,7 +7,7 @@ import pytest
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Lane, Operation, Role
-from mesh.payments.entries.rules import RULES_NIGHTS
+from mesh.payments.entries.rules import RULES_LATEST, RULES_NIGHTS
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS
 from tests.support.factory import Wristband
@@ -19,7 +19,7 @@ LIMITS = ConfiguredLimits(till_top_ups_cap_minor=100)
 class Till(Bar):
     """It has topped up as much as it may in night 1, and has closed."""
 
-    def __init__(self, rules=RULES_NIGHTS):
+    def __init__(self, rules=RULES_LATEST):
         event = Event()
         event.configure(rules=rules, limits=LIMITS)
         super().__init__(event, "Till", Role.TILL)

@@ -25,8 +25,8 @@ from mesh.payments.views.wristbands.gaps import (
     gap_ending_at,
     known_record,
 )
-from mesh.payments.views.wristbands.view import WristbandsView
 from tests.support.factory import LogWriter, Venue, Wristband, seal
+from tests.support.rules import make_wristbands_view
 
 pytestmark = pytest.mark.proves("B6")
 VENUE = Venue("Lost disks")
@@ -48,7 +48,7 @@ class Scenario:
     def recover(self, *more, stored=(0,), of=LOST, statements=()):
         """Build the report from the `stored` seqs of the lost bar's log and all entries of the other logs."""
         parts = [(self.lost, stored), *((log, range(len(log.entries))) for log in (self.other, self.till, *more))]
-        wristbands, devices = WristbandsView(), DevicesView(VENUE.root)
+        wristbands, devices = make_wristbands_view(), DevicesView(VENUE.root)
         view = RecoveryView(wristbands, devices, VENUE.root)
         for log, seqs in parts:
             genesis = parse_genesis(log.entries[0], VENUE.root)

@@ -7,7 +7,7 @@ from mesh.core.revocation import parse_revocation
 from mesh.dashboard.page import render_page
 from mesh.payments.entries.heartbeat import Heartbeat, UplinkState
 from mesh.payments.entries.night_mark import NightEvent, SignOffType
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.undelivered import find_undelivered, find_undelivered_lists, listed_zones
 from mesh.remedies import EndEvent, WriteOff, WriteOffPermanently, remedies_in
@@ -15,6 +15,7 @@ from tests.support.devices.telemetry import status
 from tests.support.night.closing import ID_KEY, ClosingNight, tapmesh
 from tests.support.night.event import Bar, Event
 from tests.support.night.logs import HeldLogs, acknowledgements
+from tests.support.rules import make_config
 
 
 class Festival(Event):
@@ -22,7 +23,7 @@ class Festival(Event):
 
     def __init__(self, *names, enrolled=None):
         super().__init__(step_ms=1)
-        config = ConfigFields("Field", "EUR", 2, ("main", "forest"), 5000, self.venue.root.venue_id[:4], ID_KEY)
+        config = make_config("Field", zones=("main", "forest"), event=self.venue.root.venue_id[:4], card_id_key=ID_KEY)
         zones = tuple((name, "forest" if name.startswith("Forest") else "main") for name in names)
         first, edit = (
             make_initial_change(self.office.log_id, config),

@@ -5,11 +5,11 @@ import pytest
 from mesh.core.kinds import Kind
 from mesh.payments.device.closing import CONFIRMATIONS_MAX
 from mesh.payments.entries.night_mark import NightEvent, SignOffType
-from mesh.payments.entries.rules import RULES_NIGHTS
+from mesh.payments.entries.rules import RULES_LATEST, RULES_NIGHTS
 from tests.support.night.event import Bar, Event
 
 
-def closed_night(rules=RULES_NIGHTS):
+def closed_night(rules=RULES_LATEST):
     event = Event()
     event.configure(rules=rules)
     bars = Bar(event, "A"), Bar(event, "B")
@@ -19,7 +19,7 @@ def closed_night(rules=RULES_NIGHTS):
     return event, *bars
 
 
-def reopened_night(rules=RULES_NIGHTS):
+def reopened_night(rules=RULES_LATEST):
     event, a, b = closed_night(rules)
     event.archive(1)
     a.sell()

@@ -13,9 +13,8 @@ from mesh.payments.entries.confirmation import encode_confirmation
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.night import EVERY_NIGHT, CloseBody, WriteOffBody
 from mesh.payments.entries.night_mark import NightEvent, NightMark
-from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.wristband_record import key_id
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UpdateType
 from mesh.payments.views.night.backlogs import backlogs_section
@@ -23,6 +22,7 @@ from mesh.payments.views.night.undelivered import find_undelivered, locate_devic
 from tests.support.devices.saved_tables import save
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.replication.network import runs_of
+from tests.support.rules import make_config
 
 VENUE = Venue()
 OFFICE = VENUE.device("office", Role.MANAGER)
@@ -36,9 +36,8 @@ class Event:
     def __init__(self, zones=("main", "forêt")):
         self.views, self.logs, self.folded = DeviceViews(VENUE.root), {}, {}
         office = self.log(OFFICE, Lane.CONTROL)
-        first = make_initial_change(office.log_id, ConfigFields("Fair", "EUR", 2, zones, 9000, bytes(4), bytes(16)))
+        first = make_initial_change(office.log_id, make_config("Fair", zones=zones, per_tap_cap_minor=9000))
         office.append(Kind.VENUE_CHANGE, first)
-        office.append(Kind.VENUE_CHANGE, make_change([first], office.log_id, ConfigEdit(rules=RULES_LATEST)))
         for device, zone in ((TILL, "main"), (FOREST, "forêt"), (TRUCK, "forêt")):
             self.log(device, Lane.TELEMETRY).append(Kind.HEARTBEAT, Heartbeat(10, zone).encode())
         self.wristband = Wristband(VENUE, 1)

@@ -20,9 +20,6 @@ from mesh.payments.entries.till import ClosingTotals, TillAction, TillBody
 from mesh.payments.formats.currency import Currency
 from mesh.payments.storage.stored_state import open_stored_state
 from mesh.payments.views.config.automerge_document import (
-    CARD_ID_KEY_BYTES,
-    EVENT_BYTES,
-    ConfigFields,
     make_initial_change,
 )
 from mesh.payments.views.register.sales import (
@@ -40,6 +37,7 @@ from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from tests.support.devices.replicas import put
 from tests.support.factory import LogWriter, Venue
 from tests.support.register.business_day import worked_example
+from tests.support.rules import make_config
 
 EUR = Currency("EUR", 2)
 HOUR = "2031-07-04 14:00"
@@ -136,7 +134,7 @@ def test_merged_log_is_compared_with_what_its_register_signed(tmp_path: Path, mi
         venue.device("Bar B", Role.READER),
     )
     document, log = LogWriter(office, Lane.CONTROL), LogWriter(bar)
-    fields = ConfigFields("Field", "EUR", 2, ("field",), 5000, bytes(EVENT_BYTES), bytes(CARD_ID_KEY_BYTES))
+    fields = make_config("Field", zones=("field",))
     document.append(Kind.VENUE_CHANGE, make_initial_change(document.log_id, fields))
     log.append(Kind.TILL, TillBody(TillAction.FLOAT, 0, 1000).encode())
     for number in range(1, 5):

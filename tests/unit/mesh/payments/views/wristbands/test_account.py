@@ -5,6 +5,7 @@ from itertools import permutations
 import pytest
 
 from mesh.core.kinds import Operation
+from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.entries.transaction import BLANK, CORRECTED, CREDITS, MOVED_AWAY, Transaction
 from mesh.payments.views.wristbands.account import ConflictBranches, WristbandAccount, compute_account
 
@@ -20,6 +21,11 @@ def tap(consumed, written, amount, operation=SALE, *, number=1, tap_id=0, by=1):
 ISSUE = tap(BLANK, b"a", 5000, Operation.ISSUE, number=9)
 
 
+def plain_account(balance_minor, counted, uncounted, conflicts):
+    """Return an account of taps alone, to which no later rule has been applied yet."""
+    return WristbandAccount(balance_minor, counted, uncounted, conflicts, rules=RULES_INITIAL)
+
+
 def account_of(*transactions, not_counted=frozenset()):
     """Compute the account, and check that it does not depend on order or duplicates."""
     accounts = [compute_account(order, not_counted) for order in permutations(transactions)]
@@ -32,7 +38,7 @@ def account_of(*transactions, not_counted=frozenset()):
 
 
 def test_empty_account():
-    assert compute_account([]) == WristbandAccount(0, (), (), ())
+    assert compute_account([]) == plain_account(0, (), (), ())
 
 
 @pytest.mark.parametrize("operation", list(Operation))
@@ -41,7 +47,7 @@ def test_each_operation_raises_or_lowers_the_account_by_its_amount(operation):
     transaction = tap(BLANK, b"a", 70, operation)
     assert transaction.delta_minor == (70 if is_credit else -70)
     if operation is not Operation.VOID:
-        assert compute_account([transaction]) == WristbandAccount(transaction.delta_minor, (transaction,), (), ())
+        assert compute_account([transaction]) == plain_account(transaction.delta_minor, (transaction,), (), ())
     assert (operation in CREDITS) is is_credit
 
 
@@ -55,19 +61,19 @@ SOLD = tap(b"a", b"b", 650, number=5)
 
 def test_void_requires_a_valid_sale_by_the_same_device():
     reversal = void(SOLD, 650, 1)
-    assert account_of(SOLD, reversal) == WristbandAccount(0, (reversal, SOLD), (), ())
-    assert account_of(reversal) == WristbandAccount(0, (), (reversal,), ())
-    assert account_of(SOLD, reversal, not_counted=frozenset({SOLD.entry_id})) == WristbandAccount(
+    assert account_of(SOLD, reversal) == plain_account(0, (reversal, SOLD), (), ())
+    assert account_of(reversal) == plain_account(0, (), (reversal,), ())
+    assert account_of(SOLD, reversal, not_counted=frozenset({SOLD.entry_id})) == plain_account(
         0, (), (reversal, SOLD), ()
     )
     foreign = void(SOLD, 650, 2, by=9)
-    assert account_of(SOLD, foreign) == WristbandAccount(-650, (SOLD,), (foreign,), ())
+    assert account_of(SOLD, foreign) == plain_account(-650, (SOLD,), (foreign,), ())
     assert account_of(ISSUE, void(ISSUE, 5000, 1)).balance_minor == 5000, "only a sale can be voided"
 
 
 def test_voids_cannot_exceed_their_sale():
     parts = [void(SOLD, amount, number) for number, amount in ((1, 400), (2, 251), (3, 250))]
-    assert account_of(SOLD, *parts) == WristbandAccount(0, (parts[0], parts[2], SOLD), (parts[1],), ())
+    assert account_of(SOLD, *parts) == plain_account(0, (parts[0], parts[2], SOLD), (parts[1],), ())
     zero = void(SOLD, 0, 4)
     assert account_of(SOLD, zero).counted == (zero, SOLD)
     assert account_of(zero).counted == (), "even a void of zero needs its sale"
@@ -91,25 +97,25 @@ def test_counted_taps_are_listed_by_entry_id():
         for one, other, n in (("a", "b", 3), ("b", "c", 1), ("c", "d", 2))
     ]
     account = account_of(ISSUE, *transactions)
-    assert account == WristbandAccount(4700, (transactions[1], transactions[2], transactions[0], ISSUE), (), ())
+    assert account == plain_account(4700, (transactions[1], transactions[2], transactions[0], ISSUE), (), ())
 
 
 def test_smaller_entry_id_wins_for_a_duplicate_tap_id():
     less, more = tap(b"a", b"b", 100, number=1, tap_id=7), tap(b"a", b"c", 900, number=2, tap_id=7)
-    assert account_of(ISSUE, less, more) == WristbandAccount(4900, (less, ISSUE), (more,), ())
+    assert account_of(ISSUE, less, more) == plain_account(4900, (less, ISSUE), (more,), ())
     swapped = less._replace(entry_id=bytes([3]) * 16)
-    assert account_of(ISSUE, swapped, more) == WristbandAccount(4100, (more, ISSUE), (swapped,), ())
+    assert account_of(ISSUE, swapped, more) == plain_account(4100, (more, ISSUE), (swapped,), ())
 
 
 def test_one_tap_id_of_two_devices_is_two_taps():
     one = tap(b"a", b"b", 100, number=1, tap_id=7, by=1)
     other = tap(b"b", b"c", 200, number=2, tap_id=7, by=2)
-    assert account_of(ISSUE, one, other) == WristbandAccount(4700, (one, other, ISSUE), (), ())
+    assert account_of(ISSUE, one, other) == plain_account(4700, (one, other, ISSUE), (), ())
 
 
 def test_one_write_under_two_tap_ids_is_one_debit():
     one, again = (tap(b"a", b"b", 100, number=number) for number in (1, 2))
-    assert account_of(ISSUE, one, again) == WristbandAccount(4900, (one, ISSUE), (again,), ())
+    assert account_of(ISSUE, one, again) == plain_account(4900, (one, ISSUE), (again,), ())
     third = tap(b"a", b"b", 100, number=3)
     assert account_of(one, again, third).uncounted == (again, third)
 
@@ -124,9 +130,9 @@ def test_invalid_tap_does_not_shadow_its_duplicate():
     same_id = tap(b"a", b"c", 100, number=2, tap_id=7)
     same_write = tap(b"a", b"b", 30, number=3)
     account = account_of(ISSUE, aborted, same_id, not_counted=frozenset({aborted.entry_id}))
-    assert account == WristbandAccount(4900, (same_id, ISSUE), (aborted,), ())
+    assert account == plain_account(4900, (same_id, ISSUE), (aborted,), ())
     account = account_of(ISSUE, aborted, same_write, not_counted=frozenset({aborted.entry_id}))
-    assert account == WristbandAccount(4970, (same_write, ISSUE), (aborted,), ())
+    assert account == plain_account(4970, (same_write, ISSUE), (aborted,), ())
 
 
 # -- Conflicts -----------------------------------------------------------------------------------------------------
@@ -136,9 +142,7 @@ def test_invalid_tap_does_not_shadow_its_duplicate():
 def test_two_sales_from_one_record_conflict():
     one, other = tap(b"a", b"b", 650, number=1), tap(b"a", b"c", 400, number=2)
     account = account_of(ISSUE, one, other)
-    assert account == WristbandAccount(
-        3950, (one, other, ISSUE), (), (ConflictBranches(b"a", (one, other), (650, 400)),)
-    )
+    assert account == plain_account(3950, (one, other, ISSUE), (), (ConflictBranches(b"a", (one, other), (650, 400)),))
     assert account.conflicts[0].at_risk_minor == 650
 
 

@@ -15,8 +15,8 @@ from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Role
 from mesh.payments.views.wristbands.corroboration import find_sole_witnesses, uncorroborated_taps
-from mesh.payments.views.wristbands.view import WristbandsView
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import make_wristbands_view
 
 VENUE = Venue("Corroboration")
 TILL, BAR, OTHER, LIAR = (
@@ -27,7 +27,7 @@ TILL, BAR, OTHER, LIAR = (
 
 def sole_witnesses(card: bytes, logs: Sequence[LogWriter]) -> list[str]:
     """Return the sole witnesses in this wristband's conflicts."""
-    view, names = WristbandsView(), {log.log_id: log.device.certificate.name for log in logs}
+    view, names = make_wristbands_view(), {log.log_id: log.device.certificate.name for log in logs}
     for log in logs:
         view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
         view.fold(validate_batch(log.log_id, log.entries))

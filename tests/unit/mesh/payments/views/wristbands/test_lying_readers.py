@@ -16,7 +16,7 @@ from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.revocation import parse_revocation
-from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.payments.entries.tap_validation import TapRejection
 from mesh.payments.entries.wristband_record import (
     PACKED_VERSION,
@@ -27,7 +27,7 @@ from mesh.payments.entries.wristband_record import (
     reader_field,
     record_hash,
 )
-from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from mesh.payments.views.wristbands.evidence import make_proof, verify_proof
 from mesh.payments.views.wristbands.standing import WristbandStatus
 from mesh.payments.views.wristbands.view import WristbandsView
@@ -35,6 +35,7 @@ from reader.card import ValidWristband, seal
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.paths import TREE
 from tests.support.register.checkout import MAC_KEY, World, greens
+from tests.support.rules import make_config, make_wristbands_view
 
 VENUE = Venue("Lying readers")
 TILL, BAR = VENUE.device("till", Role.TILL), VENUE.device("bar", Role.READER)
@@ -54,7 +55,7 @@ class Scenario:
 
     def view(self, revoked: Iterable[EnrolledDevice] = ()) -> WristbandsView:
         """Merge all logs, and revoke the given devices with empty cutoffs."""
-        view = WristbandsView()
+        view = make_wristbands_view()
         for log in self.logs:
             view.open_log(log.log_id, parse_genesis(log.entries[0], VENUE.root))
             view.fold(validate_batch(log.log_id, log.entries))
@@ -66,7 +67,7 @@ class Scenario:
         """Merge all logs in every order under the latest rules, with cutoffs at the revoked devices' heads."""
         views = []
         for logs in permutations(self.logs):
-            view = WristbandsView(rules=lambda: RULES_LATEST)
+            view = make_wristbands_view()
             statements = [
                 parse_revocation(VENUE.revocation(log.device, (log, log.head_seq)), VENUE.root)
                 for log in logs
@@ -168,9 +169,7 @@ def test_new_rules_apply_retroactively_in_the_ledger(tmp_path: Path) -> None:
     lie = scenario.band.clone()
     scenario.band.sell(scenario.bar, 650)
     lie.sell(scenario.liar, 900)
-    first = make_initial_change(
-        office.log_id, ConfigFields("Riverside", "EUR", 2, ("north",), 5000, b"2031", bytes(16))
-    )
+    first = make_initial_change(office.log_id, make_config(rules=RULES_INITIAL))
     office.append(Kind.VENUE_CHANGE, first)
     office.append(Kind.REVOCATION, VENUE.revocation(LIAR, (scenario.liar, 1)))
     ledger = SqliteLedger(tmp_path / "ledger.db", VENUE.root)
