@@ -51,10 +51,13 @@ def backlog_traffic(scratch: Path, entries: int, report: Callable[[str], None]) 
     report(f"signing {size.entries:,} entries of {size.logs:,} logs over {size.cards:,} wristbands")
     venue = BenchVenue(scratch)
     gateway = venue.device("gateway", Role.GATEWAY)
+    venue.publish(gateway)
     venue.fill(gateway, size, seed=1)
     with closing(BatchStore(gateway / REPLICA_FILE, Durability.PROCESS, read_only=True)) as store:
-        batches = (_offer(log.log_id, batch) for log in store.logs() for batch in store.runs(log.log_id))
-        return Traffic(venue.root, list(_largest_uploads(batches)), size.entries, size.logs, size.cards)
+        stored_logs = store.logs()
+        batches = [_offer(log.log_id, batch) for log in stored_logs for batch in store.runs(log.log_id)]
+    stored_entries = sum(batch.count for batch in batches)
+    return Traffic(venue.root, list(_largest_uploads(batches)), stored_entries, len(stored_logs), size.cards)
 
 
 def live_traffic(scratch: Path, entries: int, upload_entries: int, report: Callable[[str], None]) -> Traffic:

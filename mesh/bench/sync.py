@@ -50,6 +50,7 @@ def measure_sync(size: WorkloadSize, rounds: int, seed: int, report: Callable[[s
         report(f"signing {size.entries} entries of {size.logs} logs over {size.cards} wristbands")
         venue = BenchVenue(Path(scratch))
         sender, receiver, bare_node = map(venue.device, ("sender", "receiver", "bare node"))
+        venue.publish(sender, receiver, bare_node)
         entry_bytes = venue.fill(sender, size, seed).entry_bytes
         results = []
         for number in range(rounds):

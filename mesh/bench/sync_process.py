@@ -74,6 +74,7 @@ async def send(directory: Path) -> None:
 async def receive(directory: Path, port: int, digest: str) -> None:
     async with open_device(directory) as device, trio.open_nursery() as nursery:
         freeze_loaded_objects()
+        entries_before = device.entries_held
         started = time.perf_counter()
         network = await _replicate(device, nursery, port, digest)
         synced_s = time.perf_counter() - started
@@ -87,7 +88,7 @@ async def receive(directory: Path, port: int, digest: str) -> None:
             cpu_s=usage.ru_utime + usage.ru_stime,
             wire_bytes=wire_bytes,
             peak_rss_mb=_peak_rss_mb(),
-            entries=device.entries_held,
+            entries=device.entries_held - entries_before,
             body_bytes=await _body_bytes(device),
             disk_bytes=_disk_bytes(directory),
             **totals,
@@ -101,9 +102,10 @@ async def receive_bare(directory: Path, port: int, digest: str) -> None:
     opened = open_host(identity, create, program=CHECKPOINT_FORMAT, runtime=SYSTEM_RUNTIME, progress=None)
     async with opened as host, trio.open_nursery() as nursery:
         freeze_loaded_objects()
+        entries_before = host.entries_held
         started = time.perf_counter()
         await _replicate(host, nursery, port, digest)
-        _print_json(synced_s=time.perf_counter() - started, entries=host.entries_held)
+        _print_json(synced_s=time.perf_counter() - started, entries=host.entries_held - entries_before)
         nursery.cancel_scope.cancel()
 
 
@@ -113,7 +115,7 @@ def _disk_bytes(directory: Path) -> int:
 
 async def _body_bytes(device: Device) -> int:
     """Return the size of a sample tap entry's body."""
-    log = next(iter(device.node.frontier.logs.values()))
+    log = max(device.node.frontier.logs.values(), key=lambda log: log.branches[0].head.seq)
     (entry,) = await device.read_entry(log.log_id, log.branches[0].head.seq)
     return len(decode_entry(entry).body)
 

@@ -21,19 +21,16 @@ from mesh.bench.disk import scratch_directory
 from mesh.bench.machine import describe_machine
 from mesh.bench.sync import serve_logs
 from mesh.bench.tap_process import TapWorkload
-from mesh.bench.workload import EVENT, BenchVenue, WorkloadSize
+from mesh.bench.workload import CARD_ID_KEY, CONFIG, BenchVenue, WorkloadSize
 from mesh.bench.wristband import CARD_MAC_KEY
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.payments.formats.wristband_id import KEYED_SERIAL, card_id
-from mesh.payments.views.config.automerge_document import CARD_ID_KEY_BYTES, ConfigFields
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
 from reader.chips.image import blank_image
 from reader.chips.timing import LAYOUTS
 
 QUANTILES: Final = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "p99_9": 0.999}
-CARD_ID_KEY: Final = bytes(CARD_ID_KEY_BYTES)
-DOCUMENT: Final = ConfigFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CARD_ID_KEY, card_mac_key=CARD_MAC_KEY)
 LOGS: Final = 100
 """Number of reader logs. Half are stored beforehand and half are replicated."""
 
@@ -44,7 +41,7 @@ def measure_tap(workload: TapWorkload, report: Callable[[str], None]) -> dict[st
         report(f"signing {workload.stored + workload.arriving} entries")
         venue = BenchVenue(Path(scratch), CARD_MAC_KEY if workload.chip in LAYOUTS else None)
         base, sender = venue.device("before"), venue.device("sender")
-        venue.publish(base, DOCUMENT)
+        venue.publish(base, fields=replace(CONFIG, card_mac_key=CARD_MAC_KEY))
         wristbands = venue.fill(base, _scale(workload.stored), workload.seed, partial(_card_id, workload)).wristbands
         if len(wristbands) < workload.taps:
             raise LocalError(f"each tap needs its own wristband, but there are only {len(wristbands)}: increase --held")

@@ -19,8 +19,9 @@ from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.payments.entries import wristband_record
 from mesh.payments.entries.packed_record import mac
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.tap_body import TapBody
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import CARD_ID_KEY_BYTES, ConfigFields, make_initial_change
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.testing.virtual.authority import VenueAuthority
@@ -29,6 +30,8 @@ NOON_MS: Final = 1_790_000_000_000
 TAPS_PER_S: Final = 89
 EVENT: Final = b"\x00\x00\x07\xea"
 START_BALANCE: Final = 1_000_000
+CARD_ID_KEY: Final = bytes(CARD_ID_KEY_BYTES)
+CONFIG: Final = ConfigFields("bench", "EUR", 2, ("north",), 50_000, EVENT, CARD_ID_KEY, rules=RULES_LATEST)
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,11 +109,12 @@ class BenchVenue:
         write_commits(directory / REPLICA_FILE, (batch for writer in writers for batch in writer.largest_batches()))
         return GeneratedWorkload(sum(len(entry) for writer in writers for entry in writer.entries), wristbands)
 
-    def publish(self, directory: Path, fields: ConfigFields) -> None:
-        """Write the venue configuration into a device's replica, as a manager's log."""
+    def publish(self, *directories: Path, fields: ConfigFields = CONFIG) -> None:
+        """Write the venue configuration into these devices' replicas, as one manager's log."""
         writer = _Writer(self._author("office", Role.MANAGER), Lane.CONTROL, bytes(NONCE_BYTES))
         writer.append(Kind.VENUE_CHANGE, make_initial_change(writer.log.log_id, fields))
-        write_commits(directory / REPLICA_FILE, writer.largest_batches())
+        for directory in directories:
+            write_commits(directory / REPLICA_FILE, writer.largest_batches())
 
     def _author(self, name: str, *roles: Role) -> Author:
         device = self._authority.device(name, *roles)

@@ -15,6 +15,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.office.manager import open_manager
 from mesh.office.venue import accept_response, create_venue, repeat_response
 from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.running.device import Device
 from mesh.payments.service.settings import SETTINGS_FILE
 from mesh.payments.views.config.automerge_document import ConfigFields
@@ -39,7 +40,9 @@ PRODUCTS: Final = tuple(
 CUP: Final = Product(len(PRODUCTS) + 1, "Cup", "", 100, 2000)
 _PRICES: Final = Catalogue((*PRODUCTS, CUP)).encode()
 READERS_PER_TILL: Final = 7
-_CONFIG: Final = ConfigFields("Riverside", "EUR", 2, (FAR_ZONE, MAIN_ZONE), 10_000, event=b"", card_id_key=b"")
+_CONFIG: Final = ConfigFields(
+    "Riverside", "EUR", 2, (FAR_ZONE, MAIN_ZONE), 10_000, event=b"", card_id_key=b"", rules=RULES_LATEST
+)
 _ROLES: Final = {
     DeviceName.BAR: Role.READER,
     DeviceName.FAR_BAR: Role.READER,
