@@ -76,6 +76,11 @@ def download_journal(browser):
     return browser.get("/summary/csv").body
 
 
+def open_second_night(register):
+    reply = register.bar.request("open", "opened", "refused")  # It may have followed another register by now.
+    assert reply["event"] == "opened" or "night 2 is already open" in reply["reason"]
+
+
 def prepare(event):
     event.office("venue", "enrol", "Mobile", "--role=reader", "--device", event.directory / "mobile")
     event.office("venue", "enrol", "Gate", "--role=till", "--device", event.directory / "gate")

@@ -32,7 +32,8 @@ def assert_same_reports(event):
     for command, output in recorded["printed"].items():
         printed = event.print_report(command, recorded["numbers"])
         if command.endswith("--json"):
-            assert_includes(json.loads(printed), json.loads(output, object_hook=without_clock_keys), command)
+            expected = [json.loads(line, object_hook=without_clock_keys) for line in output.splitlines()]
+            assert_includes([json.loads(line) for line in printed.splitlines()], expected, command)
         elif command.startswith(("night --dir", "settlement show")):
             assert without_clock_text(printed) == without_clock_text(output), command
         else:

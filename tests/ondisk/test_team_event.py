@@ -19,7 +19,7 @@ import pytest
 
 from mesh.shell.system.file_identity import identify_file
 from tests.ondisk.make_adjusted_event import ACCOUNTS
-from tests.ondisk.make_team_event import TICKETS, TeamFestival, download_journal
+from tests.ondisk.make_team_event import TICKETS, TeamFestival, download_journal, open_second_night
 from tests.ondisk.recorded_reports import assert_same_reports, totals
 from tests.support.hardware.wristbands import until_gone
 from tests.support.office import OfficeBrowser
@@ -68,11 +68,6 @@ def test_office_keeps_its_pairings_changes_and_account_numbers(event, tmp_path):
         "Nina is paired",
     ):
         assert change in changes
-
-
-def open_second_night(register):
-    reply = register.bar.request("open", "opened", "refused")  # It may have followed another register by now.
-    assert reply["event"] == "opened" or "night 2 is already open" in reply["reason"]
 
 
 def sell_at_main(event):
