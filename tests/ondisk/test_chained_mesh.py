@@ -14,7 +14,7 @@ from tests.ondisk.make_library_mesh import HOST, KIND, describe, read
 from tests.support.deadline import DEADLINE_S
 from tests.support.library import run_script
 from tests.support.processes.event import unpack_event
-from tests.support.releases import unpack
+from tests.support.releases import releases_since, unpack
 
 RELEASES = ("e6bce949", "632745f3")
 RELEASED_MEMBER = """
@@ -61,8 +61,9 @@ async def test_members_read_what_the_release_read_and_the_receiver_gets_each_ent
 
 @pytest.mark.full
 @pytest.mark.parametrize("mesh", ["e6bce949"], indirect=True)
-async def test_member_that_runs_the_release_syncs_with_this_version(mesh):
-    release = unpack("e6bce949", mesh / "release")
+@pytest.mark.parametrize("commit", releases_since("e6bce949"))
+async def test_member_that_runs_the_release_syncs_with_this_version(mesh, commit):
+    release = unpack(commit, mesh / "release")
     environment = os.environ | {"PYTHONPATH": str(release)}
     expected = {"beer": 22, "water": 12, "wine": 4}
     async with open_node(mesh / "north", host=HOST) as north:

@@ -9,14 +9,29 @@ import tomllib
 from configparser import ConfigParser
 from pathlib import Path
 
+import pytest
+
 from tests.support.paths import TREE
 from tests.support.prerequisites import unless_system
 
 EARLY_RELEASES = ("13490da", "68aeeda")
 """These predate acknowledgement batches, supplements, receipt prints, quotas and the current automerge."""
-RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff", "e6bce949")
+RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff", "e6bce949", "24ce76de")
+NEWEST_RELEASE = RELEASES[-1]
 HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
 """Early releases pin automerge 1.0.0rc1 (released.lock), which has no wheels for later Python versions."""
+
+
+def releases_since(first):
+    """Return `first` and each later release as test parameters.
+
+    All but the oldest and the newest of them are soaks, so that CI does not grow with each release.
+    """
+    parameters = []
+    for release in RELEASES[RELEASES.index(first) :]:
+        marks = () if release in {first, NEWEST_RELEASE} else pytest.mark.soak
+        parameters.append(pytest.param(release, marks=marks))
+    return parameters
 
 
 def unpack(commit, link):

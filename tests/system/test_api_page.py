@@ -20,12 +20,12 @@ from tests.support.library_mesh import Mesh
 from tests.support.processes.launchers import install_command
 from tests.support.processes.manual import DOCS
 from tests.support.processes.programs import eventually, free_tcp_ports
-from tests.support.releases import unpack
+from tests.support.releases import releases_since, unpack
 from tests.support.settlement.online_shop import Event
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("release", [None, "68aeeda", "e6bce949"])
+@pytest.mark.parametrize("release", [None, "68aeeda", *releases_since("e6bce949")])
 def test_current_and_released_examples_run_as_printed(tmp_path, release):
     docs = unpack(release, tmp_path / release) / "docs" if release else DOCS
     text = (docs / ("API.md" if release == "68aeeda" else "spec/released-modules.md")).read_text(encoding="utf-8")
@@ -40,9 +40,9 @@ def test_current_and_released_examples_run_as_printed(tmp_path, release):
         assert done.returncode == 0, done.stderr
 
 
-@pytest.fixture
-def library_release(tmp_path):
-    return unpack("e6bce949", tmp_path / "release")
+@pytest.fixture(params=releases_since("e6bce949"))
+def library_release(request, tmp_path):
+    return unpack(request.param, tmp_path / "release")
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ from tests.support.processes.deployment import (
     start_settlement,
 )
 from tests.support.processes.programs import Line, Program, run_ok
-from tests.support.releases import unpack
+from tests.support.releases import releases_since, unpack
 
 
 @pytest.fixture
@@ -142,8 +142,9 @@ def test_approval_of_a_failed_reader_is_released_by_a_manager_or_by_its_restart(
 
 @pytest.mark.full
 @pytest.mark.parametrize("released", [{"settlement", "gateway"}, {"bar"}], ids=["old uplink", "old reader"])
-def test_online_checks_work_between_versions(reader: Reader, released: set[str], tmp_path: Path) -> None:
-    old = unpack("73e99c44", tmp_path / "released")
+@pytest.mark.parametrize("release", releases_since("73e99c44"))
+def test_online_checks_work_between_versions(reader: Reader, release: str, released: set[str], tmp_path: Path) -> None:
+    old = unpack(release, tmp_path / "released")
     trees = {name: old if name in released else TREE for name in ("settlement", "gateway", "bar")}
     service = reader.stack.enter_context(start_settlement(tmp_path / "settlement", tree=trees["settlement"]))
     gateway = reader.stack.enter_context(start_gateway(tmp_path / "gateway", port_of(service), tree=trees["gateway"]))

@@ -11,11 +11,14 @@ from tests.support.devices.stored_logs import inspect_directory
 from tests.support.processes.commands import VENUE
 from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle, peer_option
 from tests.support.processes.programs import run_ok
-from tests.support.releases import unpack
+from tests.support.releases import RELEASES, releases_since, unpack
 
 pytestmark = pytest.mark.full
 TOP_UP_MINOR = 4000
-NEXT_READERS = ["released", *(pytest.param(name, marks=pytest.mark.soak) for name in ("same", "other"))]
+NEXT_READERS = [
+    *releases_since("e6bce949"),
+    *(pytest.param(name, marks=pytest.mark.soak) for name in ("same", "other")),
+]
 
 
 def verdict(program):
@@ -42,8 +45,8 @@ def test_each_sale_is_paid_once_and_nobody_is_accused(tmp_path, stack, chip, is_
     bar = Reader(enrol(office, "Bar A", "reader", "till"), stack)
     other = Reader(enrol(office, "Bar B", "reader"), stack)
     load_bootstrap_bundle(office, bar.directory, other.directory)
-    if next_reader == "released":
-        other.tree = unpack("e6bce949", tmp_path / "release")
+    if next_reader in RELEASES:
+        other.tree = unpack(next_reader, tmp_path / "release")
     peer = peer_option(other.start())
     bar.start(peer)
     bar.present("band", "--chip", chip.value)
@@ -66,7 +69,7 @@ def test_each_sale_is_paid_once_and_nobody_is_accused(tmp_path, stack, chip, is_
     # An emulated ISO-DEP chip is first asked for the emulator's own application.
     commands = len(tap_commands(chip, is_keyed=is_keyed)) + (chip is Chip.NTAG424)
     for command in range(1, commands + 1):
-        for is_killed in (False, True) if next_reader != "released" else [command % 3 == 0]:
+        for is_killed in (False, True) if next_reader not in RELEASES else [command % 3 == 0]:
             bar.request(f"sale 0.{next(amounts)}", "amber")
             wristband = bar.present("band", "--no-waiting", "--tear-at-command", str(command))
             wristband.until("torn")

@@ -20,9 +20,16 @@ from tests.support.processes.deployment import (
     start_settlement,
 )
 from tests.support.processes.programs import run, run_ok, unwrap
-from tests.support.releases import RELEASES, unpack
+from tests.support.releases import RELEASES, releases_since, unpack
 
-VENUE_COMMANDS = {"13490da": "mesh.cli_venue:venue", "e6bce949": "gateway.office.commands.venue:venue"}
+VENUE_COMMANDS = {
+    "13490da": "mesh.cli_venue:venue",
+    "68aeeda": "mesh.commands.venue:venue",
+    "73e99c44": "mesh.commands.venue:venue",
+    "f832ccff": "mesh.commands.venue:venue",
+}
+SPLITTING_RELEASES = RELEASES[RELEASES.index("e6bce949") :]
+"""These split a sale that is slightly above the per-tap cap, instead of declining it."""
 
 
 def snapshot(books: Path) -> Path:
@@ -38,23 +45,15 @@ def snapshot(books: Path) -> Path:
     return copy
 
 
-def releases_in_roles():
-    """CI runs the latest release in both roles, and the others in alternating ones. `make soak` runs the rest."""
-    for index, release in enumerate(RELEASES):
-        for older_service, role in ((False, "older gateway"), (True, "older settlement service")):
-            is_in_ci = release == RELEASES[-1] or older_service == bool(index % 2)
-            marks = () if is_in_ci else pytest.mark.soak
-            yield pytest.param(release, older_service, id=f"{role}-{release}", marks=marks)
-
-
 @pytest.mark.proves("C11")
-@pytest.mark.parametrize(("release", "older_service"), list(releases_in_roles()))
+@pytest.mark.parametrize("release", releases_since("13490da"))
+@pytest.mark.parametrize("older_service", [False, True], ids=["older gateway", "older settlement service"])
 @pytest.mark.full
 def test_both_versions_sell_replicate_and_settle_in_one_venue(
     tmp_path: Path, release: str, *, older_service: bool
 ) -> None:
     older = unpack(release, tmp_path / release)
-    older_venue = VENUE_COMMANDS.get(release, "mesh.commands.venue:venue")
+    older_venue = VENUE_COMMANDS.get(release, "gateway.office.commands.venue:venue")
     office, books = tmp_path / "event", tmp_path / "books"
     gateway_tree, service_tree = (TREE, older) if older_service else (older, TREE)
 
@@ -87,7 +86,7 @@ def test_both_versions_sell_replicate_and_settle_in_one_venue(
         assert accounts["card_liability"] == -1950 and accounts["top_up_cash"] == 3000
         assert not accounts["suspense"] and not accounts["loss"]
         new.tap("topup 99", "ben")
-        above_cap = ("sale 99", "ben") if release == "e6bce949" else ("sale 5", "anna")  # It would split a sale of 5.
+        above_cap = ("sale 99", "ben") if release in SPLITTING_RELEASES else ("sale 5", "anna")
         publish = ("publish", "--venue", office, "--no-mdns", peer_option(gateway))
         for tree, command, cap in ((older, older_venue, 4), (TREE, VENUE, 2)):
             run_ok(command, "edit", "--venue", office, "--per-tap-cap", str(cap), tree=tree)
