@@ -6,7 +6,7 @@ import re
 from tests.support.releases import assert_includes
 
 CLOCK_KEYS = {"unix_ms", "newest_ms", "presence"}
-CLOCK_TEXT = re.compile(r"Last update|Last contact|gateway +(Running|Silent)|A silent gateway")
+CLOCK_TEXT = re.compile(r"Last update|gateway is not running|gateway +(Running|Silent)|A silent gateway")
 
 
 def totals(event, *names):
