@@ -28,7 +28,8 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final, Self
 
-from tests.fuzz.catalogue import TARGETS, corpus_of, cost
+from tests.fuzz.catalogue import TARGETS, corpus_of, measure_costs
+from tests.support.memory import MemoryMeter
 
 TREE: Final = Path(__file__).resolve().parent.parent
 JOBS: Final = 2
@@ -123,16 +124,16 @@ def _last_number(pattern: str, text: str) -> int:
     return int(found[-1]) if found else 0
 
 
-def measure_corpus(outcome: FuzzResult, keep: Path) -> FuzzResult:
+def measure_corpus(meter: MemoryMeter, outcome: FuzzResult, keep: Path) -> FuzzResult:
     """Measure the cost of each corpus input, and report an exceeded bound as a problem."""
     target, steps, memory = TARGETS[outcome.target], 0, 0
-    cost(target, target.valid[0])  # Exclude lazy initialisation from the measurement.
     directories = (keep / corpus_of(outcome.target).name, corpus_of(outcome.target))
     inputs = [path for directory in directories for path in sorted(directory.glob("*"))]
-    for path in inputs if outcome.problem is None else ():
-        data = path.read_bytes()
-        usage = cost(target, data)
-        violation = usage.over(target, len(data))
+    if outcome.problem is not None:
+        return replace(outcome, corpus=len(inputs))
+    costs = measure_costs(meter, outcome.target, [path.read_bytes() for path in inputs])
+    for path, usage in zip(inputs, costs, strict=True):
+        violation = usage.over(target, path.stat().st_size)
         if violation is not None:
             return replace(outcome, problem=f"{outcome.target}: {path}: {violation}")
         steps, memory = max(steps, usage.steps), max(memory, usage.memory)
@@ -148,13 +149,15 @@ def run(names: Sequence[str], inputs: int, seed: int, keep: Path, jobs: int = JO
     if process.returncode != 0:
         raise SystemExit(f"the targets could not be started: {process.stderr[-3000:]}")
     exits = {slug: (code, seconds) for slug, code, seconds in map(json.loads, process.stdout.splitlines())}
-    return [measure_corpus(paths.outcome(*exits[slug]), keep) for slug, paths in paths_by_slug.items()]
+    with MemoryMeter() as meter:
+        return [measure_corpus(meter, paths.outcome(*exits[slug]), keep) for slug, paths in paths_by_slug.items()]
 
 
 def replay(name: str, path: Path) -> int:
     """Rerun one input, letting exceptions propagate."""
     data = path.read_bytes()
-    usage = cost(TARGETS[name], data)
+    with MemoryMeter() as meter:
+        (usage,) = measure_costs(meter, name, [data])
     violation = usage.over(TARGETS[name], len(data))
     print(violation or f"invariant holds: {usage.steps} steps, {usage.memory} bytes of memory")
     return 0 if violation is None else 1

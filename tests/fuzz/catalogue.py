@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import sys
-import tracemalloc
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from types import FrameType
 from typing import Any, Final
@@ -14,8 +14,9 @@ from typing import Any, Final
 from tests.fuzz.signed import SIGNED
 from tests.fuzz.stateful import STATEFUL
 from tests.fuzz.targets import PLAIN, Target, check
+from tests.support.memory import MemoryMeter
 
-__all__ = ["CORPUS", "TARGETS", "Cost", "check", "corpus_of", "cost", "inputs_of"]
+__all__ = ["CORPUS", "TARGETS", "Cost", "check", "corpus_of", "inputs_of", "measure_costs"]
 
 TARGETS: Final[Mapping[str, Target]] = {**PLAIN, **SIGNED, **STATEFUL}
 CORPUS: Final = Path(__file__).parent / "corpus"
@@ -73,14 +74,15 @@ def _counted(steps: _Steps) -> Iterator[None]:
         sys.settrace(before)
 
 
-def cost(target: Target, data: bytes) -> Cost:
-    """Check the invariant on one input and return its cost."""
+def _count_steps(name: str, data: bytes) -> int:
     steps = _Steps()
-    tracemalloc.start()
-    try:
-        with _counted(steps):
-            check(target, data)
-        _, memory = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    return Cost(steps.count, memory)
+    with _counted(steps):
+        check(TARGETS[name], data)
+    return steps.count
+
+
+def measure_costs(meter: MemoryMeter, name: str, inputs: Sequence[bytes]) -> list[Cost]:
+    """Check a target's invariant on each input, and return their costs."""
+    warm_up = TARGETS[name].valid[0]  # Excludes lazy initialisation from the measurement.
+    _, *measurements = meter.measure(partial(_count_steps, name), [warm_up, *inputs])
+    return [Cost(steps, peak_bytes) for steps, peak_bytes in measurements]

@@ -8,13 +8,20 @@ import pytest
 
 from mesh.core.codec import encode
 from mesh.limits import FRAME_BYTES_MAX
-from tests.fuzz.catalogue import CORPUS, TARGETS, corpus_of, cost, inputs_of
+from tests.fuzz.catalogue import CORPUS, TARGETS, corpus_of, inputs_of, measure_costs
+from tests.support.memory import MemoryMeter
 from tests.support.prerequisites import unless_system
 from tools import fuzz
 
 INPUTS_IN_EVERY_RUN = 100_000
 INPUTS_IN_A_SOAK = 10_000_000
 LACKING = "this machine has no Atheris, which has wheels for Linux on x86-64 only"
+
+
+@pytest.fixture(scope="module")
+def meter():
+    with MemoryMeter() as meter:
+        yield meter
 
 
 def _fuzz(inputs: int, seed: int, keep: Path) -> None:
@@ -37,11 +44,10 @@ def test_ten_million_inputs_each_parse_to_themselves_or_are_the_peers_fault(tmp_
 
 
 @pytest.mark.parametrize("name", TARGETS)
-def test_committed_inputs_keep_the_invariant_and_cost_what_their_size_allows(name: str) -> None:
-    target = TARGETS[name]
-    cost(target, target.valid[0])  # Exclude lazy initialisation from the measurement.
-    for data in inputs_of(name):
-        assert cost(target, data).over(target, len(data)) is None
+def test_committed_inputs_keep_the_invariant_and_cost_what_their_size_allows(meter, name):
+    inputs = inputs_of(name)
+    for data, cost in zip(inputs, measure_costs(meter, name, inputs), strict=True):
+        assert cost.over(TARGETS[name], len(data)) is None
 
 
 LARGE = {
@@ -57,13 +63,11 @@ LARGE = {
 
 
 @pytest.mark.parametrize("name", [name for name in TARGETS if name != "node"])
-@pytest.mark.parametrize("what", LARGE)
 @pytest.mark.full
-def test_large_input_costs_what_its_size_allows(name: str, what: str) -> None:
+def test_large_input_costs_what_its_size_allows(meter, name):
     """Oversized input is rejected before decoding, and a claimed length allocates nothing."""
-    target, data = TARGETS[name], LARGE[what]
-    cost(target, data[:64])
-    assert cost(target, data).over(target, len(data)) is None
+    for what, cost in zip(LARGE, measure_costs(meter, name, list(LARGE.values())), strict=True):
+        assert cost.over(TARGETS[name], len(LARGE[what])) is None, what
 
 
 def test_every_corpus_belongs_to_a_target() -> None:

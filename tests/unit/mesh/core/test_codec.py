@@ -1,7 +1,5 @@
 """Strict CBOR: only the deterministic encoding of an allowed value is accepted."""
 
-import tracemalloc
-
 import cbor2
 import pytest
 
@@ -10,6 +8,7 @@ from mesh.core.codec import NotCanonical, decode, decode_unchecked, encode
 from mesh.errors import PeerError
 from mesh.limits import CBOR_DEPTH_MAX
 from mesh.replication.messages import decode_message
+from tests.support.memory import MemoryMeter
 
 LIMIT = 1024 * 1024
 
@@ -134,17 +133,20 @@ BOMBS = {
 }
 
 
-@pytest.mark.parametrize("name", BOMBS)
-def test_small_bytes_that_claim_to_be_much_cost_little(name):
-    data = BOMBS[name]()
+def assert_rejected(data):
     assert len(data) <= LIMIT
-    tracemalloc.start()
     try:
-        with pytest.raises(NotCanonical):
-            decode(data, bytes_max=LIMIT)
-        assert tracemalloc.get_traced_memory()[1] < 16 * LIMIT
-    finally:
-        tracemalloc.stop()
+        decode(data, bytes_max=LIMIT)
+    except NotCanonical:
+        return
+    raise AssertionError(f"accepted: {data[:16].hex()}")  # The failure of `pytest.raises` cannot be pickled.
+
+
+def test_small_bytes_that_claim_to_be_much_cost_little():
+    with MemoryMeter() as meter:
+        measurements = meter.measure(assert_rejected, [build() for build in BOMBS.values()])
+    for name, measurement in zip(BOMBS, measurements, strict=True):
+        assert measurement.peak_bytes < 16 * LIMIT, name
 
 
 def test_huge_integer_raises_peer_error():

@@ -1,5 +1,3 @@
-import tracemalloc
-
 import pytest
 
 from mesh.limits import LONG_LIST_ROWS_MAX, WORKBOOK_CELLS_MAX
@@ -7,6 +5,7 @@ from mesh.office.tickets.shop_columns import CODE, IGNORED, UNCLEAR
 from mesh.office.tickets.shop_list import BadShopList, read_shop_list, sum_credit
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.ticket_code import ticket_id
+from tests.support.memory import MemoryMeter
 from tests.support.ticket_shop import CREDIT, GUEST, TICKET, Position, code_of, export, export_rows, order
 from tests.support.workbooks import with_rows
 
@@ -277,6 +276,10 @@ def test_rows_priced_at_zero_are_counted():
     assert "2 rows with EUR 0.00, priced at zero" in notes and "line 3, line 5" in notes.replace(" and", ",")
 
 
+def count_rows(data):
+    return len(read_shop_list(data, KEY).rows)
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "cp1252"])
 def test_reading_keeps_neither_unused_cells_nor_the_decoded_text(encoding):
@@ -287,13 +290,9 @@ def test_reading_keeps_neither_unused_cells_nor_the_decoded_text(encoding):
         header + ",Question" * 40,
     ]
     data = (text := "\r\n".join(wide)).encode(encoding)
-    tracemalloc.start()
-    try:
-        shop = read_shop_list(data, KEY)
-        _, peak_bytes = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    assert len(shop.rows) == 2000 and peak_bytes < len(text) * (1 if encoding == "utf-8" else 2)
+    with MemoryMeter() as meter:
+        ((row_count, peak_bytes),) = meter.measure(count_rows, [data])
+    assert row_count == 2000 and peak_bytes < len(text) * (1 if encoding == "utf-8" else 2)
 
 
 @pytest.mark.full
