@@ -1,8 +1,12 @@
-"""`tapmesh demo` end to end. Independent scripts verify its double-spend proof."""
+"""`tapmesh demo` end to end. Independent scripts verify its double-spend proof.
+
+A run starts many programs, so each mode runs once, and its test also checks the options that all modes share.
+"""
 
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -12,6 +16,7 @@ import pytest
 from click.testing import CliRunner
 
 from mesh.cli import main
+from mesh.demo.play import play_demo
 from tests.support.browser.chromium import Chromium
 from tests.support.deadline import DEADLINE_S
 from tests.support.demo import check_case, check_case_in_javascript, interrupted_demo
@@ -34,21 +39,21 @@ def play(forked_modules, tmp_path, monkeypatch):
 @pytest.mark.proves("M4", "M5", "M6", "S1.1", "S1.14", "S1.15", "S1.16", "S1.18", "B1")
 def test_clone_is_caught_offline_at_both_bars_and_every_green_is_settled_once(tmp_path: Path) -> None:
     """Without the fork server, as users run it."""
-    command = [sys.executable, "-m", "mesh", "demo", "--json", "--out", tmp_path, "--seed", "5"]
-    figures = json.loads(subprocess.check_output(command, timeout=5 * DEADLINE_S))
-    assert figures["ok"]
-    (spend,) = figures["double_spends"]
-    assert sorted(spend["readers"]) == ["Bar A", "Bar C"]
-    assert set(spend["surfaced_ms"]) == {"Bar A", "Bar C"}
-    assert figures["declined_after_proof"]
-    assert figures["settled"]["amount_minor"] == figures["greens_minor"] > 0
-    assert figures["resent"] > 0
-    assert figures["replayed_new"] == figures["lost"] == 0
+    command = [sys.executable, "-m", "mesh", "demo"]
+    story = subprocess.check_output(command, cwd=tmp_path, encoding="utf-8", timeout=5 * DEADLINE_S)
+    *lines, totals = story.splitlines()
+    assert len(lines) < 35 and max(map(len, lines)) <= 80, "the story must fit one screen"
+    assert "[Bar A]" not in story
+    assert "the north has not confirmed it" in story
+    assert story.count("DOUBLE SPEND") == 2 and "DECLINED at Bar D" in story
+    assert re.match(r"Approved sales (EUR [1-9][\d.]+) = ledger \1\. [1-9]\d* entries resent, 0 posted twice", totals)
 
     held = check_case(tmp_path / "case.cbor", tmp_path / "venue.pem")
     assert held.returncode == 0, held.stdout + held.stderr
     assert "Bar A" in held.stdout
     assert "Bar C" in held.stdout
+    flipped = check_case("--flip", tmp_path / "case.cbor", tmp_path / "venue.pem")
+    assert flipped.returncode == 0, flipped.stdout + flipped.stderr
     # The demo needs no Node.js, so this must not skip. tests/vectors/test_verifiers.py requires it in CI.
     if node := shutil.which("node"):
         verified = check_case_in_javascript(node, tmp_path / "case.cbor", tmp_path / "venue.pem")
@@ -67,28 +72,19 @@ def test_without_a_courier_the_third_tap_goes_green(play, tmp_path):
 
 
 @pytest.mark.full
-def test_keyed_clone_is_declined_at_its_first_tap(play):
-    figures = play("--json", "--keyed")
+def test_keyed_clone_is_declined_at_its_first_tap(play, monkeypatch):
+    figures = {}
+
+    async def play_and_keep_figures(*arguments, **options):
+        """`--json` would print them, but not the logs that `--verbose` adds."""
+        result = await play_demo(*arguments, **options)
+        figures.update(result.figures)
+        return result
+
+    monkeypatch.setattr("mesh.demo.cli.play_demo", play_and_keep_figures)
+    assert "[Bar A]" in play("--keyed", "--verbose")
     assert (figures["declined_at_first_tap"], figures["clone_cost_minor"], figures["double_spends"]) == (True, 0, [])
     assert figures["settled"]["amount_minor"] == figures["greens_minor"] > 0
-
-
-@pytest.mark.full
-def test_verbose_adds_the_logs_of_the_processes(play):
-    """With keyed wristbands, whose story is the shortest."""
-    assert "[Bar A]" in play("--keyed", "--verbose")
-
-
-@pytest.mark.full
-def test_story_fits_one_screen_and_its_proof_survives_no_bit_flip(play, tmp_path):
-    story = play()
-    lines = story.splitlines()
-    assert len(lines) <= 35 and max(map(len, lines[:-1])) <= 80
-    assert "[Bar A]" not in story
-    assert "the north has not confirmed it" in story
-    assert story.count("DOUBLE SPEND") == 2 and "DECLINED at Bar D" in story
-    flipped = check_case("--flip", tmp_path / "case.cbor", tmp_path / "venue.pem")
-    assert flipped.returncode == 0, flipped.stdout + flipped.stderr
 
 
 @pytest.mark.parametrize(
@@ -119,11 +115,19 @@ def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, requir
 
 @pytest.mark.full
 @pytest.mark.proves("C6")
-def test_phone_carries_in_the_place_of_a_courier(play, require_program):
+def test_phone_carries_in_the_place_of_a_courier(play, require_program, tmp_path):
     require_program("chromium")
-    figures = play("--json", "--seed", "7", "--phone")
+    (out := tmp_path / "proof").mkdir()
+    figures = play("--json", "--seed", "7", "--phone", "--out", str(out))
     assert figures["ok"]
+    (spend,) = figures["double_spends"]
+    assert sorted(spend["readers"]) == ["Bar A", "Bar C"]
+    assert set(spend["surfaced_ms"]) == {"Bar A", "Bar C"}
     assert figures["declined_after_proof"]
+    assert figures["settled"]["amount_minor"] == figures["greens_minor"] > 0
+    assert figures["resent"] > 0
+    assert figures["replayed_new"] == figures["lost"] == 0
+    assert check_case(out / "case.cbor", out / "venue.pem").returncode == 0
 
 
 @pytest.mark.full

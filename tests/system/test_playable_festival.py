@@ -1,4 +1,7 @@
-"""`tapmesh demo --play` in Chromium. The visitor keeps its own books, from the prices and the verdicts that it sees."""
+"""`tapmesh demo --play` in Chromium. The visitor keeps its own books, from the prices and the verdicts that it sees.
+
+A festival is slow to start, so the `check_` functions use that of a test. A fixture could not share it between workers.
+"""
 
 import base64
 import json
@@ -171,6 +174,7 @@ class RandomVisitor(Visitor):
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 12))])
 def test_books_are_right_after_the_controls_were_used_at_random(browser, served, seed):
     server, address = served
+    check_other_sites_can_use_neither_the_controls_nor_the_frames(server, address)
     visitor, festival = RandomVisitor(browser, address, seed), server.festival
     for wristband in visitor.wristbands:
         visitor.top_up(wristband)
@@ -205,8 +209,8 @@ def test_books_are_right_after_the_controls_were_used_at_random(browser, served,
     assert visitor.page.errors() == []
 
 
-def test_crowd_finishes_its_torn_taps(browser, served, monkeypatch):
-    server, address = served
+def check_crowd_finishes_its_torn_taps(visitor, programs, monkeypatch):
+    """Needs a festival without clones, in which nothing has been resent."""
     tap, taps = counters.Counter.tap, Counter()
 
     async def tear_every_other_tap(counter, wristband, **_):
@@ -214,10 +218,10 @@ def test_crowd_finishes_its_torn_taps(browser, served, monkeypatch):
         await tap(counter, wristband, pull_away=taps[counter.name] % 2 == 1)
 
     monkeypatch.setattr(counters.Counter, "tap", tear_every_other_tap)
-    visitor, programs = Visitor(browser, address), server.festival.programs
     history = programs.group.history
+    mark = len(history)
     visitor.switch("crowd", True)
-    eventually(lambda: any(line.event == "green" and line.fields["operation"] == "sale" for line in history))
+    eventually(lambda: any(line.event == "green" and line.fields["operation"] == "sale" for line in history[mark:]))
     visitor.switch("crowd", False)
     visitor.click("resend")
     visitor.sees("#resent.unchanged")
@@ -231,7 +235,7 @@ def balance_on_chip(image):
     return max(((record.seq, record.balance) for record in records), default=(0, 0))[1]
 
 
-def test_keyboard_alone_tops_up_and_starts_again(browser, served):
+def test_keyboard_alone_tops_up_and_starts_again(browser, served, monkeypatch):
     server, address = served
     visitor, first = Visitor(browser, address), server.festival
     visitor.tab_to("iframe[title=Till]")
@@ -257,6 +261,8 @@ def test_keyboard_alone_tops_up_and_starts_again(browser, served):
     assert visitor.present("tap", "Blue", "Beach Bar") == "Approved"
     visitor.sees("#sales", "EUR 4.00")
     visitor.sees(".wristband", "11.00")
+
+    check_crowd_finishes_its_torn_taps(visitor, server.festival.programs, monkeypatch)
 
 
 def test_ticket_is_loaded_once_and_brings_no_cash(browser, served):
@@ -305,8 +311,8 @@ def fetch(address, path="/", body=None, **headers):
         return connection.getresponse()
 
 
-def test_other_sites_can_use_neither_the_controls_nor_the_frames(served):
-    server, address = served
+def check_other_sites_can_use_neither_the_controls_nor_the_frames(server, address):
+    """Needs a new festival, and leaves its network connected."""
     origin, _, token = address.partition("/#")
     own, cut = {"origin": origin, "authorization": f"Bearer {token}"}, '["network", "south", false]'
     for header, value, status in (
@@ -322,6 +328,7 @@ def test_other_sites_can_use_neither_the_controls_nor_the_frames(served):
     assert fetch(address, "/proof?case=../x", **own).status == 409
     assert not server.festival.network.cut
     assert fetch(address, "/control", cut, **own).status == 200 and server.festival.network.cut == {"south"}
+    assert fetch(address, "/control", '["network", "south", true]', **own).status == 200
 
     def ancestors(page):
         return fetch(page).headers["content-security-policy"].partition("frame-ancestors ")[2].partition(";")[0].split()
