@@ -1,17 +1,17 @@
-"""On random evenings, the physical cash, the receipts and every report agree to the cent.
+"""On scripted and random evenings, the physical cash, the receipts and every report agree to the cent.
 
 Simulated staff type commands into the real register, and move money only as its screen says (`evening/visit.py`).
 Their tally of that money and of the printed receipts is the oracle (`evening/tally.py`). A failure shows the last
 screens, and a seed always plays the same evening.
 """
 
-from collections import Counter
-
 import pytest
 
 from tests.property.evening import exports, night_report, office_reports, register_reports
 from tests.property.evening.outcome import Outcome
-from tests.property.evening.play import play_evening
+from tests.property.evening.play import cash_increment, play_evening, play_script
+from tests.property.evening.script import SCRIPT
+from tests.support.tiers import seed_sweep
 
 CHECKS = (
     exports.check_independent_program,
@@ -45,36 +45,33 @@ SITUATIONS = {
     *("cancelled", "void_armed", "part_credited", "credited", "card_not_charged", "voucher_worth_more"),
     *("hold_again", "restart", "unfinished_at_start", "paid_before_restart", "sold_before_restart"),
 }
+SEEDS_WITH_CASH_ROUNDING = [seed for seed in range(12) if cash_increment(seed) > 1]
 
 
-def check_evening(ledgers, seed, directory, steps, **weights):
-    """Play an evening, compare every report with its tally, and return the situations that occurred."""
-    evening = play_evening(seed, directory / str(seed), steps, **weights)
+def check_evening(ledgers, evening):
+    """Compare every report with the evening's tally, and return the situations that occurred."""
     outcome = Outcome(evening, ledgers)
     for check in CHECKS:
         check(outcome)
-    return evening.seen
+    return {situation for situation, times in evening.seen.items() if times}
 
 
 @pytest.mark.full
 @pytest.mark.proves("S3.12")
 @pytest.mark.parametrize("seed", [0, 1], ids=["with cash rounding", "without"])
 def test_cash_receipts_and_reports_agree(postgresql_ledgers, tmp_path, seed):
-    seen = check_evening(postgresql_ledgers, seed, tmp_path, steps=50)
-    assert len(SITUATIONS & {*+seen}) > len(SITUATIONS) / 2
+    check_evening(postgresql_ledgers, play_evening(seed, tmp_path, steps=50))
 
 
-@pytest.mark.full
 @pytest.mark.proves("S3.12")
-def test_they_agree_in_every_situation(sqlite_ledgers, tmp_path):
-    seeds = (0, 2, 9)  # With two evenings of corrections, they reach even the rarest situations.
-    seen = sum((check_evening(sqlite_ledgers, seed, tmp_path, steps=90) for seed in seeds), Counter())
-    seen += check_evening(sqlite_ledgers, 20, tmp_path, steps=30, corrections=1000)
-    seen += check_evening(sqlite_ledgers, 21, tmp_path, steps=8, late_voids=1000)
-    assert sorted(SITUATIONS - seen.keys()) == []
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS_WITH_CASH_ROUNDING, quick=0, in_ci=1))
+def test_they_agree_in_every_situation(sqlite_ledgers, tmp_path, seed):
+    seen = check_evening(sqlite_ledgers, play_script(seed, tmp_path, SCRIPT))
+    assert sorted(SITUATIONS - seen) == []
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(4, 200))
 def test_they_agree_on_many_evenings(ledgers, tmp_path, seed):
-    check_evening(ledgers, seed, tmp_path, steps=120)
+    seen = check_evening(ledgers, play_evening(seed, tmp_path, steps=120))
+    assert len(SITUATIONS & seen) > len(SITUATIONS) / 2

@@ -1,4 +1,4 @@
-"""A random evening of guests, shift changes and edits of the staff list."""
+"""A random or scripted evening of guests, shift changes and edits of the staff list."""
 
 import math
 import random
@@ -6,7 +6,7 @@ from collections import Counter
 from contextlib import ExitStack
 from fractions import Fraction
 from functools import partial
-from itertools import pairwise
+from itertools import count, pairwise
 
 import trio
 
@@ -17,22 +17,42 @@ from tests.property.evening.tally import Tally, parse_receipt, typed
 from tests.property.evening.venue import CASHIERS, CUP, PRODUCTS, Venue
 from tests.property.evening.visit import Visit
 from tests.simulators.shell.checkout import EmulatedWristband
+from tests.support.choices import RandomChoices, ScriptedChoices
 from tests.support.determinism import run_deterministically
 
 WRISTBANDS = 4
 GOODS = [product for product in PRODUCTS if product.number < CUP]
 DEPOSITS = {product.number: product for product in PRODUCTS if product.number >= CUP}
+WEIGHTS = {
+    "order": 30,
+    "refund": 20,
+    "top_up": 6,
+    "correct_top_up": 7,
+    "pay_out": 2,
+    "credit": 2,
+    "change_shift": 5,
+    "sign_in": 3,
+    "edit_staff": 3,
+    "move_cash": 3,
+    "x_report": 2,
+}
+"""How often a random evening takes each step."""
+
+
+def cash_increment(seed):
+    return (5, 1, 10)[seed % 3]
 
 
 class Evening:
-    def __init__(self, seed, venue):
-        self.venue, self._rng = venue, random.Random(seed)
+    def __init__(self, seed, venue, choices):
+        self.venue, self._choices = venue, choices
         self.seen = Counter()
         """The screens and situations that occurred."""
-        self.stations = [Station(host, venue.clock, self._rng, self.seen) for host in venue.registers]
+        serials = count(1)
+        self.stations = [Station(host, venue.clock, choices, self.seen, serials) for host in venue.registers]
         self.cancellations = []
         """The tags of the orders that were not completed."""
-        self._cash_increment = (5, 1, 10)[seed % 3]
+        self._cash_increment = cash_increment(seed)
         self._staff = []
         self._wristbands = [EmulatedWristband(f"band {n}", blank_image(bytes([n + 1]) * 8)) for n in range(WRISTBANDS)]
         self._refunded_in_ledger = 0
@@ -42,59 +62,54 @@ class Evening:
     def tally(self):
         return Tally(record for station in self.stations for record in station.tally.records)
 
-    async def play(self, steps, corrections, late_voids):
-        weights = {
-            self.order: 30,
-            self.refund: 20,
-            self.top_up: 6,
-            self.correct_top_up: corrections,
-            self.void_too_late: late_voids,
-            self.pay_out: 2,
-            self.credit: 2,
-            self.change_shift: 5,
-            self.sign_in: 3,
-            self.edit_staff: 3,
-            Station.move_cash: 3,
-            Station.x_report: 2,
-        }
+    async def play(self, take_steps):
         async with trio.open_nursery() as nursery:
             await self.venue.open(nursery, cash_rounding_minor=self._cash_increment)
             for wristband in self._wristbands:
                 await self.top_up(self.stations[0], wristband)
-            for step in self._rng.choices(list(weights), weights.values(), k=steps):
-                (station,) = self._rng.choices(self.stations, [4, 2, 2, 2])
-                self.venue.clock.next_slot()
-                if station.cashier not in self._staff:
-                    await self.sign_in(station)
-                await step(station)
+            await take_steps(self)
             for station in self.stations:
                 await station.x_report()
             await self.venue.close()
             nursery.cancel_scope.cancel()
 
+    async def take_step(self, action):
+        station = self.stations[self._choices.pick("station", range(len(self.stations)), [4, 2, 2, 2])]
+        self.venue.clock.next_slot()
+        if station.cashier not in self._staff:
+            await self.sign_in(station)
+        await getattr(self, action)(station)
+
     # -- Staff ---------------------------------------------------------------------------------------------------------
 
     async def sign_in(self, station):
         if self._staff:
-            await station.sign_in(self._rng.choice(self._staff))
+            await station.sign_in(self._choices.pick("cashier", self._staff))
 
     async def edit_staff(self, station):
-        self._staff = sorted(self._rng.sample(CASHIERS, 3))
+        self._staff = sorted(self._choices.draw("staff", lambda rng: rng.sample(CASHIERS, 3), CASHIERS))
         await self.venue.publish_staff(self._staff)
         self.seen["former cashier"] += bool(self.tally.by("cashier").keys() - {*self._staff, "nobody"})
 
     async def change_shift(self, station):
         await station.count()
-        if self._rng.random() < 0.6:
-            await self._rng.choice([self.top_up, self.top_up, self.pay_out])(station)
+        if self._choices.happens("serves_before_float", 0.6):
+            await self._choices.pick("service", [self.top_up, self.top_up, self.pay_out])(station)
+
+    async def move_cash(self, station):
+        await station.move_cash()
+
+    async def x_report(self, station):
+        await station.x_report()
 
     # -- Orders and refunds --------------------------------------------------------------------------------------------
 
     async def order(self, station):
-        if self._rng.random() < 0.9:
+        if not self._choices.happens("forgets_float", 0.1):
             await station.open_drawer()
-        command, total = random_order(self._rng)
-        guests = self._rng.sample(self._wristbands, self._rng.randint(1, 2))
+        command, total = self._choices.draw("order", random_order, ("order 1 soup", 517))
+        bands = self._wristbands
+        guests = self._choices.draw("guests", lambda rng: rng.sample(bands, rng.randint(1, 2)), bands[:1])
         if receipt := await self._serve(station, command, guests):
             assert (receipt.total, receipt.refunds) == (total, None), command
             station.guests[receipt.number] = guests
@@ -102,22 +117,21 @@ class Evening:
 
     async def refund(self, station):
         """Refund the last sale, a whole receipt, a line or one of its units. Often another cashier does it."""
-        rng = self._rng
         if not station.guests:
             await self.order(station)
             return
         await station.open_drawer()
-        if rng.random() < 0.3:
+        if self._choices.happens("changes_cashier", 0.3):
             await self.sign_in(station)
         records = [record for record in station.tally.records if record.receipt]
-        recent = list(station.guests)[-4:]
+        recent = list(reversed(station.guests))[:4]
         methods_used = [sum(map(bool, records[number - 1].moved.values())) for number in recent]
-        (number,) = rng.choices(recent, [1 + methods**3 for methods in methods_used])
+        number = self._choices.pick("receipt", recent, [1 + methods**3 for methods in methods_used])
         sale, *refunds = (record for record in records if number in {record.receipt.number, record.receipt.refunds})
-        line = rng.choice(sale.receipt.lines)
+        line = self._choices.pick("line", sale.receipt.lines)
         name = (line.product or "amount") + " back" * (line.account == "deposits_returned")
-        selection = rng.choice(["", name, f"1 {name}", f"1 {name}"])
-        is_void = number == len(station.tally.receipts) and rng.random() < 0.5
+        selection = self._choices.pick("selection", ["", name, f"1 {name}", f"1 {name}"])
+        is_void = number == len(station.tally.receipts) and self._choices.happens("voids", 0.5)
         command = "void" if is_void else f"back {number} {selection}"
         if receipt := await self._serve(station, command, station.guests[number]):
             assert receipt.refunds == number
@@ -131,7 +145,7 @@ class Evening:
 
     async def _serve(self, station, command, guests):
         """Serve an order or a refund, check its receipt against the money that moved, and return the receipt."""
-        visit = await Visit(station, self._rng, self.seen, guests).run(command)
+        visit = await Visit(station, self._choices, self.seen, guests).run(command)
         moved, charged = visit.moved, await self._charged(station, visit)
         self._refunded_in_ledger += charged if visit.cancelled_in_ledger else -moved["wristband"]
         moved["wristband"] += 0 if visit.cancelled_in_ledger else charged
@@ -154,35 +168,28 @@ class Evening:
     # -- Tills ---------------------------------------------------------------------------------------------------------
 
     async def top_up(self, station, wristband=None):
-        amount = self._rng.choice([5000, 10_000, self._rng.randint(1000, 9000)])
+        amount = self._choices.pick("amount", [5000, 10_000, self._choices.number("odd_amount", 1000, 9000)])
         await self._serve_at_till(station, f"topup {typed(amount)}", "top_ups", wristband)
 
     async def pay_out(self, station):
         await self._serve_at_till(station, "payout", "payouts")
 
     async def credit(self, station):
-        reason = self._rng.choice(["", "goodwill", "overcharged"])
-        await self._serve_at_till(station, f"refund {typed(self._rng.randint(1, 900))} {reason}", "credits")
+        reason = self._choices.pick("reason", ["", "goodwill", "overcharged"])
+        amount = self._choices.number("amount", 1, 900)
+        await self._serve_at_till(station, f"refund {typed(amount)} {reason}", "credits")
 
     async def correct_top_up(self, station):
         """Void the last top-up or change its amount, also if that must be refused, and often twice."""
         if Role.TILL not in station.host.roles:
             return
-        if station.last_top_up is None or self._rng.random() < 0.6:
+        if station.last_top_up is None or self._choices.happens("tops_up_first", 0.6):
             await self.top_up(station)
-        for _ in range(self._rng.randint(1, 2) if station.last_top_up else 0):
+        for _ in range(self._choices.number("corrections", 1, 2) if station.last_top_up else 0):
             top_up = station.last_top_up
-            lower = self._rng.randint(100, top_up.amount - 100) if top_up.amount > 200 else 0
-            await self._correct(station, top_up, self._rng.choice([0, 0, lower, lower, top_up.amount + 1003]))
-
-    async def void_too_late(self, station):
-        """Try to void a top-up after a payout, and then after a count. The other steps seldom line up like this."""
-        await self.top_up(station)
-        if top_up := station.last_top_up:
-            await self._serve_at_till(station, "payout", "payouts", top_up.wristband)
-            await self._correct(station, station.last_top_up, 0)
-            await station.count()
-            await self._correct(station, station.last_top_up, 0)
+            lower = self._choices.number("lower", 100, top_up.amount - 100) if top_up.amount > 200 else 0
+            amount = self._choices.pick("corrected", [0, 0, lower, lower, top_up.amount + 1003])
+            await self._correct(station, top_up, amount)
 
     async def _correct(self, station, top_up, amount):
         band, change = top_up.wristband, amount - top_up.amount
@@ -193,9 +200,9 @@ class Evening:
             "raised card top-up": change > 0 and not top_up.cash,
         }
         obstacle = next((name for name, applies in obstacles.items() if applies), None)
-        guests = [self._rng.choice([band, band, *self._wristbands]), band]
+        guests = [self._choices.pick("wristband", [band, band, *self._wristbands]), band]
         command = f"correct topup {typed(amount)}" if amount else "void topup"
-        visit = await Visit(station, self._rng, self.seen, guests).run(command)
+        visit = await Visit(station, self._choices, self.seen, guests).run(command)
         moved, loaded = visit.moved, -await self._charged(station, visit)
         if obstacle or not (visit.completed or visit.owed_card_refund):
             assert not (loaded or any(moved.values()) or visit.completed), (obstacle, moved)
@@ -223,8 +230,8 @@ class Evening:
     async def _serve_at_till(self, station, command, account, wristband=None):
         if Role.TILL not in station.host.roles:
             return
-        guests = [wristband or self._rng.choice(self._wristbands)]
-        visit = await Visit(station, self._rng, self.seen, guests).run(command)
+        guests = [wristband or self._choices.pick("wristband", self._wristbands)]
+        visit = await Visit(station, self._choices, self.seen, guests).run(command)
         moved, loaded = visit.moved, -await self._charged(station, visit)
         if not visit.completed:
             assert not loaded and not any(moved.values()), moved
@@ -302,15 +309,34 @@ def check_refunds(sale, refunds, *, is_whole):
         assert vat[rate, sign] == amount - net, (sale, refunds)
 
 
-def play_evening(seed, directory, steps, corrections=7, late_voids=0):
-    """Play an evening, leave the devices' stores in `directory`, and return it.
+def play_evening(seed, directory, steps):
+    choices = RandomChoices(random.Random(seed))
 
-    `corrections` and `late_voids` are the weights of those steps, against 74 for all other steps.
-    """
+    async def take_steps(evening):
+        for _ in range(steps):
+            await evening.take_step(choices.pick("action", list(WEIGHTS), WEIGHTS.values()))
+
+    return _play(seed, directory, choices, take_steps)
+
+
+def play_script(seed, directory, script):
+    """The seed decides only the cash rounding, the order of tasks, and the timing of networks and disks."""
+    choices = ScriptedChoices()
+
+    async def take_steps(evening):
+        for action, answers in script:
+            with choices.answering(answers):
+                await evening.take_step(action)
+
+    return _play(seed, directory, choices, take_steps)
+
+
+def _play(seed, directory, choices, take_steps):
+    """Play an evening, leave the devices' stores in `directory`, and return it."""
     with ExitStack() as resources:
-        evening = Evening(seed, Venue(seed, directory, resources))
+        evening = Evening(seed, Venue(seed, directory, resources), choices)
         try:
-            run_deterministically(partial(evening.play, steps, corrections, late_voids), seed=seed)
+            run_deterministically(partial(evening.play, take_steps), seed=seed)
         except Exception as error:
             error.add_note("\n".join(["The last screens:", *evening.venue.transcript[-40:]]))
             raise

@@ -49,14 +49,15 @@ class TopUp:
 
 
 class Station:
-    def __init__(self, host, clock, rng, seen):
+    def __init__(self, host, clock, choices, seen, voucher_serials):
         self.host, self.cashier, self.shifts, self.tally = host, "", [Shift(z=1)], Tally()
         self.reports = []
         """The X and Z reports that the register showed, as (JSON fields, shift, the register's tally at that time)."""
         self.guests = {}
         """The wristbands of each sale's guests, by receipt number."""
         self.last_top_up = None
-        self._clock, self._rng, self._seen = clock, rng, seen
+        self.voucher_serials = voucher_serials
+        self._clock, self._choices, self._seen = clock, choices, seen
 
     @property
     def shift(self):
@@ -84,15 +85,16 @@ class Station:
         """Count the float: the cash that is there, or a round amount after somebody has banked the rest."""
         if self.is_open:
             return
-        shift, rng = self.shift, self._rng
-        amount = shift.cash if shift.cash > 5000 and rng.random() < 0.6 else 1000 * rng.randint(20, 50)
+        shift = self.shift
+        keeps_cash = shift.cash > 5000 and self._choices.happens("keeps_cash", 0.6)
+        amount = shift.cash if keeps_cash else 1000 * self._choices.number("float", 20, 50)
         shift.before_float, shift.opening_difference = shift.tally.accounts["drawer"], amount - shift.cash
         shift.float = shift.cash = amount
         await self._enter(f"float {typed(amount)}")
 
     async def move_cash(self, amount=0):
         await self.open_drawer()
-        amount = amount or self._rng.choice([-50, 50]) * self._rng.randint(1, 40)
+        amount = amount or self._choices.pick("unit", [-50, 50]) * self._choices.number("units", 1, 40)
         command = "put in" if amount > 0 else "take out"
         self.record(Counter(cash=amount), "cash_movements")
         self._seen[command] += 1
@@ -114,7 +116,7 @@ class Station:
             await self.open_drawer()
         if shift.cash < 0:  # Payouts emptied the drawer, and staff advanced the rest.
             await self.move_cash(-shift.cash)
-        shift.stolen = min(shift.cash, self._rng.choice([0, 0, 500]))
+        shift.stolen = min(shift.cash, self._choices.pick("stolen", [0, 0, 500]))
         shift.counted = shift.cash = shift.cash - shift.stolen
         if report := await self._enter(f"count {typed(shift.counted)}", lambda report: not report["opened_ms"]):
             self._keep(report)
@@ -126,8 +128,8 @@ class Station:
 
     async def _enter(self, line, is_recorded=lambda report: False):
         """Type a command, and return its reply. After a power cut, repeat it unless the X report shows its effect."""
-        if self._rng.random() < POWER_CUT_SHARE:
-            self.host.machine.cut_power_soon(self._rng.randint(1, DISK_OPERATIONS_MAX))
+        if self._choices.happens("command_power_cut", POWER_CUT_SHARE):
+            self.host.machine.cut_power_soon(self._choices.number("disk_operation", 1, DISK_OPERATIONS_MAX))
         reply, *_ = await self.host.type(line)
         if reply.name != "restart":
             assert reply.name != "refused", reply

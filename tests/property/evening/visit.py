@@ -2,6 +2,7 @@
 
 import re
 from collections import Counter
+from unittest.mock import patch
 
 from mesh.payments.views.register.voucher_number import make_voucher_number
 from tests.property.evening.tally import AMOUNT, cents, typed
@@ -50,10 +51,23 @@ def request_of(screen):
     return screen.fields.get("amount_minor"), required_method(screen)
 
 
+def power_cut_before_verdict(host):
+    """Return a context in which the power fails once a payment is stored, just before the screen would say so."""
+    reply, earlier_cuts = host.reply, host.machine.power_cuts
+
+    def cut_power_and_reply(event, text, /, **fields):
+        is_first = host.machine.is_on and host.machine.power_cuts == earlier_cuts
+        if is_first and event in {"green", "paid"}:
+            host.machine.cut_power()
+        reply(event, text, **fields)
+
+    return patch.object(host, "reply", cut_power_and_reply)
+
+
 class Visit:
     """One order, refund, top-up or payout, from its command until the screen says that it is over."""
 
-    def __init__(self, station, rng, seen, wristbands):
+    def __init__(self, station, choices, seen, wristbands):
         self.moved = Counter()
         """The money that the register received, by method. For wristbands, only what it refunded in the ledger."""
         self.completed = False
@@ -64,8 +78,8 @@ class Visit:
         self.owed_card_refund = False
         """True if the void of a top-up got as far as asking for a refund to the card."""
         self.wristbands_used = []
-        self._station, self._host, self._rng, self._seen = station, station.host, rng, seen
-        self._wristbands, self._is_wristband_gone = list(wristbands), rng.random() < 0.5
+        self._station, self._host, self._choices, self._seen = station, station.host, choices, seen
+        self._wristbands, self._is_wristband_gone = list(wristbands), self._choices.happens("wristband_gone", 0.5)
         self._command, self._prompt = "", None
         self._unconfirmed = Counter()
         """The money that moved for the latest command. It goes back if the register did not accept the command."""
@@ -73,6 +87,12 @@ class Visit:
         self._is_over = self._is_cancelling = False
 
     async def run(self, command):
+        if self._choices.happens("loses_verdict", 0.01):
+            with power_cut_before_verdict(self._host):
+                return await self._serve(command)
+        return await self._serve(command)
+
+    async def _serve(self, command):
         self._command = "correction" if "topup" in command.split()[1:] else command.split()[0]
         screens = await self._type(command)
         for _ in range(STEPS_MAX):
@@ -92,8 +112,8 @@ class Visit:
         return await self._host.type(line)
 
     def _risk_power_cut(self):
-        if self._rng.random() < POWER_CUT_SHARE:
-            self._host.machine.cut_power_soon(self._rng.randint(1, DISK_OPERATIONS_MAX))
+        if self._choices.happens("power_cut", POWER_CUT_SHARE):
+            self._host.machine.cut_power_soon(self._choices.number("disk_operation", 1, DISK_OPERATIONS_MAX))
 
     # -- Moving money --------------------------------------------------------------------------------------------------
 
@@ -172,29 +192,30 @@ class Visit:
             is_wanted = name == "not_the_one_that_paid" or (name == "void_armed" and not self._is_wristband_gone)
             return await (self._present(self._next_wristband()) if is_wanted else self._type("cancel"))
         if self._command == "correction" and name in {"card_refund_due", "card_not_charged"}:
-            return await (self._type("cancel") if self._rng.random() < 0.25 else self._pay_by_card())
+            return await (self._type("cancel") if self._choices.happens("cancels", 0.25) else self._pay_by_card())
         if self._command in {"topup", "payout", "refund", "correction"}:
             return await self._use_till(screen)
         return await self._continue_order(screen)
 
     async def _continue_order(self, screen):
-        rng, prompt, is_partial = self._rng, self._prompt, screen.name == "still_to_pay"
-        if is_partial and rng.random() < 0.15:
+        prompt, is_partial = self._prompt, screen.name == "still_to_pay"
+        if is_partial and self._choices.happens("counts_during_order", 0.15):
             (refusal,) = await self._host.type("count 1")
             assert refusal.name == "refused", refusal
             self._seen["count during an order"] += 1
-        if is_partial and rng.random() < 0.08:
+        if is_partial and self._choices.happens("restarts_during_order", 0.08):
             return await self._host.cut_power()
         if prompt.fields["operation"] == "void":
             return await self._refund_wristband(screen)
         if screen.name == "voucher_worth_more":
             return await self._type("voucher")
-        if rng.random() < (0.2 if is_partial else 0.03):
+        if self._choices.happens("cancels", 0.2 if is_partial else 0.03):
             return await self._cancel()
         methods = ["wristband"] * 3 + ["card"] + ["cash"] * 3 * self._station.is_open
         methods += ["voucher"] * 2 * (self._command in {"order", "sale"} and direction(prompt) > 0)
         pay = {"cash": self._pay_in_cash, "card": self._pay_by_card, "voucher": self._pay_by_voucher}
-        return await pay.get(required_method(prompt) or rng.choice(methods), self._pay_by_wristband)()
+        method = required_method(prompt) or self._choices.pick("method", methods)
+        return await pay.get(method, self._pay_by_wristband)()
 
     async def _cancel(self):
         self._is_cancelling = True
@@ -202,8 +223,11 @@ class Visit:
 
     async def _pay_in_cash(self):
         """Take the exact amount, a banknote or a part; or hand out the amount."""
-        due, rng = cash_due(self._prompt), self._rng
-        cash = rng.choice([due, (due // 1000 + 1) * 1000, 50 * rng.randint(1, 1 + due // 60)]) if due > 0 else due
+        cash = due = cash_due(self._prompt)
+        if due > 0:
+            banknote = (due // 1000 + 1) * 1000
+            part = 50 * self._choices.number("coins", 1, 1 + due // 60)
+            cash = self._choices.pick("cash", [due, banknote, part])
         return await self._type("cash" if cash == due else f"cash {typed(cash)}", cash=cash)
 
     async def _pay_by_card(self):
@@ -213,20 +237,22 @@ class Visit:
     async def _use_terminal(self, screen):
         """Key the amount into a standalone terminal, once, and report its result as often as the screen asks."""
         if self._terminal_charged is None:
-            self._terminal_charged = self._rng.random() < 0.85
+            self._terminal_charged = not self._choices.happens("card_declined", 0.15)
             self.moved["card"] += self._terminal_charged * direction(screen) * cents(re.search(AMOUNT, screen.text)[0])
         return await self._type("charged" if self._terminal_charged else "not-charged")
 
     async def _pay_by_voucher(self):
         if direction(self._prompt) < 0:
             return await self._type("voucher", voucher=-self._prompt.fields["amount_minor"])
-        number = make_voucher_number(VOUCHER_KEY, self._rng.choice([300, 500, 1000]), self._rng.randrange(10**9))
+        value = self._choices.pick("voucher", [300, 500, 1000])
+        number = make_voucher_number(VOUCHER_KEY, value, next(self._station.voucher_serials))
         return await self._type(f"voucher {number}")
 
     async def _pay_by_wristband(self):
         due = self._prompt.fields["amount_minor"]
-        is_part = self._prompt.fields["operation"] == "sale" and due > 1 and self._rng.random() < 0.5
-        screens = await self._type(f"part {typed(self._rng.randrange(1, due))}" if is_part else "wristband")
+        is_part = self._prompt.fields["operation"] == "sale" and due > 1 and self._choices.happens("pays_part", 0.5)
+        command = f"part {typed(self._choices.number('part', 1, due - 1))}" if is_part else "wristband"
+        screens = await self._type(command)
         if [screen.name for screen in screens] not in (["armed"], ["still_to_pay"], ["top_up_paid"]):
             return screens
         return await self._present(self._next_wristband())
@@ -241,11 +267,11 @@ class Visit:
         return await self._pay_by_wristband()
 
     async def _use_till(self, screen):
-        if screen.name == "red" or (screen.name == "top_up_paid" and self._rng.random() < 0.15):
+        if screen.name == "red" or (screen.name == "top_up_paid" and self._choices.happens("cancels", 0.15)):
             return await self._cancel()
         if screen.name in {"card_not_charged", "top_up_waits"}:
             return await self._pay_by_wristband()
-        if screen.name == "armed" and self._command == "topup" and self._rng.random() < 0.35:
+        if screen.name == "armed" and self._command == "topup" and self._choices.happens("by_card", 0.35):
             return await self._pay_by_card()
         is_wrong = screen.name == "not_the_one_that_paid"
         return await self._present(self._next_wristband() if is_wrong else self._wristbands[0])
@@ -258,5 +284,5 @@ class Visit:
         if wristband not in self.wristbands_used:
             self.wristbands_used.append(wristband)
         self._risk_power_cut()
-        (tear_at,) = self._rng.choices([None, TearPoint.WRITING, TearPoint.WRITING_WITHOUT_POWER], [94, 3, 3])
+        tear_at = self._choices.pick("tear_at", [None, TearPoint.WRITING, TearPoint.WRITING_WITHOUT_POWER], [94, 3, 3])
         return await self._host.present(wristband, tear_at)
