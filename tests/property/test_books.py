@@ -22,12 +22,15 @@ from mesh.core.kinds import Kind
 from mesh.payments.entries.tap_body import decode_abort, decode_tap
 from mesh.payments.entries.wristband_record import decode_record, is_parent, is_writer, key_id, record_hash
 from mesh.payments.views.device_views import DeviceViews
+from tests.support.choices import SCRIPTED
 from tests.support.histories.ledger import Evening
 from tests.support.replication.network import runs_of
 from tests.support.settlement.memory_rows import MemoryRows
 from tests.support.settlement.stores import SqliteLedgers
+from tests.support.tiers import script_or_soak
 
-SEEDS: Final = range(20)
+RANDOM_SEEDS: Final = range(20)
+SEEDS: Final = (*RANDOM_SEEDS, SCRIPTED)
 
 
 # -- The readers' side ---------------------------------------------------------------------------------------------
@@ -129,8 +132,9 @@ def test_the_ledger_books_what_readers_count_in_any_order_of_arrival(ledgers, se
     }
 
 
-def test_the_evenings_have_in_them_what_makes_order_matter() -> None:
-    every = [post_in_order(seed)[2] for seed in SEEDS]
+@pytest.mark.parametrize("seeds", script_or_soak(RANDOM_SEEDS))
+def test_the_evenings_have_in_them_what_makes_order_matter(seeds):
+    every = [post_in_order(seed)[2] for seed in seeds]
     assert {name for books in every for name, amount in books["accounts"].items() if amount} == set(
         every[0]["accounts"]
     ) - {"moved"}

@@ -17,13 +17,16 @@ from mesh.payments.views.night.report import ScopeKind
 from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope
 from mesh.payments.views.night.shifts import stored_shifts
 from mesh.payments.views.night.wording import Wording
+from tests.support.choices import SCRIPTED
 from tests.support.histories.ledger import Evening as LedgerEvening
 from tests.support.histories.night import Evening, split_at_random
 from tests.support.night.logs import HeldLogs, acknowledgements
 from tests.support.night.reports import troubled_night
 from tests.support.night.totals import amounts_in
+from tests.support.tiers import script_or_soak
 
-SEEDS = range(30)
+RANDOM_SEEDS = range(30)
+SEEDS = (*RANDOM_SEEDS, SCRIPTED)
 
 
 @cache
@@ -110,8 +113,9 @@ def additive_takings(report):
     return dict(report.hours), dict(report.products.by_name), report.by_cashier(), differences
 
 
-def test_the_histories_have_losses_for_many_reasons(new_ledger):
-    reasons = {loss.reason for seed in SEEDS for loss in play(new_ledger, seed)[2].money().losses}
+@pytest.mark.parametrize("seeds", script_or_soak(RANDOM_SEEDS))
+def test_the_histories_have_losses_for_many_reasons(new_ledger, seeds):
+    reasons = {loss.reason for seed in seeds for loss in play(new_ledger, seed)[2].money().losses}
     assert reasons >= {
         "double_spend",
         "invalid_credit",
@@ -134,10 +138,10 @@ class EveningWithAborts(LedgerEvening):
         self.aborted.append((bar, bar.head_seq, before - band.balance))
 
 
-@pytest.mark.full
-def test_missing_amounts_never_exceed_the_missing_entries():
+def check_missing_amounts():
+    """Check the lower bounds on random parts of random histories, and return them."""
     bounds = []
-    for seed in range(3 * len(SEEDS)):
+    for seed in range(3 * len(RANDOM_SEEDS)):
         evening = EveningWithAborts(seed)
         if evening.lost or evening.control.head_seq:  # Those taps are in no money log.
             continue
@@ -150,4 +154,24 @@ def test_missing_amounts_never_exceed_the_missing_entries():
             bounds.append(devices[log.device.certificate.serial].missing_minor)
             aborted = sum(amount for one, seq, amount in evening.aborted if one is log and seq > part.head_seq)
             assert bounds[-1] <= aborted + sum_money_at_risk(log.entries[len(part.entries) :]).amount_minor, seed
-    assert sum(map(bool, bounds)) >= 10
+    return bounds
+
+
+@pytest.mark.full
+def test_missing_amounts_never_exceed_the_missing_entries():
+    check_missing_amounts()
+
+
+@pytest.mark.soak
+def test_random_histories_have_missing_amounts():
+    assert sum(map(bool, check_missing_amounts())) >= 10
+
+
+def test_sale_that_only_the_next_bar_has_read_is_missing():
+    evening = LedgerEvening(SCRIPTED)
+    band, (bar, next_bar, _) = evening.new_wristband(), evening.bars
+    stored = bar.fork(None)
+    band.sell(bar, 300)
+    band.sell(next_bar, 100)
+    devices = HeldLogs(evening.venue, [*evening.tills, stored, next_bar]).money().devices
+    assert devices[bar.device.certificate.serial].missing_minor == 300

@@ -14,10 +14,13 @@ from gateway.settlement.accounting.stock import ShopOrderRequest, ShopOrderState
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from mesh.payments.entries.stock import Delivery
 from mesh.payments.views.lists.stock import stock_levels_at
+from tests.support.choices import SCRIPTED
 from tests.support.histories.stock import NAMES, Evening
 from tests.support.register.stock import offered
+from tests.support.tiers import script_or_soak
 
-SEEDS: Final = range(60)
+RANDOM_SEEDS: Final = range(60)
+SEEDS: Final = (*RANDOM_SEEDS, SCRIPTED)
 
 
 def ask(evening: Evening, ledger: VenueLedger) -> None:
@@ -69,8 +72,9 @@ def test_stock_is_that_of_single_things_taken_one_by_one_in_whatever_order_sales
         )
 
 
-def test_the_evenings_have_in_them_what_makes_order_matter() -> None:
-    evenings = [Evening(seed) for seed in SEEDS]
+@pytest.mark.parametrize("seeds", script_or_soak(RANDOM_SEEDS))
+def test_the_evenings_have_in_them_what_makes_order_matter(seeds):
+    evenings = [Evening(seed) for seed in seeds]
     assert any(evening.back.total() for evening in evenings)
     assert any(evening.rivals for evening in evenings)
     assert any(len(bar.logs) > 2 for evening in evenings for bar in evening.bars)

@@ -5,6 +5,8 @@ import math
 import pytest
 from hypothesis import settings
 
+from tests.support.choices import SCRIPTED
+
 SEEDS_IN_CI = 3
 COSTLY_EXAMPLES_MIN = 10
 
@@ -18,6 +20,11 @@ def seed_sweep(seeds, *, quick=1, in_ci=SEEDS_IN_CI, keep=()):
     slow = sorted({*seeds, *keep} - {*seeds[:quick]})
     marked = (pytest.param(seed, marks=pytest.mark.full if seed in full else pytest.mark.soak) for seed in slow)
     return [*seeds[:quick], *marked]
+
+
+def script_or_soak(seeds):
+    """Return lists of seeds for `parametrize` in a test of coverage. Only a soak may depend on what `seeds` reach."""
+    return [pytest.param([SCRIPTED], id="scripted"), pytest.param(seeds, id="random", marks=pytest.mark.soak)]
 
 
 def examples(count):

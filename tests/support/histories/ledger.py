@@ -9,6 +9,7 @@ from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.reimbursement import ReimbursementBody
 from mesh.payments.entries.wristband_record import record_hash
+from tests.support.choices import SCRIPTED
 from tests.support.factory import LogWriter, Venue, Wristband
 
 HAPPENS: Final = (
@@ -30,8 +31,40 @@ class Evening:
         self.bands = [Wristband(self.venue, number) for number in range(3)]
         for band in self.bands:
             band.issue(self.tills[0], 1000)
+        if seed == SCRIPTED:
+            self._play_script()
+            return
         for _ in range(rng.randint(4, 14)):
             getattr(self, rng.choice(HAPPENS))(rng.choice(self.bands), rng.choice(self.bars))
+
+    def _play_script(self) -> None:
+        """Give each loss its own wristband, so that none hides another. Only the last bar's log forks."""
+        bar, other_bar, forked_bar = self.bars
+        cloned = self.new_wristband()
+        cloned.clone().sell(other_bar, 900)
+        cloned.sell(bar, 800)
+
+        reimbursed = self.new_wristband()
+        consumed = record_hash(reimbursed.sealed)[:16]
+        stolen = reimbursed.clone().sell(other_bar, 250)
+        reimbursed.sell(bar, 100)
+        self.tills[0].append(Kind.BORNE, ReimbursementBody(reimbursed.card, consumed, stolen.tap_id, 250).encode())
+
+        with_gap = self.new_wristband()
+        self.lose(with_gap, bar)
+        with_gap.sell(bar, with_gap.balance)
+
+        self.misplace(self.new_wristband(), bar)
+
+        self.rivals.append(forked_bar.fork(1))
+        self.new_wristband().sell(self.rivals[0], 50)
+        self.new_wristband().sell(forked_bar, 70)
+
+    def new_wristband(self) -> Wristband:
+        band = Wristband(self.venue, len(self.bands))
+        band.issue(self.tills[0], 1000)
+        self.bands.append(band)
+        return band
 
     def sell(self, band: Wristband, bar: LogWriter) -> None:
         band.sell(bar, min(band.balance, self.rng.randint(1, 9) * 100))

@@ -9,6 +9,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import Order, SaleBody, Tender
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.entries.till import ClosingTotals, TillAction, TillBody
+from tests.support.choices import SCRIPTED
 from tests.support.factory import LogWriter
 from tests.support.histories.ledger import Evening as LedgerEvening
 from tests.support.register.money_log import by_tap, cash, line
@@ -20,14 +21,29 @@ class Evening(LedgerEvening):
     def __init__(self, seed):
         super().__init__(seed)
         rng, self._z = self.rng, Counter()
+        self.revocations, self.office = [], LogWriter(self.venue.device("office", Role.MANAGER), Lane.CONTROL)
+        if seed == SCRIPTED:
+            self._spend_unfunded_credit()
+            return
         steps = [self.receipt] * 4 + [self.drawer] * 2 + [self.card_top_up, self.repeat, self.spoil, self.stray_void]
         for _ in range(rng.randint(10, 40)):
             rng.choice([*steps, self.sell, self.take_back])(rng.choice(self.bands), rng.choice(self.bars))
-        self.revocations, self.office = [], LogWriter(self.venue.device("office", Role.MANAGER), Lane.CONTROL)
         if seed % 2:
             log = rng.choice([*self.tills, *self.bars[1:]])
-            self.revocations.append(self.venue.revocation(log.device, (log, rng.randint(0, log.head_seq))))
-            self.office.append(Kind.REVOCATION, self.revocations[0])
+            self._revoke(log, rng.randint(0, log.head_seq))
+
+    def _revoke(self, log, cutoff):
+        self.revocations.append(self.venue.revocation(log.device, (log, cutoff)))
+        self.office.append(Kind.REVOCATION, self.revocations[-1])
+
+    def _spend_unfunded_credit(self):
+        """Guests spend top-ups from a bar, which may not make any, and from a till after its cutoff."""
+        bar, stolen_till = self.bars[0], self.tills[1]
+        self._revoke(stolen_till, stolen_till.head_seq)
+        for log in (bar, stolen_till):
+            band = self.new_wristband()
+            band.tap(log, Operation.TOP_UP, 900)
+            band.sell(bar, band.balance)
 
     def receipt(self, band, bar):
         rng = self.rng

@@ -8,6 +8,7 @@ from typing import Final
 
 from gateway.settlement.accounting.stock import ShopOrderRequest
 from mesh.payments.entries.sale import SaleBody
+from tests.support.choices import SCRIPTED
 from tests.support.factory import LogWriter, Venue
 from tests.support.register.stock import PRODUCTS, Office, Register
 
@@ -29,12 +30,27 @@ class Evening:
         """Refunded quantities, by sale and product."""
         self.orders: dict[str, ShopOrderRequest] = {}
         """Accepted shop orders, oldest first."""
+        if seed == SCRIPTED:
+            self._play_script()
+            return
         for again in range(self.rng.randint(1, 3)):
             self.deliver(again)
         for _ in range(self.rng.randint(3, 14)):
             getattr(self, self.rng.choice(("sell", "sell", "sell", "take_back", "restart", "fork")))(
                 self.rng.choice(self.bars)
             )
+
+    def _play_script(self) -> None:
+        """Oversell a product across restarts, refund a part of the first sale, and fork the log."""
+        bar = self.bars[0]
+        sales = self.sales[bar.name]
+        self.deliver(0)
+        for _ in range(3):
+            sales.append(bar.sell({1: 2}))
+            bar.restart()
+        bar.sell({1: -1}, about=sales[0].nonce)
+        self.back[sales[0].nonce, 1] += 1
+        self.fork(bar)
 
     def deliver(self, again: int) -> None:
         """Record a fixed delivery, sometimes by both managers."""
