@@ -6,9 +6,6 @@ from mesh.testing.command.packaged import find_scenario
 from mesh.testing.invariants.reachability import ReachabilityProbe, reachable_groups, write_markers
 from mesh.testing.run import play
 from mesh.testing.venue_sim.world import POWER_ON_S, World
-from tests.simulators.uplink import episodes
-from tests.simulators.uplink.episodes import EPISODES
-from tests.simulators.uplink.run import check_uplinks
 from tests.support.tiers import seed_sweep
 
 SCENARIO = find_scenario("every-path")
@@ -51,24 +48,3 @@ def test_device_that_ignores_a_path_is_reported(world):
     probe = ReachabilityProbe(world)
     world.clock.run_until(world.clock.now + 10)
     assert "office can reach bar lake 1, but lacks entries that it has" in probe.problems()
-
-
-@pytest.mark.parametrize("seed", seed_sweep(range(1, 501), quick=0, in_ci=len(EPISODES), keep=[10, 12, 32, 277, 312]))
-def test_every_site_keeps_one_working_uplink(seed):
-    assert check_uplinks(seed) is None
-
-
-@pytest.mark.full
-@pytest.mark.parametrize(
-    ("episode", "seed"),
-    [
-        pytest.param(episodes.cleared_address, 44, id="cleared address"),
-        pytest.param(episodes.cancelled_resend, 1, id="cancelled resend"),
-        pytest.param(episodes.check_at_offline_bar, 17, id="check at an offline bar"),
-        pytest.param(episodes.unanswerable_check, 17, id="unanswerable check"),
-        pytest.param(episodes.single_path, 17, id="only the gateway has a route"),
-        pytest.param(episodes.single_path, 14, id="only the office has a route"),
-    ],
-)
-def test_uplink_in_a_chosen_layout(episode, seed):
-    assert check_uplinks(seed, episode=episode) is None

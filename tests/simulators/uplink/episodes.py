@@ -38,12 +38,12 @@ def _require_only(carrier, venue, earlier_requests):
         raise Violation(f"{sorted(users)} used the uplink, although {carrier.name} carries")
 
 
-async def mistyped_address(venue):
+async def mistyped_address(venue, choices):
     """The correction can come only from the ledger, and devices may restart before it does."""
-    await venue.publish_address(venue.rng.choice((7432, 7433)))
+    await venue.publish_address(choices.pick("port", (7432, 7433)))
     await trio.sleep(5)
     await venue.expect_settled([venue.main, venue.camp], 5)
-    restarted = venue.rng.choice((venue.machines, [_carrier(venue.main), *venue.camp]))
+    restarted = choices.pick("restarted", (venue.machines, [_carrier(venue.main), *venue.camp]))
     for machine in restarted:
         await machine.stop(is_clean=True)
     for machine in restarted:
@@ -52,9 +52,9 @@ async def mistyped_address(venue):
     await venue.publish_address(PORT)
 
 
-async def moved_ledger(venue):
+async def moved_ledger(venue, choices):
     """The new address is published before it works. Then the old one, which some devices' settings name, stops."""
-    port = venue.rng.choice((7444, 7445))
+    port = choices.pick("port", (7444, 7445))
     await venue.publish_address(port)
     await venue.expect_settled([venue.main, venue.camp], 5)
     venue.ledger.ports.add(port)
@@ -64,23 +64,23 @@ async def moved_ledger(venue):
     venue.ledger.ports.add(PORT)
 
 
-async def dead_carrier(venue):
+async def dead_carrier(venue, choices):
     """With or without sales, another device takes over."""
     carrier = _carrier(venue.main)
     others = [machine for machine in venue.main if machine is not carrier]
-    await carrier.stop(is_clean=venue.rng.random() < 0.5)
-    if venue.rng.random() < 0.5:
+    await carrier.stop(is_clean=choices.happens("stops_cleanly", 0.5))
+    if choices.happens("sells", 0.5):
         await venue.expect_settled([others], TAKEOVER_S)
     await venue.expect_revocation(others, TAKEOVER_S + PROMPT_S)
     await venue.start(carrier)
 
 
-async def hung_carrier(venue):
+async def hung_carrier(venue, choices):
     """Its heartbeats still report a working uplink. The device that takes over must not give way to it again."""
     carrier = _carrier(venue.main)
     carrier.hangs = True
     bars = [one for one in venue.main if one is not carrier and _sells(one) and venue.can_upload(one)]
-    if bars and venue.rng.random() < 0.5:
+    if bars and choices.happens("checks", 0.5):
         await venue.expect_online_check(bars[-1], URGENT_S)
     await venue.expect_settled([venue.main], TAKEOVER_S)
     await trio.sleep(10)
@@ -89,10 +89,10 @@ async def hung_carrier(venue):
     await venue.start(carrier)
 
 
-async def partition(venue):
+async def partition(venue, choices):
     """Each part hears the other's heartbeats through the ledger, and must keep its own carrier all the same."""
     parts = [venue.main[:1], venue.main[1:2]]
-    venue.rng.choice(parts).append(venue.main[2])
+    choices.pick("part", parts).append(venue.main[2])
     venue.split(*parts, venue.camp)
     await venue.expect_one_carrier(parts, TAKEOVER_S + PROMPT_S)
     await trio.sleep(30)
@@ -100,12 +100,12 @@ async def partition(venue):
     venue.split(venue.main, venue.camp)
 
 
-async def slow_link(venue):
+async def slow_link(venue, choices):
     """The link slows down before or during a backlog in either direction. Urgent entries pass in both."""
     (machine,) = venue.camp
-    is_upload = not venue.can_download_sales(machine) or venue.rng.random() < 0.5
+    is_upload = not venue.can_download_sales(machine) or choices.happens("uploads", 0.5)
     backlog, router = venue.make_log(500, entry_bytes=LARGE_ENTRY_BYTES), machine.router
-    slows_at = router.transferred_bytes + venue.rng.choice((0, 60_000, 130_000, 250_000))
+    slows_at = router.transferred_bytes + choices.pick("slows_after_bytes", (0, 60_000, 130_000, 250_000))
     if is_upload:
         machine.receive(backlog)
     else:
@@ -128,12 +128,12 @@ async def slow_link(venue):
     await venue.expect("the backlog is uploaded", 30, lambda: venue.ledger.has(backlog.log_id, backlog.head_seq))
 
 
-async def outage(venue):
+async def outage(venue, choices):
     """All devices of the site try in vain. When the link returns, only one of them uploads the backlog."""
     router, backlog = venue.main[0].router, venue.make_log(150, entry_bytes=LARGE_ENTRY_BYTES)
     router.is_up, router.bytes_per_s = False, 4 * SLOW
-    venue.rng.choice(venue.main).receive(backlog)
-    await trio.sleep(venue.rng.uniform(30, 40))
+    choices.pick("seller", venue.main).receive(backlog)
+    await trio.sleep(choices.draw("outage_s", lambda rng: rng.uniform(30, 40), 30))
     router.is_up, before = True, router.transferred_bytes
     await venue.expect("the backlog settles", RECOVERY_S, lambda: is_settled(venue.main, backlog))
     if (ratio := (router.transferred_bytes - before) / sum(map(len, backlog.entries))) > 1.8:
@@ -141,7 +141,7 @@ async def outage(venue):
     router.bytes_per_s = FAST
 
 
-async def idle(venue):
+async def idle(venue, choices):
     """Only the carrier uses the link, and little of it. Revocations still arrive at once."""
     await trio.sleep(25)
     router, carrier = venue.main[0].router, _carrier(venue.main)
@@ -156,7 +156,7 @@ async def idle(venue):
     await venue.expect_revocation(venue.machines, PROMPT_S)
 
 
-async def busy(venue):
+async def busy(venue, choices):
     """Acknowledgements slow down to a batch in ten seconds, which is no reason to take over."""
     await trio.sleep(10)
     carrier, requests, sales = _carrier(venue.main), venue.ledger.requests.copy(), venue.make_log(0)
@@ -171,10 +171,10 @@ async def busy(venue):
 EPISODES = (mistyped_address, moved_ledger, dead_carrier, hung_carrier, partition, slow_link, outage, idle, busy)
 
 
-# -- Episodes that need a certain layout, and so run only with chosen seeds ----------------------------------------
+# -- Episodes that need a certain layout, and so run only in scripts -----------------------------------------------
 
 
-async def cleared_address(venue):
+async def cleared_address(venue, choices):
     """Devices restart while the configuration has no address. The next one can come only from the ledger."""
     await venue.publish_address(None)
     await trio.sleep(5)
@@ -186,7 +186,7 @@ async def cleared_address(venue):
     await venue.publish_address(PORT)
 
 
-async def check_at_offline_bar(venue):
+async def check_at_offline_bar(venue, choices):
     """The carrier hangs, and the bar that asks has no route to the internet. The third device has one."""
     carrier = _carrier(venue.main)
     bar, spare = sorted((one for one in venue.main if one is not carrier), key=_sells, reverse=True)
@@ -196,7 +196,7 @@ async def check_at_offline_bar(venue):
     await venue.start(carrier)
 
 
-async def unanswerable_check(venue):
+async def unanswerable_check(venue, choices):
     """A courier brings a check in another device's name, which the ledger ignores. Nobody takes over."""
     await trio.sleep(10)
     carrier, requests, log = _carrier(venue.main), venue.ledger.requests.copy(), venue.make_log(0, Lane.CONTROL)
@@ -209,7 +209,7 @@ async def unanswerable_check(venue):
     _require_only(carrier, venue, requests)
 
 
-async def single_path(venue):
+async def single_path(venue, choices):
     """Only an office, or else the carrier, has a route. The others' status follows its outage and its recovery."""
     carrier = next((one for one in venue.main if one.is_office), _carrier(venue.main))
     others = [machine for machine in venue.main if machine is not carrier]
@@ -241,7 +241,7 @@ async def single_path(venue):
     await require_status(carrier.name)
 
 
-async def cancelled_resend(venue):
+async def cancelled_resend(venue, choices):
     """Of two carriers, one gives way, even if an order to resend was cancelled on both."""
     parts = [venue.main[:1], venue.main[1:]]
     venue.split(*parts, venue.camp)

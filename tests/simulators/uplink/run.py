@@ -1,4 +1,4 @@
-"""Run one seed: open the venue, play one episode, and require that the sites converge again."""
+"""Run one seed or script: open the venue, play one episode, and require that the sites converge again."""
 
 import tempfile
 from contextlib import ExitStack
@@ -12,7 +12,9 @@ from mesh.shell.system.runtime import first_error
 from mesh.testing.virtual.signatures import cheap_signatures
 from tests.simulators.uplink.episodes import EPISODES, RECOVERY_S
 from tests.simulators.uplink.internet import SimHttpClient
+from tests.simulators.uplink.layout import ScriptedVenue
 from tests.simulators.uplink.venue import SimVenue, Violation
+from tests.support.choices import RandomChoices, ScriptedChoices
 from tests.support.determinism import run_deterministically
 
 MEMORY_DISK = Path("/dev/shm")
@@ -27,17 +29,36 @@ def episode_of(seed):
     return EPISODES[seed % len(EPISODES)]
 
 
-def check_uplinks(seed, tell=None, episode=None):
+def check_uplinks(seed, tell=None):
     """Return the violation as text, or None. `tell` receives the lines of a trace."""
-    episode = episode or episode_of(seed)
+    episode = episode_of(seed)
 
+    async def play_episode(venue):
+        venue.tell(episode.__name__)
+        await episode(venue, RandomChoices(venue.rng))
+
+    return _check(seed, SimVenue, play_episode, tell)
+
+
+def check_script(episode, layout, answers, seed=1, tell=None):
+    """Like `check_uplinks`, but the seed decides only keys, timing and which device sells."""
+
+    async def play_episode(venue):
+        choices = ScriptedChoices()
+        with choices.answering(answers):
+            await episode(venue, choices)
+
+    return _check(seed, partial(ScriptedVenue, layout), play_episode, tell)
+
+
+def _check(seed, make_venue, play_episode, tell):
     def note(text):
         if tell is not None:
             tell(f"{trio.current_time():7.2f} {text}")
 
     async def play():
         async with trio.open_nursery() as nursery:
-            venue = SimVenue(seed, directory, nursery, note)
+            venue = make_venue(seed, directory, nursery, note)
             machines = {machine.certificate.serial: machine for machine in venue.machines}
             replacements = {
                 "gateway.upstreams.http_client.HttpClient": partial(SimHttpClient, venue.ledger),
@@ -51,8 +72,7 @@ def check_uplinks(seed, tell=None, episode=None):
             await venue.expect_convergence(RECOVERY_S)
             await trio.sleep(venue.rng.uniform(8, 12))
             await venue.expect_one_carrier([venue.main, venue.camp], RECOVERY_S)
-            note(episode.__name__)
-            await episode(venue)
+            await play_episode(venue)
             await venue.expect_convergence(RECOVERY_S)
             await venue.expect_one_carrier([venue.main, venue.camp], RECOVERY_S)
             nursery.cancel_scope.cancel()
