@@ -5,6 +5,7 @@ interpreter next grows.
 """
 
 import tracemalloc
+import warnings
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 from typing import NamedTuple
@@ -30,15 +31,17 @@ class MemoryMeter:
 
         The function, its inputs and its results must be picklable.
         """
-        return self._interpreter.submit(_measure_in_fork, function, inputs).result()
+        return self._interpreter.submit(_measure_in_fork, function, inputs, warnings.filters).result()
 
 
-def _measure_in_fork(function, inputs):
+def _measure_in_fork(function, inputs, filters):
     with ProcessPoolExecutor(1, get_context("fork")) as child:
-        return [child.submit(_measure, function, argument).result() for argument in inputs]
+        return [child.submit(_measure, function, argument, filters).result() for argument in inputs]
 
 
-def _measure(function, argument):
+def _measure(function, argument, filters):
+    warnings.resetwarnings()
+    warnings.filters.extend(filters)  # Under pytest, warnings are errors.
     tracemalloc.start()
     try:
         result = function(argument)
