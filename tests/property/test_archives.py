@@ -15,13 +15,13 @@ from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night.assemble import night_report
 from mesh.shell.identity.keys import load_identity
 from tests.support.factory import NOON_MS
-from tests.support.histories.nights import nights
+from tests.support.histories.nights import MOSTLY_LATEST_RULES, nights
 from tests.support.tiers import costly_examples
 
 
 @pytest.mark.full
 @settings(max_examples=costly_examples(25))
-@given(nights())
+@given(nights(MOSTLY_LATEST_RULES))
 def test_archive_has_the_report_and_the_losses_of_its_ledger(ledgers, night):
     with tempfile.TemporaryDirectory() as scratch:
         service = night.logs[0].device.venue.device("Ledger", Role.SETTLEMENT)

@@ -23,7 +23,7 @@ from gateway.settlement.accounting.posted_amounts import LOSS, PostedAmount
 from gateway.settlement.api.service import find_bad_signatures
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.chain import EntryBatch, encode_batch
-from tests.support.histories.nights import nights, split_into_batches
+from tests.support.histories.nights import MOSTLY_LATEST_RULES, nights, split_into_batches
 from tests.support.settlement.auditor import Night
 from tests.support.tiers import examples
 
@@ -92,7 +92,7 @@ def comparable_amounts(books: LocalLedger) -> set[tuple[object, ...]]:
 
 @pytest.mark.full
 @settings(max_examples=examples(50))
-@given(nights(), st.integers(0, 2**32))
+@given(nights(MOSTLY_LATEST_RULES), st.integers(0, 2**32))
 def test_highest_revisions_match_the_ledger_despite_failed_senders(night: Night, seed: int) -> None:
     rng = random.Random(seed)
     runs = split_into_batches(night.logs, rng)

@@ -8,9 +8,11 @@ from typing import Final
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.wristband_record import record_hash
 from tests.support.choices import SCRIPTED
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import config_log
 
 HAPPENS: Final = (
     "sell sell sell sell copy copy top_up give_up give_up take_back misplace fork prove void reissue bear bear lose"
@@ -20,12 +22,13 @@ HAPPENS: Final = (
 class Evening:
     """A random history with many faults, at two tills and three bars."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, rules: int = RULES_LATEST) -> None:
         self.rng = rng = random.Random(seed)
         self.venue = Venue("Books")
         self.tills = [LogWriter(self.venue.device(f"till {number}", Role.TILL)) for number in range(2)]
         self.bars = [LogWriter(self.venue.device(f"bar {number}", Role.READER)) for number in range(3)]
         self.control = LogWriter(self.bars[0].device, Lane.CONTROL)
+        self.config = config_log(self.venue, rules)
         self.rivals: list[LogWriter] = []
         self.lost: set[bytes] = set()
         self.bands = [Wristband(self.venue, number) for number in range(3)]
@@ -132,4 +135,4 @@ class Evening:
 
     @property
     def logs(self) -> list[LogWriter]:
-        return [*self.tills, *self.bars, *self.rivals, self.control]
+        return [self.config, *self.tills, *self.bars, *self.rivals, self.control]

@@ -23,6 +23,7 @@ from tests.support.rules import config_log
 from tests.support.settlement.auditor import MAC_KEY, Night
 
 OLDER_RULES: Final = range(RULES_INITIAL, RULES_LATEST)
+MOSTLY_LATEST_RULES: Final = [RULES_LATEST] * 2 * len(OLDER_RULES) + list(OLDER_RULES)
 GOES_ON: Final = (
     "sell sell copy top_up give_up take_back fork prove void reissue bear bear lose "
     "refund return_cup return_cup pay_out correct follow void_twice sign_twice restart restart forge revoke"
@@ -32,8 +33,8 @@ GOES_ON: Final = (
 class ExtendedEvening(Evening):
     """The ledger test's history, extended with small chips, cash, corrections, restarts and revocations."""
 
-    def __init__(self, seed: int) -> None:
-        super().__init__(seed)
+    def __init__(self, seed: int, rules: int = RULES_LATEST) -> None:
+        super().__init__(seed, rules)
         self.bands.append(Wristband(self.venue, 50, MAC_KEY))
         self.bands[-1].issue(self.tills[0], 1000)
         for _ in range(self.rng.randint(8, 24)):
@@ -107,11 +108,14 @@ class ExtendedEvening(Evening):
 
 @st.composite
 def nights(draw: st.DrawFn, versions: Sequence[int] = (RULES_LATEST,)) -> Night:
-    """Generate mostly realistic histories, and some in which devices sign arbitrary taps."""
+    """Generate mostly realistic histories, and some in which devices sign arbitrary taps.
+
+    The first log has the venue configuration, with one of these rules `versions`.
+    """
     rules = draw(st.sampled_from(versions))
     if draw(st.integers(0, 3)):
-        busy = ExtendedEvening(draw(st.integers(0, 2**32)))
-        return Night(busy.venue.root, [config_log(busy.venue, rules), *busy.logs])
+        busy = ExtendedEvening(draw(st.integers(0, 2**32)), rules)
+        return Night(busy.venue.root, busy.logs)
     evening = draw(evenings())
     office = LogWriter(CONTROL, Lane.CONTROL)
     for word in draw(revocations(evening)):
