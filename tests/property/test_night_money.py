@@ -83,7 +83,9 @@ def test_the_places_of_the_money_add_up_to_its_sources_whatever_is_missing(seed)
     rng, logs = evening.rng, [*evening.tills, *evening.bars]
     stored = [log.fork(rng.choice([None, rng.randint(1, len(log.entries))])) for log in logs]
     settled = acknowledgements(evening.venue, *((log, rng.randint(0, log.head_seq), 300) for log in logs))
-    money = HeldLogs(evening.venue, [*stored, evening.office, settled], revocations=evening.revocations).money()
+    money = HeldLogs(
+        evening.venue, [evening.config, *stored, evening.office, settled], revocations=evening.revocations
+    ).money()
     report = replace(troubled_night(), money=money.places, totals=money.totals)
     assert sum(report.money_places().values()) == sum(report.money_sources().values())
 
@@ -149,7 +151,7 @@ def check_missing_amounts():
             evening.sell(evening.rng.choice(evening.bands), evening.rng.choice(evening.bars))
         logs = [*evening.tills, *evening.bars]
         held = [log.fork(evening.rng.choice([None, evening.rng.randint(1, len(log.entries))])) for log in logs]
-        devices = HeldLogs(evening.venue, held).money().devices
+        devices = HeldLogs(evening.venue, [evening.config, *held]).money().devices
         for log, part in zip(logs, held, strict=True):
             bounds.append(devices[log.device.certificate.serial].missing_minor)
             aborted = sum(amount for one, seq, amount in evening.aborted if one is log and seq > part.head_seq)

@@ -42,7 +42,7 @@ from tests.support.histories.wristbands import (
     expect,
 )
 from tests.support.replication.network import MemoryHost, World, runs_of
-from tests.support.rules import make_wristbands_view
+from tests.support.rules import config_log, make_wristbands_view
 from tests.support.tiers import costly_examples
 
 Trusted = Callable[[bytes, LogWriter], bool]
@@ -236,7 +236,7 @@ def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_rea
     office = LogWriter(CONTROL, Lane.CONTROL)
     for one in statements:
         office.append(Kind.REVOCATION, one.body)
-    logs = [office, *evening.logs]
+    logs = [config_log(VENUE, RULES_INITIAL), office, *evening.logs]  # The version that `expect` models.
     runs = [
         OfferedBatch(r.log_id, len(r.entries), encode_batch(r.entries)) for log in logs for r in runs_of(log, length=3)
     ]

@@ -48,14 +48,13 @@ class Replica:
 class Event:
     """Its clock runs backwards, because no clock may decide anything."""
 
-    def __init__(self, step_ms=-60_000):
+    def __init__(self, step_ms=-60_000, **settings):
         self.venue, self.logs, self.clock_ms, self.step_ms = Venue(), [], NOON_MS, step_ms
         self.office = self.open(self.venue.device("office", Role.MANAGER), Lane.CONTROL, [])
         self.office.append(Kind.DEVICE, self.venue.device("ledger", Role.SETTLEMENT).certificate.der)
-
-    def configure(self, **settings):
-        fields = make_config("Field", zones=("main",), event=self.venue.root.venue_id[:4], **settings)
-        self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, fields))
+        defaults = {"name": "Field", "zones": ("main",), "event": self.venue.root.venue_id[:4]}
+        self.initial_change = make_initial_change(self.office.log_id, make_config(**defaults | settings))
+        self.office.append(Kind.VENUE_CHANGE, self.initial_change)
 
     def open(self, device, lane, known, **options):
         self.clock_ms += self.step_ms

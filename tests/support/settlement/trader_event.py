@@ -15,7 +15,6 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.sale import LineKind, Order, SaleBody, Tender
 from mesh.payments.service.night import open_holdings
-from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.payments.views.config.bars import bar_tag
 from reader.orders.operations import signed_operation
 from tests.support.devices.office import write_office
@@ -24,7 +23,6 @@ from tests.support.factory import Wristband
 from tests.support.night.closing import tapmesh
 from tests.support.night.event import Bar, Event
 from tests.support.register.money_log import line
-from tests.support.rules import make_config
 from tests.support.settlement.statement_auditor import audit_traders
 
 BEER, FRIES, TIP = line(650, 1900), line(435, 700), line(100, kind=LineKind.TIP)
@@ -73,11 +71,9 @@ class TraderEvent(Event):
     """The organiser's till has put EUR 200.00 on `guest`. Commands read the ledger, after uploading to it."""
 
     def __init__(self, directory, bars="AB", rules=RULES_LATEST):
-        super().__init__(step_ms=60_000)
+        super().__init__(step_ms=60_000, rules=rules)
         self.rules = rules
         self.directory, self.out, self.late = directory, directory / "statements", set()
-        config = make_config("Field", zones=("main",), event=self.venue.root.venue_id[:4], rules=rules)
-        self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, config))
         self.till, *self.bars = (Stall(self, name) for name in ("Till", *(f"Bar {letter}" for letter in bars)))
         self.guest = Wristband(self.venue, 1)
         self.guest.issue(self.till.log, 20_000)

@@ -7,6 +7,7 @@ from gateway.backends.outbox import BackendOutbox
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import config_log
 
 
 def irregular_logs(venue):
@@ -23,7 +24,7 @@ def irregular_logs(venue):
     band.sell(fork, 400)
     office = LogWriter(venue.device("office", Role.MANAGER), Lane.CONTROL)
     office.append(Kind.REVOCATION, venue.revocation(other.device))
-    return till, bar, other, fork, office
+    return config_log(venue), till, bar, other, fork, office
 
 
 def test_no_statement_of_an_upload_scans_a_table(tmp_path):

@@ -28,6 +28,7 @@ from tests.support.devices.office import write_office
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.replication.network import runs_of
+from tests.support.rules import config_log
 
 
 class Office:
@@ -43,7 +44,7 @@ class Office:
         band.issue(till_log, 5000)
         band.sell(self.bar_log, 650)
         band.sell(self.bar_log, 700)
-        store_logs(self.directory / MANAGER_DIRECTORY, self.bar_log, till_log)
+        store_logs(self.directory / MANAGER_DIRECTORY, config_log(self.venue), self.bar_log, till_log)
 
     async def revoke(self, cutoff=None, name="bar"):
         return await revoke(self.directory, name, cutoff)
@@ -165,10 +166,10 @@ async def test_unknown_device_and_own_manager_cannot_be_revoked(office):
 async def test_revoked_device_does_not_get_the_new_bundle_key(office, tmp_path):
     till, bar = (device.write_directory(tmp_path / name) for name, device in (("t", office.till), ("b", office.bar)))
     before = await rotate_bundle_key(office.directory)
-    assert before.holders == ("bar", "office", "till")
+    assert before.holders == ("bar", "manager of rules", "office", "till")
     result = await office.revoke()
     assert result.rotated is not None
-    assert result.rotated.holders == ("office", "till")
+    assert result.rotated.holders == ("manager of rules", "office", "till")
     batches = await build_bootstrap(office.directory)
     keys = {}
     for directory in (till, bar):

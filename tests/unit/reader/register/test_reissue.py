@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.wristband_record import RECORD_BYTES
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.views.wristbands.number import NoSuchWristband, find_wristband, wristband_number
@@ -28,12 +29,13 @@ from reader.wristbands.statement import MiniStatement, mini_statement
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.histories.clone_case import ClonedWristband
+from tests.support.rules import config_log
 
 
 class Scene:
     """A till that holds the logs of two bars; `dead` has sold, and is gone with its disk."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, rules: int = RULES_LATEST) -> None:
         self.venue = Venue()
         self.till = self.venue.device("desk", Role.TILL)
         self.bank = LogWriter(self.venue.device("till", Role.TILL))
@@ -43,6 +45,7 @@ class Scene:
         """A replicated log of the failed reader, which makes its key known."""
         self.band = Wristband(self.venue, 1)
         self.band.issue(self.bank, 2000)
+        self.config = config_log(self.venue, rules)
         self.others: list[LogWriter] = []
         self._directory = self.till.write_directory(directory / "desk")
 
@@ -50,7 +53,7 @@ class Scene:
     async def open_till(self, *logs: LogWriter, again: bool = False) -> AsyncIterator[Device]:
         if again:
             (self._directory / REPLICA_FILE).unlink()
-        store_logs(self._directory, self.bank, self.bar, self.surviving, *self.others, *logs)
+        store_logs(self._directory, self.config, self.bank, self.bar, self.surviving, *self.others, *logs)
         async with open_device(self._directory) as device:
             yield device
 
@@ -118,12 +121,13 @@ async def test_unsigned_record_is_neither_charged_nor_moved(scene):
     scene.band.sell(scene.bar, 100)
     order = await scene.reissue()
     assert order.amount_minor == 1400
-    assert "payment of ? 5.00 at dead (deducted)" in order.note
+    assert "payment of EUR 5.00 at dead (deducted)" in order.note
 
 
 @pytest.mark.proves("S1.20")
-async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path):
-    scene = Scene(tmp_path)
+@pytest.mark.parametrize("rules", [RULES_LATEST, RULES_ADJUSTMENTS])
+async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path, rules):
+    scene = Scene(tmp_path, rules)
     scene.band = Wristband(scene.venue, 2, bytes(16))
     scene.band.issue(scene.bank, 1000)
     cut_off = LogWriter(scene.venue.device("cut off", Role.TILL))
@@ -132,23 +136,27 @@ async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path):
     first, new = cut_off.fork(1), Wristband(scene.venue, 3, bytes(16))
     order = await scene.reissue(first)
     assert order == NewOrder(Operation.REISSUE, 700, scene.band.sealed[:RECORD_BYTES], note=order.note)
-    assert "top-up of ? 50.00 at cut off (not included)" in order.note
+    assert "top-up of EUR 50.00 at cut off (not included)" in order.note
 
     new.tap(scene.bank, Operation.REISSUE, 700, about=order.about)
     async with scene.open_till(first, again=True) as device:
-        with pytest.raises(CannotReissue, match=r"moved to another one. .* top-up of . 50.00 at cut off"):
+        with pytest.raises(CannotReissue, match=r"moved to another one. .* top-up of EUR 50.00 at cut off"):
             await parse_account_command(f"reissue {scene.number}", device, None)
-    rest = await scene.reissue(cut_off, again=True)
-    assert rest == NewOrder(Operation.REISSUE, 5000, record_after_reissue(order.about), note=rest.note)
+    if rules == RULES_ADJUSTMENTS:  # Later rules carry it over.
+        rest = await scene.reissue(cut_off, again=True)
+        assert rest == NewOrder(Operation.REISSUE, 5000, record_after_reissue(order.about), note=rest.note)
+        new.tap(scene.bank, Operation.REISSUE, 5000, about=rest.about)
 
-    new.tap(scene.bank, Operation.REISSUE, 5000, about=rest.about)
     async with scene.open_till(cut_off, again=True) as device:
+        assert device.cards.account(new.card).balance_minor == 5700
         assert device.cards.standing(new.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.OPEN
         with pytest.raises(CannotReissue, match=r"another one\. Nothing was changed"):
             await parse_account_command(f"reissue {scene.number}", device, None)
 
 
-async def test_money_that_was_moved_twice_is_not_moved_on(scene):
+@pytest.mark.parametrize("rules", [RULES_LATEST, RULES_ADJUSTMENTS])
+async def test_money_that_was_moved_twice_is_not_moved_on(tmp_path, rules):
+    scene = Scene(tmp_path, rules)
     new = [Wristband(scene.venue, number) for number in (2, 3)]
     for band, name in zip(new, ("one", "other"), strict=True):
         till = LogWriter(scene.venue.device(name, Role.TILL))
@@ -160,8 +168,12 @@ async def test_money_that_was_moved_twice_is_not_moved_on(scene):
         with pytest.raises(CannotReissue, match="has already been moved"):
             await parse_account_command(f"reissue {scene.number}", device, None)
     scene.band.top_up(scene.bank, 5000)
-    order = await scene.reissue(again=True)
-    assert order.amount_minor == 3000, "70.00 were paid in, and 40.00 are on the two"
+    if rules == RULES_ADJUSTMENTS:  # Later rules carry it over.
+        order = await scene.reissue(again=True)
+        assert order.amount_minor == 3000, "70.00 were paid in, and 40.00 are on the two"
+        new[0].tap(scene.bank, Operation.REISSUE, 3000, about=order.about)
+    async with scene.open_till(again=True) as device:
+        assert sorted(device.cards.account(band.card).balance_minor for band in new) == [2000, 5000]
 
 
 async def test_an_account_is_moved_once_and_an_empty_one_never(scene):

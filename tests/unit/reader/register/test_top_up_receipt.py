@@ -14,7 +14,9 @@ from mesh.payments.running.device import open_device
 from mesh.payments.views.wristbands.number import wristband_number
 from reader.register.commands import Register
 from reader.register.drawer import load_drawer
+from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import config_log
 
 
 class Till:
@@ -26,6 +28,7 @@ class Till:
             LogWriter(enrolled),
             Wristband(venue, 1),
         )
+        store_logs(self.directory, config_log(venue))
 
     async def tap(self, operation, amount_minor, supplement=None):
         tap = self.band.tap(self.log, operation, amount_minor)
@@ -66,7 +69,7 @@ async def test_receipt_has_the_number_the_payment_and_the_balance(till, suppleme
     await till.tap(Operation.ISSUE, 500)
     await till.tap(Operation.TOP_UP, 2002, supplement)
     text = await till.execute("receipt topup")
-    assert text.startswith("Entrance ")
+    assert text.startswith("Riverside Entrance ")
     assert f"Wristband {wristband_number(till.band.card)} Top-up EUR 20.02 {payment} New balance 25.02" in text
 
 

@@ -22,6 +22,7 @@ from reader.wristbands.authorisation import DeclineReason
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.register.checkout import CAP_MINOR, Chip, Counter, greens, notices, reds
+from tests.support.rules import config_log
 
 CEILING_MINOR = 3 * CAP_MINOR
 
@@ -139,7 +140,7 @@ class Bar:
     def __init__(self, *logs: LogWriter) -> None:
         self.views = DeviceViews(VENUE.root)
         self.venue = VenueViews(self.views, lambda log_id: log_id.hex())
-        for log in logs:
+        for log in (config_log(VENUE), *logs):
             genesis = parse_genesis(log.entries[0], VENUE.root)
             self.views.fold(validate_batch(log.log_id, log.entries), genesis, None)
             self.views.receipts.fold(acknowledge(log))

@@ -22,6 +22,7 @@ from mesh.payments.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.payments.views.settlement.online_checks import OnlineChecksView
 from mesh.replication.trust import TrustView
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.rules import config_log
 
 
 class Office:
@@ -38,6 +39,7 @@ class Office:
         self.band = Wristband(self.venue, 1)
         self.band.issue(self.till, 2000)
         self.sent: dict[bytes, int] = {}
+        self.settle(config_log(self.venue))
 
     def settle(self, *logs: LogWriter) -> None:
         for log in logs:

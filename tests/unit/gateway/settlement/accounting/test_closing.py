@@ -30,6 +30,7 @@ from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.night import CloseBody
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PAYMENT_METHODS, PaymentMethod
 from mesh.payments.entries.reimbursement import ReimbursementBody
+from mesh.payments.entries.rules import RULES_DECISIONS, RULES_LATEST
 from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
 from mesh.payments.entries.staff import Cashier, StaffList
 from mesh.payments.entries.tap_body import TapBody
@@ -64,8 +65,8 @@ class Night:
         self.office = LogWriter(self.venue.device("Office", Role.MANAGER), Lane.CONTROL)
         self.control = LogWriter(self.bars[0].device, Lane.CONTROL)
 
-    def configure(self, limits: ConfiguredLimits) -> None:
-        fields = make_config("Night", zones=("Main",), event=self.venue.root.venue_id[:4], limits=limits)
+    def configure(self, limits: ConfiguredLimits, rules: int = RULES_LATEST) -> None:
+        fields = make_config("Night", zones=("Main",), event=self.venue.root.venue_id[:4], limits=limits, rules=rules)
         self.office.append(Kind.VENUE_CHANGE, make_initial_change(self.office.log_id, fields))
 
     def settle(self) -> list[str]:
@@ -225,6 +226,22 @@ def test_reimbursement_is_posted_and_reported_with_wristband_till_and_purchase(n
 
 
 def test_reused_tap_id_does_not_misattribute_a_clone_purchase(night):
+    night.configure(ConfiguredLimits())
+    for number in range(4):
+        band = Wristband(night.venue, number)
+        band.issue(night.tills[0], 1000)
+        tap_id = band.sell(night.bars[0], 200).tap_id
+        consumed = record_hash(band.sealed)[:16]
+        band.clone().tap(night.bars[1], Operation.SALE, 400, tap_id=tap_id)
+        band.sell(night.bars[0], 100)
+        night.tills[0].append(Kind.BORNE, ReimbursementBody(band.card, consumed, tap_id, 400).encode())
+    night.settle()
+    assert {(item.bar, item.bought_minor) for item in night.ledger.reports.borne_by_venue(9)} == {("Bar 2", 400)}
+
+
+def test_under_rules_3_a_tap_id_on_both_branches_names_the_one_that_it_starts(night):
+    """Later rules accept any tap of a branch, so that such an id can name either."""
+    night.configure(ConfiguredLimits(), RULES_DECISIONS)
     for number in range(4):
         band = Wristband(night.venue, number)
         band.issue(night.tills[0], 1000)

@@ -18,6 +18,7 @@ from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import config_log
 
 
 class Site:
@@ -32,6 +33,8 @@ class Site:
         self.bar_b = LogWriter(self.venue.device("bar B", Role.READER))
         self.band = Wristband(self.venue, 1)
         self.band.issue(self.till, 2000)
+        self.config = config_log(self.venue)
+        self.settle(self.config)
 
     def settle(self, *logs: LogWriter, first_seq: int = 0) -> list[BatchResult]:
         outcomes = self.store.accept([OfferedBatch(*run) for log in logs for run in log.runs(first_seq)])
@@ -363,7 +366,7 @@ def test_log_of_another_venue_is_refused(site):
     stranger = LogWriter(Venue("Another venue").device("bar A", Role.READER))
     (outcome,) = site.settle(stranger)
     assert outcome.code is BatchStatus.REFUSED
-    assert site.store.totals().logs == 0
+    assert site.store.totals().logs == 1, "only the configuration"
 
 
 def test_batch_after_a_gap_gets_need_from_the_first_missing_seq(site):
@@ -397,7 +400,7 @@ def test_changes_are_paginated_without_a_gap(site):
         page = site.store.changes(since, 3)
         seen += [state.log_id for state in page.heads]
         since, more = page.next_since, page.more
-    assert sorted(seen) == sorted(log.log_id for log in logs)
+    assert sorted(seen) == sorted(log.log_id for log in (site.config, *logs))
     assert site.store.changes(since, 3).heads == ()
 
 
@@ -413,7 +416,7 @@ def test_reopened_ledger_is_unchanged_and_passes_the_audit(site):
     site.reopen()
     assert before == (site.store.epoch, site.accounts, site.store.changes(0, 100), site.store.reports.conflicts(10))
     outcome = audit(site.directory, site.venue.root)
-    assert (outcome.entries, outcome.differences) == (7, ())
+    assert (outcome.entries, outcome.differences) == (9, ())
 
 
 @pytest.mark.parametrize("is_copied", [False, True])

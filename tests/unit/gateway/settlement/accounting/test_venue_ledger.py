@@ -29,6 +29,7 @@ from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import config_log
 from tests.support.settlement.memory_rows import MemoryRows
 from tests.support.tiers import examples
 
@@ -84,6 +85,7 @@ def scenario() -> tuple[Venue, tuple[LogWriter, ...]]:
     overdrawn, logs = add_anomalies(venue, till)
     for band in (clone, new, overdrawn):
         control.append(Kind.CHECK_REQUEST, CheckRequest(band.card, record_hash(band.sealed), Limit.CEILING).encode())
+    logs.append(config_log(venue))
     return venue, (till, bar_a, fork, bar_b, restarted, forked_restart, undo, undo_fork, bar_c, mover, control, *logs)
 
 

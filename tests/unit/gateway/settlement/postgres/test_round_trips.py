@@ -11,13 +11,11 @@ from gateway.settlement.postgres.connection import Session
 from gateway.settlement.reports.report import ledger_report, status_report
 from gateway.settlement_api import BatchStatus, OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.payments.views.wristbands.cases import find_cases
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.ledger import Evening as LedgerEvening
 from tests.support.histories.stock import Evening as StockEvening
 from tests.support.register.stock import offered
-from tests.support.rules import make_config
 from tests.support.settlement.stores import PostgresLedgers, SqliteLedgers
 
 WRISTBANDS = 90
@@ -135,8 +133,5 @@ def test_stock_of_all_products_is_read_together(database_address, counts):
 @pytest.mark.full
 def test_carrying_balances_over_sends_no_statement_per_wristband(database_address, tmp_path, counts):
     evening = BusyEvening()
-    fields = make_config(zones=("main",))
-    evening.logs.append(config := LogWriter(evening.office.device, Lane.CONTROL, number=1))
-    config.append(Kind.VENUE_CHANGE, make_initial_change(config.log_id, fields))
     assert operate(PostgresLedgers(database_address), tmp_path / "postgresql", evening, counts)["conflicts"]
     assert max(counts.values()) < WRISTBANDS, counts

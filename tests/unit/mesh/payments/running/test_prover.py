@@ -12,6 +12,7 @@ from mesh.shell.storage.store import REPLICA_FILE, BatchStore
 from tests.support.deadline import DEADLINE_S
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.rules import config_log
 
 
 async def next_double_spend(notices):
@@ -42,7 +43,7 @@ class Scene:
 
     def replicate(self, parent, *other_logs):
         directory = self.venue.device("bar D", Role.READER).write_directory(parent / "bar-d")
-        store_logs(directory, self.till, self.bar_a, *other_logs, self.bar_c)
+        store_logs(directory, config_log(self.venue), self.till, self.bar_a, *other_logs, self.bar_c)
         return directory
 
 

@@ -18,6 +18,9 @@ from tests.support.devices.checkpoints import GATEWAY, OBSERVER, SAVE_S, deliver
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.wristbands import BARS, TILL, VENUE
 from tests.support.replication.network import runs_of
+from tests.support.rules import config_log
+
+CONFIG = config_log(VENUE)
 
 
 def double_spends(count):
@@ -38,7 +41,7 @@ def double_spends(count):
 async def start(directory, logs):
     """Receive the logs one by one. Return the views, and the kinds in the device's own logs."""
     async with open_device(directory, surroundings=runtime()) as device:
-        for log in logs:
+        for log in (CONFIG, *logs):
             for batch in runs_of(log):
                 deliver(device, log, batch)
             await trio.sleep(SAVE_S)

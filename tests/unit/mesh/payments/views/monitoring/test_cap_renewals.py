@@ -20,8 +20,7 @@ class Till(Bar):
     """It has topped up as much as it may in night 1, and has closed."""
 
     def __init__(self, rules=RULES_LATEST):
-        event = Event()
-        event.configure(rules=rules, limits=LIMITS)
+        event = Event(rules=rules, limits=LIMITS)
         super().__init__(event, "Till", Role.TILL)
         self.top_up()
         self.close()

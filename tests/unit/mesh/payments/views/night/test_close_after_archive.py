@@ -50,10 +50,12 @@ def test_bar_that_missed_an_archived_night_opens_the_one_after_it():
 
 
 def test_end_of_the_event_closes_a_last_sale_in_its_night():
-    event, busy, _ = archived_event()
+    event, busy, idle = archived_event()
     last_beer = busy.sell()
     event.mark(NightEvent.EVENT_ENDED, 1)
     busy.hear()
+    assert event.nights() == [{"Idle": "silent"}], "the sale has reopened the night"
+    idle.hear()
     assert (event.night_of(last_beer), event.nights()) == (1, [{}])
 
 

@@ -10,6 +10,7 @@ from mesh.payments.entries.courier_pickup import Pickup, encode_pickup
 from mesh.payments.entries.end import EndBody, UnfinishedTap
 from mesh.payments.entries.night import CloseBody
 from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_LATEST
 from mesh.payments.entries.sale import Tender
 from mesh.payments.entries.till import TillAction
 from mesh.payments.entries.wristband_record import RECORD_BYTES
@@ -25,13 +26,15 @@ from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.night.logs import HeldLogs, acknowledgements
 from tests.support.night.reports import troubled_night
 from tests.support.register.money_log import RegisterLog, cash, line
+from tests.support.rules import config_log
 
 
 class Event:
-    def __init__(self):
+    def __init__(self, rules=RULES_LATEST):
         self.venue = Venue("Money")
         self.till = LogWriter(self.venue.device("Till", Role.TILL))
         self.bar, self.far = (LogWriter(self.venue.device(name, Role.READER)) for name in ("Bar", "Far"))
+        self.config = config_log(self.venue, rules)
         self._numbers = iter(range(1000))
 
     def wristband(self, amount_minor=5000, mac_key=None):
@@ -40,12 +43,15 @@ class Event:
             band.issue(self.till, amount_minor)
         return band
 
+    def hold(self, logs, **options):
+        return HeldLogs(self.venue, [self.config, *logs], **options)
+
     def money(self, *others, **options):
-        return HeldLogs(self.venue, [self.till, self.bar, self.far, *others], **options).money()
+        return self.hold([self.till, self.bar, self.far, *others], **options).money()
 
     def without_far(self, *others):
         """Return the section, and the far bar's part of it, as seen without that bar's sales."""
-        money = HeldLogs(self.venue, [self.till, self.bar, self.far.fork(1), *others]).money()
+        money = self.hold([self.till, self.bar, self.far.fork(1), *others]).money()
         return money, money.devices[self.far.device.certificate.serial]
 
 
@@ -106,7 +112,7 @@ def test_only_the_entries_around_the_acknowledged_one_are_read(event):
         band = event.wristband()
         for _ in range(RUN_ENTRIES // 2):
             band.sell(event.bar, 10)
-    held = HeldLogs(event.venue, [event.till, event.bar, acknowledgements(event.venue, (event.bar, 150, 1500))])
+    held = event.hold([event.till, event.bar, acknowledgements(event.venue, (event.bar, 150, 1500))])
 
     assert held.money().places.in_ledger_minor == 1500
     assert 0 < held.entries_read <= RUN_ENTRIES
@@ -153,7 +159,7 @@ def test_sales_that_the_ledger_has_are_not_at_the_bar(event, has_genesis):
     known = event.far.fork(1) if has_genesis else LogWriter(event.far.device, Lane.CONTROL)
     logs = [event.till, event.bar, known, acknowledgements(event.venue, (event.far, 2, 1050))]
 
-    money = HeldLogs(event.venue, logs).money()
+    money = event.hold(logs).money()
 
     assert (money.places.at_bars_minor, money.places.in_ledger_minor) == (100, 1050)
     assert money.devices[event.far.device.certificate.serial].missing_minor == (1050 if has_genesis else 750)
@@ -178,8 +184,9 @@ def test_spending_on_a_replaced_wristband_is_explained(event):
     event.wristband(0).reissue(event.till, lost, 5000)
     lost.sell(event.far, 750)
 
-    (problem,) = event.money().problems
+    problem, charge = event.money().problems
 
+    assert charge.code == "undecided_charge"
     assert (problem.code, problem.subject) == ("loss_replaced_wristband", wristband_number(lost.card))
     assert problem.text.startswith(f"EUR 7.50 is lost. Wristband {problem.subject} at Far: a lost wristband was used")
 
@@ -191,7 +198,7 @@ def test_a_loss_is_a_problem_until_its_case_is_resolved(event, resolution, probl
     band.sell(event.bar, 300)
     case = Case("id", wristband_number(band.card), 400, resolution, ())
 
-    money = HeldLogs(event.venue, [event.till, event.bar, event.far]).money(cases=[case])
+    money = event.hold([event.till, event.bar, event.far]).money(cases=[case])
 
     assert [(loss.amount_minor, loss.device) for loss in money.losses] == [(200, "Bar and Far")]
     assert [problem.code for problem in money.problems] == problems
@@ -205,16 +212,16 @@ def test_a_second_reissue_is_explained(event):
     assert [(one.reason, one.amount_minor) for one in event.money().losses] == [("reissued_twice", 5000)]
 
 
-def test_spending_an_aborted_top_up_is_unexplained(event):
+@pytest.mark.parametrize(("rules", "reason"), [(RULES_LATEST, "invalid_credit"), (RULES_ACCOUNTS, "unexplained")])
+def test_spending_an_aborted_top_up_is_a_loss(rules, reason):
+    event = Event(rules)
     band = event.wristband(100)
     aborted = band.propose(event.till.device, Operation.TOP_UP, 900)
     event.till.abort(aborted.tap_id, aborted.written)
     band.sealed = aborted.written
     band.sell(event.bar, 600)
 
-    assert [(one.account, one.reason, one.amount_minor) for one in event.money().losses] == [
-        ("loss", "unexplained", 500)
-    ]
+    assert [(one.account, one.reason, one.amount_minor) for one in event.money().losses] == [("loss", reason, 500)]
 
 
 def test_a_reused_voucher_is_listed_with_its_second_payment(event):
@@ -275,7 +282,7 @@ def two_nights(event):
 
 
 def test_a_drawer_belongs_to_the_night_in_which_its_cash_moved(event):
-    held = HeldLogs(event.venue, two_nights(event))
+    held = event.hold(two_nights(event))
 
     assert [[(one.z, one.expected_minor) for one in held.money(night).drawers] for night in (1, 2)] == [
         [(1, 500)],
@@ -285,7 +292,7 @@ def test_a_drawer_belongs_to_the_night_in_which_its_cash_moved(event):
 
 def test_missing_entries_cause_no_false_difference(event):
     _, control, second = two_nights(event)
-    held = HeldLogs(event.venue, [control, second])
+    held = event.hold([control, second])
 
     assert [one.difference_minor for one in held.money().drawers if one.z] == [-100]
 

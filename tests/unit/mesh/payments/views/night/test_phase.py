@@ -7,7 +7,7 @@ from mesh.core.revocation import parse_revocation
 from mesh.dashboard.page import render_page
 from mesh.payments.entries.heartbeat import Heartbeat, UplinkState
 from mesh.payments.entries.night_mark import NightEvent, SignOffType
-from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.undelivered import find_undelivered, find_undelivered_lists, listed_zones
 from mesh.remedies import EndEvent, WriteOff, WriteOffPermanently, remedies_in
@@ -15,22 +15,16 @@ from tests.support.devices.telemetry import status
 from tests.support.night.closing import ID_KEY, ClosingNight, tapmesh
 from tests.support.night.event import Bar, Event
 from tests.support.night.logs import HeldLogs, acknowledgements
-from tests.support.rules import make_config
 
 
 class Festival(Event):
     """Couriers serve the bars whose names begin with "Forest" every 45 minutes."""
 
     def __init__(self, *names, enrolled=None):
-        super().__init__(step_ms=1)
-        config = make_config("Field", zones=("main", "forest"), event=self.venue.root.venue_id[:4], card_id_key=ID_KEY)
+        super().__init__(step_ms=1, zones=("main", "forest"), card_id_key=ID_KEY)
         zones = tuple((name, "forest" if name.startswith("Forest") else "main") for name in names)
-        first, edit = (
-            make_initial_change(self.office.log_id, config),
-            ConfigEdit(courier_zones=(("forest", 45),), device_zones=zones),
-        )
-        for change in (first, make_change([first], self.office.log_id, edit)):
-            self.office.append(Kind.VENUE_CHANGE, change)
+        edit = ConfigEdit(courier_zones=(("forest", 45),), device_zones=zones)
+        self.office.append(Kind.VENUE_CHANGE, make_change([self.initial_change], self.office.log_id, edit))
         self.bars, self.gate = [Bar(self, name) for name in names[:enrolled]], self.venue.device("gate", Role.GATEWAY)
         self.open(self.gate, Lane.TELEMETRY, []).append(
             Kind.HEARTBEAT, Heartbeat(10, "main", uplink=UplinkState(None, 0)).encode()

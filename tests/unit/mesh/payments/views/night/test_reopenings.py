@@ -10,8 +10,7 @@ from tests.support.night.event import Bar, Event
 
 
 def closed_night(rules=RULES_LATEST):
-    event = Event()
-    event.configure(rules=rules)
+    event = Event(rules=rules)
     bars = Bar(event, "A"), Bar(event, "B")
     for bar in bars:
         bar.sell()

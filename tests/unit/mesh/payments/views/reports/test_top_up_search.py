@@ -11,8 +11,10 @@ from mesh.payments.views.reports.top_up_search import TopUpIndex, TopUpQuery, fi
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import BARS, TILL, VENUE, Replica
 from tests.support.night.logs import HeldLogs
+from tests.support.rules import config_log
 
 ZONE = timezone(timedelta(hours=2))
+CONFIG = config_log(VENUE)
 TOP_UPS = {
     "early": ("Till", 2000, "2031-07-04 23:40"),
     "before midnight": ("Till", 2000, "2031-07-04 23:55"),
@@ -31,7 +33,7 @@ def replica():
         BANDS[name].issue(logs[till], amount_minor)
         BANDS[name].sell(logs["Café"], 2000)
         BANDS[name].tap(logs[till], Operation.REFUND, 2000)
-    return Replica(list(logs.values()))
+    return Replica([CONFIG, *logs.values()])
 
 
 @pytest.mark.parametrize(
@@ -59,7 +61,7 @@ def test_cancelled_top_up_is_marked_and_malformed_entries_are_skipped():
     till.abort(cancelled.tap_id, cancelled.written)
     for body in (b"", first.encode()[:30]):
         till.append(Kind.TAP, body)
-    replica = Replica([till])
+    replica = Replica([CONFIG, till])
     assert [match.is_valid for match in find_top_ups(replica, TopUpQuery(amount_minor=500)).best] == [False, True]
 
 
@@ -71,7 +73,7 @@ def test_malformed_entries_do_not_displace_matches():
         till.time_ms += 1000
     for _ in range(5):
         till.append(Kind.TAP, tap.encode()[:30])
-    matches = find_top_ups(Replica([till]), TopUpQuery(amount_minor=500), limit=1)
+    matches = find_top_ups(Replica([CONFIG, till]), TopUpQuery(amount_minor=500), limit=1)
     assert [match.card for match in matches.best] == [bands[-1].card] and matches.has_more
 
 
@@ -79,14 +81,14 @@ def test_impossible_time_matches_no_time_of_day():
     till = LogWriter(TILL)
     till.time_ms = 2**52
     Wristband(VENUE, 9).issue(till, 500)
-    assert not find_top_ups(Replica([till]), TopUpQuery(at=time(12), within_minutes=720)).best
+    assert not find_top_ups(Replica([CONFIG, till]), TopUpQuery(at=time(12), within_minutes=720)).best
 
 
 def test_logs_of_bars_are_not_read():
     till, bar, band = LogWriter(TILL), LogWriter(BARS[0]), Wristband(VENUE, 9)
     band.issue(till, 500)
     band.sell(bar, 500)
-    replica = Replica([till, bar])
+    replica = Replica([CONFIG, till, bar])
     bar.entries = None
     assert len(find_top_ups(replica, TopUpQuery(amount_minor=500)).best) == 1
 
@@ -98,7 +100,7 @@ def test_corrected_top_up_is_found_once_by_its_first_and_its_final_amount():
         till.append(Kind.ADJUSTMENT, Adjustment(first.tap_id, corrected_minor).encode())
         till.append(Kind.SUPPLEMENT, Supplement(0).encode())
         band.tap(till, operation, change_minor)
-    replica = Replica([till])
+    replica = Replica([CONFIG, till])
     for amount_minor, expected in ((None, [(500, 70)]), (500, [(500, 70)]), (70, [(500, 70)]), (50, []), (20, [])):
         matches = find_top_ups(replica, TopUpQuery(amount_minor=amount_minor)).best
         assert [(match.amount_minor, match.corrected_minor) for match in matches] == expected
@@ -108,9 +110,9 @@ def test_index_reads_only_new_entries():
     till, index = LogWriter(TILL), TopUpIndex()
     for number in range(5):
         Wristband(VENUE, number).issue(till, 500)
-    index.update(HeldLogs(VENUE, [till]))
+    index.update(HeldLogs(VENUE, [CONFIG, till]))
     Wristband(VENUE, 9).issue(till, 700)
-    held = HeldLogs(VENUE, [till])
+    held = HeldLogs(VENUE, [CONFIG, till])
     index.update(held)
     assert held.entries_read == 1
     assert find_top_ups(held, TopUpQuery(), index=index) == find_top_ups(held, TopUpQuery())

@@ -16,7 +16,7 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Role
 from mesh.payments.views.wristbands.corroboration import find_sole_witnesses, uncorroborated_taps
 from tests.support.factory import LogWriter, Venue, Wristband
-from tests.support.rules import make_wristbands_view
+from tests.support.rules import config_log, make_wristbands_view
 
 VENUE = Venue("Corroboration")
 TILL, BAR, OTHER, LIAR = (
@@ -72,7 +72,7 @@ def test_ledger_reports_a_repeated_sole_witness(tmp_path: Path) -> None:
             band.sell(other, 100)  # They have not heard of the conflict yet.
         forged.sell(liar, 900)
     ledger = SqliteLedger(tmp_path / "ledger.db", VENUE.root)
-    ledger.accept([OfferedBatch(*batch) for log in logs for batch in log.runs()])
+    ledger.accept([OfferedBatch(*batch) for log in (config_log(VENUE), *logs) for batch in log.runs()])
     named, report = ledger.reports.named_devices(100), ledger_report(ledger)
     assert ledger.reports.named_devices(3)[0].cards == 3
     ledger.close()

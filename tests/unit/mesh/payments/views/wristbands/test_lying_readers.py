@@ -35,7 +35,7 @@ from reader.card import ValidWristband, seal
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.paths import TREE
 from tests.support.register.checkout import MAC_KEY, World, greens
-from tests.support.rules import make_config, make_wristbands_view
+from tests.support.rules import config_log, make_config, make_wristbands_view
 
 VENUE = Venue("Lying readers")
 TILL, BAR = VENUE.device("till", Role.TILL), VENUE.device("bar", Role.READER)
@@ -211,7 +211,7 @@ def test_sale_against_a_forged_balance_stays_in_suspense(mac_key: bytes | None, 
     together, alone = scenario.logs, [scenario.till, scenario.friend]
     for name, logs in {"together": together, "alone": alone}.items():
         ledger = SqliteLedger(tmp_path / f"{name}.db", VENUE.root)
-        ledger.accept([OfferedBatch(*batch) for log in logs for batch in log.runs()])
+        ledger.accept([OfferedBatch(*batch) for log in (config_log(VENUE), *logs) for batch in log.runs()])
         accounts = {account: amount for account, amount in ledger.totals().accounts.items() if amount}
         ledger.close()
         assert accounts == {Account.TOP_UP_CASH: 5000, Account.VENUE_SALES: -90_000, Account.SUSPENSE: 85_000}

@@ -29,6 +29,7 @@ from reader.wristbands.order_checks import TapRequest
 from reader.wristbands.terms import VenueTerms
 from tests.support.factory import NO_DOCUMENT, LogWriter, Venue, Wristband
 from tests.support.replication.network import runs_of
+from tests.support.rules import config_log
 
 VENUE = Venue("Revoked writer")
 BAR, STOLEN = VENUE.device("bar", Role.READER), VENUE.device("gone", Role.READER)
@@ -65,6 +66,7 @@ class Checkout:
         return authorise(TapRequest(Operation.SALE, 100), presented, terms, device, self.venue.name_of)
 
 
+CONFIG = config_log(VENUE)
 ISSUED, SOLD = LogWriter(TILL), LogWriter(STOLEN)
 BAND = Wristband(VENUE, 1)
 BAND.issue(ISSUED, 5000)
@@ -78,7 +80,7 @@ async def checkout(tmp_path: Path) -> AsyncIterator[Checkout]:
     directory = BAR.write_directory(tmp_path / "bar")
     store = BatchStore(directory / "replica.db", Durability.PROCESS)
     with store.transaction():
-        for log in (ISSUED, SOLD):
+        for log in (CONFIG, ISSUED, SOLD):
             store.add_log(log.log_id, log.entries[0])
             store.add_branch(log.log_id, 0, 0, bytes(32), parent=None, attached=True)
             for batch in runs_of(log):
