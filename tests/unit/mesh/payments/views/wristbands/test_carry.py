@@ -8,7 +8,8 @@ from gateway.office.text.cases import show_lines
 from gateway.office.text.cases_json import show_document
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.sqlite_store import SqliteLedger
-from mesh.core.kinds import Kind
+from gateway.settlement_api import OfferedBatch
+from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.manager_adjustment import Reason
@@ -24,6 +25,7 @@ from tests.support.histories.adjustments import adjust, fill
 from tests.support.histories.clone_case import VENUE, uploads
 from tests.support.histories.disputes import BROKEN
 from tests.support.histories.replacement import ReplacementScene
+from tests.support.settlement.stores import SqliteLedgers
 
 
 @pytest.fixture
@@ -187,3 +189,24 @@ def test_the_ledger_carries_over_once_the_event_adopts_the_rules(tmp_path):
     assert post() == [0, 0, 15000]
     scene.old.top_up(scene.till, 5000)
     assert post() == [0, 0, 20000]
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_ledger_carries_a_balance_over_when_a_late_abort_explains_its_gap(tmp_path, scene, is_restarted):
+    lost, new = Wristband(VENUE, 5), Wristband(VENUE, 6)
+    lost.issue(scene.till, 1000)
+    torn = lost.propose(scene.bar_c.device, Operation.SALE, 200)
+    lost.sealed = torn.written
+    new.reissue(scene.till, lost, 800)
+
+    def upload_and_read(ledger):
+        ledger.accept([OfferedBatch(*batch) for log in scene.logs for batch in log.runs()])
+        return ledger.reports.wristband_balances()[new.card]
+
+    with SqliteLedgers().open(tmp_path, VENUE.root) as ledger:
+        assert upload_and_read(ledger) == 800
+        scene.bar_c.abort(torn.tap_id, torn.written)
+        if not is_restarted:
+            assert upload_and_read(ledger) == 1000
+    with SqliteLedgers().open(tmp_path, VENUE.root) as ledger:
+        assert upload_and_read(ledger) == scene.replica().account(new).balance_minor == 1000
