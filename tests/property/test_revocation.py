@@ -244,7 +244,8 @@ def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_rea
     first = books(ledgers, [runs])
     assert books(ledgers, [shuffled[: len(shuffled) // 2], shuffled, runs, shuffled]) == first
     stored = {entry for log in evening.logs for entry in log.entries}
-    expected = expect(evening.logs, evening.contested, trusted_by(statements, stored, evening.contested))
+    contested = visible_forks(evening)
+    expected = expect(evening.logs, contested, trusted_by(statements, stored, contested))
     assert first["balanced"]
     accounts = first["accounts"]
     assert isinstance(accounts, dict)
@@ -254,6 +255,15 @@ def test_settlement_comes_to_the_same_books_in_any_order_and_to_those_of_the_rea
     assert all(0 <= at_risk[card] <= disputed for card, disputed in expected.at_risk.items())
     taps = {frozenset((bytes.fromhex(tap["log"]), tap["seq"]) for tap in one["taps"]) for one in first["conflicts"]}
     assert taps == set().union(*expected.conflicts.values())
+
+
+def visible_forks(evening):
+    """Return the forks that have two entries. A branch from the head of a log that ends there merely continues it."""
+    entries_at = defaultdict(set)
+    for log in evening.logs:
+        for seq, entry in enumerate(log.entries):
+            entries_at[log.log_id, seq].add(entry)
+    return {log_id: seq for log_id, seq in evening.contested.items() if len(entries_at[log_id, seq]) > 1}
 
 
 def at_risk_by_wristband(report):

@@ -20,6 +20,7 @@ from tests.support.devices.office import write_office
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import NOON_MS, LogWriter, Venue, Wristband
 from tests.support.processes.terminal import on_terminal
+from tests.support.rules import config_log
 
 DAY_MS = 24 * 3_600_000
 THEFT_MS = NOON_MS + DAY_MS + 600_000
@@ -44,7 +45,7 @@ class Theft:
         self.other.issue(self.second, 2000)
         stolen = LogWriter(self.till, number=2, known=[control, first, self.second], time_ms=THEFT_MS + 60_000, night=2)
         self.thief.issue(stolen, 50000)
-        self.hold(control, first, self.second, stolen)
+        self.hold(config_log(self.venue), control, first, self.second, stolen)
         self.before_theft = f"{self.second.log_id.hex()[:12]}:1"
 
     def hold(self, *logs):
@@ -83,9 +84,9 @@ def test_cutoff_found_by_time_keeps_the_earlier_night_and_drops_the_thief(theft)
     first_night = theft.query(lambda device: find_nights(device.views)[0].part_of(theft.till.certificate.serial))
     listing = theft.run("--around", THEFT_TIME)
     assert f"before that time: --cut {theft.before_theft} " in listing
-    assert f"first top-up 2000 minor units, wristband {wristband_number(theft.other.card)} ----" in listing
+    assert f"first top-up EUR 20.00, wristband {wristband_number(theft.other.card)} ----" in listing
     output = theft.run("--cut", theft.before_theft)
-    assert output.index("1 x first top-up (50000 minor units) will no longer count") < output.index("Revoked:")
+    assert output.index("1 x first top-up (EUR 500.00) will no longer count") < output.index("Revoked:")
     assert theft.balances() == [10000, 2000, 0]
     assert theft.query(lambda device: find_nights(device.views)[0].part_of(first_night.device.serial)) == first_night
 
@@ -103,7 +104,7 @@ def test_backdated_log_without_earlier_heads_is_not_suggested(theft):
 def test_dry_run_and_list_sign_nothing(theft):
     entries = theft.query(lambda device: device.entries_held)
     output = theft.run("--cut", theft.before_theft, "--dry-run")
-    assert f"Balances fall by 50000 minor units: {wristband_number(theft.thief.card)}" in output
+    assert f"Balances fall by EUR 500.00: {wristband_number(theft.thief.card)}" in output
     assert "Wristbands affected: 1." in output and "cases credit-top-up" in output
     assert theft.run("--list").count("first top-up") == 3
     assert "has no entries" in theft.run("--list", name="bar")

@@ -36,13 +36,17 @@ STATEMENTS_MAX = {
     "night": 10,
     "verify": 55,
 }
+"""Before the venue configuration has arrived, and so under rules version 1."""
+CONFIGURED_STATEMENTS_MAX = STATEMENTS_MAX | {"revocation": 18, "show": 65, "verify": 75}
+"""Under the newest rules, which also follow reissues to carry balances over."""
 
 
 class BusyEvening(LedgerEvening):
     """Each wristband has a double spend, aborts, a void, a gap, a reimbursement and a reissue."""
 
-    def __init__(self):
+    def __init__(self, is_configured):
         super().__init__(seed=0)
+        self.is_configured = is_configured
         self.office = LogWriter(self.venue.device("office", Role.MANAGER), Lane.CONTROL)
         self.misplace(self.bands[0], self.bars[0])
         for number in range(WRISTBANDS):
@@ -50,6 +54,10 @@ class BusyEvening(LedgerEvening):
             band.issue(self.tills[0], 5000)
             for happen in (self.void, self.take_back, self.give_up, self.lose, self.bear, self.sell, self.reissue):
                 happen(band, self.bars[number % len(self.bars)])
+
+    @property
+    def logs(self):
+        return [log for log in super().logs if self.is_configured or log is not self.config]
 
     def upload(self, *logs):
         return [OfferedBatch(*batch) for log in logs or self.logs for batch in log.runs()]
@@ -114,11 +122,14 @@ def operate(ledgers, directory, evening, counts):
 
 
 @pytest.mark.full
-def test_every_operation_sends_a_bounded_number_of_statements(database_address, tmp_path, counts):
-    report = operate(PostgresLedgers(database_address), tmp_path / "postgresql", BusyEvening(), counts)
-    assert not {name: count for name, count in counts.items() if count > STATEMENTS_MAX[name]}
+@pytest.mark.parametrize(("is_configured", "bounds"), [(True, CONFIGURED_STATEMENTS_MAX), (False, STATEMENTS_MAX)])
+def test_every_operation_sends_a_bounded_number_of_statements(
+    database_address, tmp_path, counts, is_configured, bounds
+):
+    report = operate(PostgresLedgers(database_address), tmp_path / "postgresql", BusyEvening(is_configured), counts)
+    assert not {name: count for name, count in counts.items() if count > bounds[name]}
     assert len(report["conflicts"]) > WRISTBANDS / 3 and report["missing"] and report["borne"] and report["losses"]
-    assert report == operate(SqliteLedgers(), tmp_path / "sqlite", BusyEvening(), counts)
+    assert report == operate(SqliteLedgers(), tmp_path / "sqlite", BusyEvening(is_configured), counts)
 
 
 def test_stock_of_all_products_is_read_together(database_address, counts):
@@ -128,10 +139,3 @@ def test_stock_of_all_products_is_read_together(database_address, counts):
         with counts.of("stock"):
             assert len(ledger.reports.stock()) > STATEMENTS_MAX["stock"]
     assert counts["stock"] <= STATEMENTS_MAX["stock"]
-
-
-@pytest.mark.full
-def test_carrying_balances_over_sends_no_statement_per_wristband(database_address, tmp_path, counts):
-    evening = BusyEvening()
-    assert operate(PostgresLedgers(database_address), tmp_path / "postgresql", evening, counts)["conflicts"]
-    assert max(counts.values()) < WRISTBANDS, counts
