@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.testing.adversaries import add_adversaries
 from mesh.testing.invariants.checks import Violation, check_invariants, count_open_taps
 from mesh.testing.invariants.liveness import LivenessProbe
@@ -55,6 +56,10 @@ class SimulationResult:
     open_taps: int
     copies: float
     """Gossip redundancy: entries sent, divided by entries that were new to their receiver."""
+    rules: int = RULES_LATEST
+    """The version of the accounting rules at the end."""
+    initial_rules: int = RULES_LATEST
+    """The version at the start, which is lower if a manager raised it."""
 
     @property
     def holds(self) -> bool:
@@ -86,12 +91,13 @@ def play(
         before(world)
         world.switch_on()
         world.clock.at(OPENING_DELAY_S, crowd.start_orders)
-        FaultInjector(world, crowd).schedule()
+        faults = FaultInjector(world, crowd)
+        faults.schedule()
         operator = SimOperator(world, crowd)
         operator.schedule()
         nights = NightProbe(world) if scenario.nights else None
         _advance(world, scenario.duration_s, progress)
-        _advance_until(world, lambda: not operator.pending, scenario.settle_s, progress)
+        _advance_until(world, lambda: not operator.pending and not faults.credits.pending, scenario.settle_s, progress)
         if scenario.layouts:
             world.heal()
             for layout in Layouts(world).steps():
@@ -197,4 +203,6 @@ def collect_result(world: World) -> SimulationResult:
         fired=dict(sorted((world.fired | {UNREPORTED_CHARGES_KEY: unreported} if unreported else world.fired).items())),
         open_taps=sum(count_open_taps(world).values()),
         copies=round(sum(world.truth.sent.values()) / accepted, 3) if accepted else 0.0,
+        rules=world.truth.rules,
+        initial_rules=world.initial_rules,
     )

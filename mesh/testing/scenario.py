@@ -36,6 +36,7 @@ from typing import Any, Final, TypeVar, Union, get_args, get_origin, get_type_hi
 
 from mesh.core.text import decode_text, suggest_name
 from mesh.errors import LocalError
+from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.replication.overlay import LINKS_WANTED
 
 
@@ -57,7 +58,7 @@ PEOPLE_MAX: Final = 200_000
 PHONES_MAX: Final = 100
 SCENARIO_NAME_CHARS_MAX: Final = 32
 PROBABILITY_FIELDS: Final = (
-    *("moves", "walks_away", "holds_again", "cancels"),
+    *("moves", "walks_away", "holds_again", "cancels", "returns_cups"),
     *("other_ways", "gives_up", "returns", "card_trouble", "loses_power"),
 )
 """Fields of :class:`PeopleConfig` that must lie between 0 and 1."""
@@ -97,6 +98,8 @@ class Fault(Enum):
     TORN_TWICE = "torn_twice"
     CARD_FORGED = "card_forged"
     FALSE_RECEIPT = "false_receipt"
+    TORN_RETURN = "torn_return"
+    LATE_CREDIT = "late_credit"
 
 
 class OperatorAction(Enum):
@@ -115,6 +118,7 @@ class OperatorAction(Enum):
     REPLACE_DEVICE = "replace_device"
     RENAME_ZONE = "rename_zone"
     EDIT_LIMITS = "edit_limits"
+    UPGRADE_RULES = "upgrade_rules"
 
 
 LEDGER_ACTIONS: Final = (
@@ -222,6 +226,8 @@ class PeopleConfig:
     """Probability of a power cut during one of the commits of an `other_ways` order."""
     clone_pace_s: tuple[float, float] = (5.0, 40.0)
     """The time between two purchases of a thief."""
+    returns_cups: float = 0.0
+    """Probability that a guest with a balance returns cups at a bar instead of buying."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,11 +286,18 @@ class Scenario:
     """The number of nights into which the bars divide the run (:mod:`mesh.testing.invariants.nights`)."""
     layouts: int = 0
     """The number of random network layouts for the reachability check (:mod:`mesh.testing.venue_sim.layouts`)."""
+    rules: int = RULES_LATEST
+    """The version of the accounting rules. A run with the action `upgrade_rules` starts on an earlier one."""
 
     @property
     def devices(self) -> int:
         """The number of devices, including the office and excluding adversaries."""
         return sum(zone.readers + zone.tills + zone.gateways for zone in self.zones) + len(self.couriers) + 1
+
+    @property
+    def earlier_rules(self) -> range:
+        """The versions from which `upgrade_rules` can start."""
+        return range(RULES_INITIAL, self.rules)
 
 
 def sample_scenario(scenario: Scenario, seed: int) -> Scenario:
@@ -354,6 +367,17 @@ def validate_scenario(scenario: Scenario) -> None:
     _check_phones(scenario.phones, names)
     _check_values(scenario)
     _check_actions(scenario)
+    _check_rules(scenario)
+
+
+def _check_rules(scenario: Scenario) -> None:
+    if scenario.rules not in range(RULES_INITIAL, RULES_LATEST + 1):
+        raise BadScenario(
+            f"rules must be a version of the accounting rules from {RULES_INITIAL} to {RULES_LATEST}, not "
+            f"{scenario.rules}; omit it for the newest"
+        )
+    if scenario.actions.get(OperatorAction.UPGRADE_RULES.value) and not scenario.earlier_rules:
+        raise BadScenario(f"upgrade_rules needs rules above {RULES_INITIAL}: rules is the version after the upgrade")
 
 
 def _check_actions(scenario: Scenario) -> None:

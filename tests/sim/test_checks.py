@@ -39,7 +39,6 @@ from mesh.testing.venue_sim.wristband import wristband_id_of
 from mesh.testing.virtual.store import MemoryStore
 from tests.support.processes.programs import run
 
-SEEDS: Final = range(1, 30)
 UNKNOWN_KIND: Final = 900
 SCENARIO: Final = """
 name = "to-be-broken"
@@ -65,6 +64,7 @@ clone_pace_s = [1, 4]
 [faults]
 card_cloned = 4
 link_reset = 2
+late_credit = 1 # a scripted conflict: the credit and the reissue spend the same record
 """
 
 Break = Callable[[World], None]
@@ -132,6 +132,15 @@ def shows_another_amount_than_is_counted(world: World) -> None:
 
 def counts_a_debit_that_nobody_was_shown(world: World) -> None:
     world.truth.paid.popitem()
+
+
+def cups_were_charged_instead_of_credited(world):
+    tap_id, paid = next(item for item in world.truth.paid.items() if item[1].operation is Operation.SALE)
+    world.truth.deposits_due[tap_id] = paid.amount_minor
+
+
+def every_device_missed_an_upgrade_of_the_rules(world):
+    world.truth.rules += 1
 
 
 def ledger_posts_a_cent_too_much(world: World) -> None:
@@ -262,9 +271,8 @@ def acknowledged_total_is_a_cent_too_high(world: World) -> None:
 
 
 def wristband_is_unreadable(world: World) -> None:
-    spoilt = world.truth.bands[0]
+    spoilt = next(band for band in world.truth.bands if wristband_id_of(band) not in copied(world))
     spoilt.slots[:] = [bytes([1]) * len(slot) for slot in spoilt.slots]
-    world.truth.cloned_wristbands -= {wristband_id_of(spoilt)}
 
 
 def bar_sold_to_a_forged_wristband(world: World) -> None:
@@ -329,6 +337,8 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
     (shows_as_paid_what_no_log_has, {Invariant.NOTHING_ACKNOWLEDGED_IS_LOST, Invariant.MONEY_CONSERVED}),
     (shows_another_amount_than_is_counted, {Invariant.MONEY_CONSERVED}),
     (counts_a_debit_that_nobody_was_shown, {Invariant.MONEY_CONSERVED}),
+    (cups_were_charged_instead_of_credited, {Invariant.MONEY_CONSERVED}),
+    (every_device_missed_an_upgrade_of_the_rules, {Invariant.CONVERGENCE}),
     (ledger_posts_a_cent_too_much, {Invariant.MONEY_CONSERVED}),
     (settlement_service_stays_down, {Invariant.MONEY_CONSERVED}),
     (device_did_not_prove_a_conflict, {Invariant.CONFLICTS_SURFACED}),
@@ -371,14 +381,11 @@ UNBROKEN: Final = "unbroken"
 
 
 def play_and_break() -> None:
-    """Run the first seed with a conflict. Print a JSON line for each corruption, then one for the intact run."""
-    scenario = parse_scenario(SCENARIO)
-    for seed in SEEDS:
-        outcome = play(scenario, seed, after=break_copies)
-        if outcome.conflicts:
-            assert outcome.paid > 30
-            tell(UNBROKEN, [[violation.check.value, violation.sentence] for violation in outcome.violations])
-            return
+    """Print a JSON line for each corruption, then one for the intact run."""
+    outcome = play(parse_scenario(SCENARIO), 1, after=break_copies)
+    assert outcome.conflicts
+    assert outcome.paid > 30
+    tell(UNBROKEN, [[violation.check.value, violation.sentence] for violation in outcome.violations])
 
 
 def tell(name: str, findings: Findings) -> None:
@@ -387,9 +394,7 @@ def tell(name: str, findings: Findings) -> None:
 
 
 def break_copies(world: World) -> None:
-    """Apply each corruption in a forked process, if the run had a conflict."""
-    if not world.truth.proven_conflicts:
-        return
+    """Apply each corruption in a forked process."""
     settlement = world.settlement
     assert settlement.ledger is not None
     # SQLite forbids using a connection in a forked process: each opens a copy of the closed file.

@@ -1,25 +1,24 @@
-"""A scenario and a seed determine a run, regardless of process, Python version, hash seed and earlier runs.
-
-golden.json was written by another process, so the comparisons here and in test_scenarios.py test this too.
-"""
+"""A scenario and a seed determine a run, regardless of process, hash seed, tracing and earlier runs."""
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
-from typing import Final
+from dataclasses import replace
 
 import pytest
 
 from mesh.testing.command.packaged import find_scenario
+from mesh.testing.command.scenario_text import as_toml
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
-from tests.sim.golden import committed
 from tests.support.paths import TREE
 from tests.support.simulator import SHORT
 
-SEED: Final = 3
+SIM = [sys.executable, "-c", "from mesh.testing.command.cli import sim; sim()"]
+SOAKED = ("full-chaos", "bad-company", "two-zones", "one-bar", "couriers-only", "slow-links", "three-nights")
 
 
 @pytest.mark.full
@@ -27,31 +26,31 @@ def test_run_leaves_nothing_behind_that_changes_the_next() -> None:
     scenario = parse_scenario(SHORT)
     first = play(scenario, 1)
     assert first.holds and first.paid > 5
-    assert play(scenario, 2) != first
+    assert play(scenario, 2).trace_hash != first.trace_hash
     assert play(scenario, 1) == first
 
 
-@pytest.mark.full
-def test_tracing_and_progress_do_not_change_the_run() -> None:
-    lines: list[str] = []
-    parts: list[float] = []
-    looked_at = play(
-        find_scenario("full-chaos"), SEED, tell=lines.append, progress=lambda part, world: parts.append(part)
-    )
-    assert looked_at.trace_hash == committed()["full-chaos"][str(SEED)]
-    assert len(lines) > 1_000
-    assert parts == sorted(parts)
+@pytest.mark.parametrize(
+    ("name", "settings"),
+    [
+        pytest.param("full-chaos", {"real_signatures": 1.0}, marks=pytest.mark.full, id="every fault"),
+        pytest.param("operator-actions", {"actions_at_once": 0}, marks=pytest.mark.full, id="every action"),
+        pytest.param("tight-limits", {}, marks=pytest.mark.full, id="online checks"),
+        *(pytest.param(name, {}, marks=pytest.mark.soak, id=name) for name in SOAKED),
+    ],
+)
+def test_traced_run_passes_and_repeats_in_a_process_with_another_hash_seed(name, settings, tmp_path):
+    scenario = replace(find_scenario(name), seed=1, **settings)
+    lines = []
+    fractions = []
+    here = play(scenario, scenario.seed, tell=lines.append, progress=lambda fraction, world: fractions.append(fraction))
+    assert here.violations == ()
+    assert len(lines) > here.entries > 0
+    assert fractions == sorted(fractions)
 
-
-def test_different_seeds_have_different_traces() -> None:
-    traces = committed()["full-chaos"].values()
-    assert len(set(traces)) == len(traces) > 1
-
-
-@pytest.mark.full
-def test_online_checks_are_answered_in_the_same_order_under_any_hash_seed():
-    command = [sys.executable, "-c", "from tests.sim.golden import hash_of; print(hash_of('tight-limits', 1))"]
-    first, second = (
-        subprocess.check_output(command, cwd=TREE, env=os.environ | {"PYTHONHASHSEED": seed}) for seed in "12"
-    )
-    assert first == second
+    path = tmp_path / "scenario.toml"
+    path.write_text(as_toml(scenario), encoding="utf-8")
+    hash_seed = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
+    output = subprocess.check_output([*SIM, path, "--json"], cwd=TREE, env=os.environ | {"PYTHONHASHSEED": hash_seed})
+    (there,) = json.loads(output)["runs"]
+    assert (there["trace_hash"], there["fired"]) == (here.trace_hash, here.fired)

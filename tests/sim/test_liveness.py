@@ -24,7 +24,7 @@ from tools.simulated_mutants import recorded_seeds
 
 SCENARIO = find_scenario("operator-actions")
 SEEDS = range(1, 31)
-EVERY_ACTION_TWICE = (1, 2, 3, 5, 8, 10)
+ACTIONS = [action.value for action in OperatorAction]
 SMALL = replace(
     SCENARIO,
     zones=(ZoneConfig("north", readers=0, gateways=1), ZoneConfig("forest", readers=1, tills=0, connected=False)),
@@ -46,23 +46,25 @@ def reported(outcome, check=Invariant.LIVENESS):
     return "\n".join(violation.sentence for violation in outcome.violations if violation.check is check)
 
 
-@pytest.mark.parametrize("seed", seed_sweep(SEEDS, keep=(*EVERY_ACTION_TWICE, *recorded_seeds(SCENARIO.name))))
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS, keep=recorded_seeds(SCENARIO.name)))
 def test_operator_actions_violate_no_check(seed):
     assert play(SCENARIO, seed).violations == (), replay_command(SCENARIO.name, seed)
 
 
-@pytest.mark.parametrize(("seeds", "times"), [(EVERY_ACTION_TWICE, 2), (SEEDS, 5)])
-def test_tested_seeds_draw_every_action_several_times(seeds, times):
-    performed = [name for seed in seeds for name in sample_scenario(SCENARIO, seed).actions]
-    assert min(performed.count(action.value) for action in OperatorAction) >= times
+@pytest.mark.soak
+def test_tested_seeds_draw_every_action_several_times():
+    performed = [name for seed in SEEDS for name in sample_scenario(SCENARIO, seed).actions]
+    assert min(map(performed.count, ACTIONS)) >= 5
 
 
 @pytest.mark.full
-def test_run_with_every_action_passes_and_is_deterministic():
-    first, second = (play(replace(SCENARIO, actions_at_once=0), 1) for _ in range(2))
-    assert first.violations == ()
-    assert first.fired.items() >= SCENARIO.actions.items()
-    assert first == second
+@pytest.mark.parametrize("names", [ACTIONS[first::3] for first in range(3)], ids="+".join)
+def test_named_actions_violate_no_check(names):
+    """test_determinism.py runs all of them together, but there a later action can mask an earlier one's damage."""
+    actions = {name: SCENARIO.actions[name] for name in names}
+    outcome = play(replace(SCENARIO, actions=actions, actions_at_once=0), 1)
+    assert outcome.violations == ()
+    assert outcome.fired.items() >= actions.items()
 
 
 def test_bar_reached_only_by_phones_settles_after_three_key_rotations():

@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from mesh.core.chain import EntryBatch, parse_genesis, split_batch, validate_batch
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.entries.tap_body import TapBody, decode_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
 from mesh.payments.views.membership.devices import DevicesView
@@ -21,6 +21,7 @@ from mesh.testing.run import play
 from mesh.testing.scenario import Fault, Scenario
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World
+from tests.sim.episodes import BAR, FOREST_BAR, TILL, open_episode
 
 SEEDS: Final = range(1, 13)
 LOST: Final = 3
@@ -58,7 +59,7 @@ def batches_of(device: SimDevice) -> Iterator[tuple[bytes, EntryBatch]]:
 
 def view_at(world: World, device: SimDevice) -> RecoveryView:
     root = world.authority.root
-    cards, devices = WristbandsView(), DevicesView(root)
+    cards, devices = WristbandsView(rules=lambda: world.truth.rules), DevicesView(root)
     view = RecoveryView(cards, devices, root)
     for other in world.devices.values():
         devices.add(other.certificate)
@@ -133,7 +134,22 @@ def examine(world: World, totals: RecoveryTotals) -> None:
 
 
 @pytest.mark.proves("B6", "B8")
-@pytest.mark.full
+def test_recovery_report_has_the_lost_sale_that_a_later_tap_reveals():
+    totals = RecoveryTotals()
+    with open_episode(real_signatures=1.0) as episode:
+        episode.tap(TILL, Operation.TOP_UP, 2000)
+        episode.tap(FOREST_BAR, Operation.SALE, 100)
+        episode.disconnect_forest()
+        episode.tap(FOREST_BAR, Operation.SALE, 200)
+        episode.tap(BAR, Operation.SALE, 300)
+        episode.tap(FOREST_BAR, Operation.SALE, 400)
+        episode.world.devices[FOREST_BAR].power_cut(None)
+        assert episode.violations() == []
+        examine(episode.world, totals)
+    assert totals == RecoveryTotals(held=1, shown=1, unseen=1)
+
+
+@pytest.mark.soak
 def test_recovery_reports_match_the_lost_disks() -> None:
     totals = RecoveryTotals()
     for seed in SEEDS:

@@ -23,20 +23,26 @@ def test_complete_is_never_reported_while_a_sale_is_missing(seed):
     assert result.fired["close"] and result.fired["clean_restart"]
 
 
-def false_verdicts():
-    """Return the first false verdict in the seeds that the test above runs."""
-    results = (play(SCENARIO, seed) for seed in SEEDS)
-    found = (one for result in results for one in result.violations if one.check is Invariant.NIGHT_COMPLETE)
-    return next(found).sentence
+def false_verdicts(before):
+    violations = play(SCENARIO, 1, before=before).violations
+    return "\n".join(violation.sentence for violation in violations if violation.check is Invariant.NIGHT_COMPLETE)
+
+
+def cut_uplinks(world):
+    world.network.uplinks_down.update(zone.name for zone in SCENARIO.zones)
+
+
+def silence_a_zone(world):
+    world.network.zones_down.add(SCENARIO.zones[-1].name)
 
 
 @pytest.mark.full
 def test_check_notices_a_verdict_that_ignores_the_ledger(monkeypatch):
     monkeypatch.setattr(nights._ProcessLogs, "settled_seq", nights._ProcessLogs.held_seq)
-    assert "the ledger lacked a sale" in false_verdicts()
+    assert "the ledger lacked a sale" in false_verdicts(cut_uplinks)
 
 
 @pytest.mark.full
 def test_check_notices_a_verdict_that_ignores_silent_bars(monkeypatch):
-    monkeypatch.setattr(DeviceProgress, "is_complete", property(lambda one: one.state is not DeviceState.ACTIVE))
-    assert "as complete" in false_verdicts()
+    monkeypatch.setattr(DeviceProgress, "is_complete", property(lambda device: device.state is not DeviceState.ACTIVE))
+    assert "as complete" in false_verdicts(silence_a_zone)

@@ -23,7 +23,7 @@ def sites(world):
     return sorted(sorted({device.zone for device in group}) for group in reachable_groups(world))
 
 
-@pytest.mark.parametrize("seed", seed_sweep(range(1, 501), keep=[187]))
+@pytest.mark.parametrize("seed", seed_sweep(range(1, 501)))
 def test_devices_within_reach_converge(seed):
     outcome = play(SCENARIO, seed)
     assert outcome.violations == ()

@@ -9,6 +9,7 @@ from typing import Final
 
 import pytest
 
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.testing.command.packaged import find_scenario, list_packaged, read_packaged
 from mesh.testing.command.scenario_text import as_toml
 from mesh.testing.invariants.checks import Invariant
@@ -55,6 +56,10 @@ def test_scenario_written_as_toml_reads_back_equal(name: str) -> None:
     assert parse_scenario(as_toml(scenario)) == scenario
 
 
+def test_packaged_scenarios_run_the_newest_rules():
+    assert {find_scenario(name).rules for name in NAMES} == {RULES_LATEST}
+
+
 def test_text_of_a_scenario_escapes_what_toml_needs() -> None:
     scenario = parse_scenario(SMALL.replace("small", 'with \\"quotes\\" and \\\\'))
     assert parse_scenario(as_toml(scenario)) == scenario
@@ -93,6 +98,9 @@ def test_file_and_packaged_name_are_the_same_scenario(tmp_path: Path) -> None:
         (SMALL + "[adversaries]\nlair = 1", "there is no adversary 'lair'"),
         (SMALL + "[actions]\nrename_zones = 1", "there is no action 'rename_zones'; did you mean 'rename_zone'?"),
         (SMALL + "[actions]\nrestore_ledger = 1\n[faults]\nsettlement_power_cut = 1", "cannot be combined with"),
+        ("rules = 0" + SMALL, "rules must be a version of the accounting rules from 1 to"),
+        ("rules = 99" + SMALL, "not 99; omit it for the newest"),
+        ("rules = 1" + SMALL + "[actions]\nupgrade_rules = 1", "upgrade_rules needs rules above 1"),
         ("liveness_s = 60" + SMALL, "liveness_s needs a gateway"),
         (SMALL + "[phones]\ncount = 200", "at most 100 phones are allowed, not 200"),
         (SMALL + "[phones]\ncount = 1\nkilled = 2", "phones.killed must be between 0 and 1"),

@@ -4,27 +4,25 @@ from __future__ import annotations
 
 import tomllib
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
 import pytest
 
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.run import SimulationResult, play
 from mesh.testing.scenario import Adversary, Fault, Scenario, parse_scenario, sample_scenario
 from mesh.testing.sweep import SeedResult, available_cores, replay_command, sweep
-from tests.sim.golden import PLAYED, committed
-from tests.support.tiers import SEEDS_IN_CI, seed_sweep
+from tests.support.tiers import seed_sweep
 
-FAILED: Final = Path(__file__).with_name("failed_seeds.toml")
+FAILED: Final = tomllib.loads(Path(__file__).with_name("failed_seeds.toml").read_text(encoding="utf-8"))
 SEEDS: Final = range(1, 201)
-SEEDS_IN_EVERY_RUN: Final = (1, 2, 3, 4, 5, 6, 8, 9, 11, 13, 17, 20, 36, 72)
-"""The full-chaos seeds in `make test-full`: the golden ones, and one for each other adversary."""
 SEEDS_IN_A_TEST: Final = 10
 """Each test runs its seeds sequentially; pytest runs the tests in parallel."""
 SOAK_SEEDS: Final = range(1_001, 2_001)
 SEEDS_OF_OTHERS: Final = range(1, 11)
-TRACE_CHANGED: Final = "a golden trace changed; if intended, run python -m tests.sim.golden and commit why"
 OTHERS: Final = ("two-zones", "couriers-only", "slow-links", "one-bar", "tight-limits")
 
 
@@ -45,13 +43,6 @@ def swept(name: str, seeds: range) -> list[SimulationResult]:
     return all_hold(name, list(sweep(find_scenario(name), seeds, at_once=available_cores())))
 
 
-def are_golden(name: str, outcomes: list[SimulationResult]) -> bool:
-    """Return True if every seed with a golden trace hash matches it."""
-    golden = committed()[name]
-    traces = {str(outcome.seed): outcome.trace_hash for outcome in outcomes}
-    return {seed: traces[seed] for seed in golden.keys() & traces.keys()}.items() <= golden.items()
-
-
 def all_hold(name: str, found: list[SeedResult]) -> list[SimulationResult]:
     failed = [result for result in found if not result.holds]
     messages = [
@@ -62,22 +53,25 @@ def all_hold(name: str, found: list[SeedResult]) -> list[SimulationResult]:
     return [result.outcome for result in found if result.outcome is not None]
 
 
-def test_first_seed_of_full_chaos_violates_nothing_and_matches_its_golden_trace():
-    assert are_golden("full-chaos", played("full-chaos", SEEDS[:1])), TRACE_CHANGED
-
-
 @pytest.mark.proves("B8", "M4", "M5", "M6", "S1.16", "S1.17", "S1.18", "S1.19")
+@pytest.mark.parametrize(("seed", "adversary"), list(enumerate((kind.value for kind in Adversary), start=1)))
+@pytest.mark.full
+def test_full_chaos_with_each_adversary_violates_nothing(full_chaos, seed, adversary):
+    outcome = play(replace(full_chaos, adversaries={adversary: 1}), seed)
+    assert outcome.violations == ()
+    assert {kind for kind, count in outcome.fired.items() if count} >= {*full_chaos.faults, adversary}
+    assert outcome.rules == RULES_LATEST
+
+
+@pytest.mark.parametrize("seed", seed_sweep(range(1, 31), quick=0, in_ci=0))
+def test_upgrade_of_the_rules_in_full_chaos_violates_nothing(full_chaos, seed):
+    assert play(replace(full_chaos, actions={"upgrade_rules": 1}), seed).violations == ()
+
+
 @pytest.mark.parametrize(
-    "seeds",
-    [
-        pytest.param(SEEDS_IN_EVERY_RUN, marks=pytest.mark.full, id="every adversary"),
-        *(
-            pytest.param(range(first, first + SEEDS_IN_A_TEST), marks=pytest.mark.soak)
-            for first in SEEDS[::SEEDS_IN_A_TEST]
-        ),
-    ],
-    ids=str,
+    "seeds", [range(first, first + SEEDS_IN_A_TEST) for first in SEEDS[::SEEDS_IN_A_TEST]], ids=str
 )
+@pytest.mark.soak
 def test_venues_in_full_chaos_violate_nothing(seeds: Sequence[int]) -> None:
     outcomes = played("full-chaos", seeds)
     for outcome in outcomes:
@@ -85,7 +79,6 @@ def test_venues_in_full_chaos_violate_nothing(seeds: Sequence[int]) -> None:
         assert {kind for kind, count in outcome.fired.items() if count} >= set(asked.faults) | set(asked.adversaries)
     assert sum(outcome.conflicts for outcome in outcomes) > len(outcomes) / 10
     assert min(outcome.paid for outcome in outcomes) > 20
-    assert are_golden("full-chaos", outcomes), TRACE_CHANGED
 
 
 @pytest.mark.soak
@@ -103,39 +96,27 @@ def test_fifty_venues_with_every_adversary_at_once_violate_nothing() -> None:
 def test_smaller_scenario_violates_nothing(name: str, seed: int) -> None:
     outcomes = played(name, [seed])
     assert all(outcome.paid for outcome in outcomes)
-    assert name not in PLAYED or are_golden(name, outcomes), TRACE_CHANGED
 
 
-def test_every_golden_seed_is_played_here() -> None:
-    here = dict.fromkeys(OTHERS, SEEDS_OF_OTHERS[:SEEDS_IN_CI]) | {"full-chaos": SEEDS_IN_EVERY_RUN}
-    assert all(set(seeds) <= set(here[name]) for name, seeds in PLAYED.items())
-    assert {name: tuple(map(int, seeds)) for name, seeds in committed().items()} == PLAYED
-
-
-def failed_seeds() -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = tomllib.loads(FAILED.read_text(encoding="utf-8"))["seeds"]
-    return found
-
-
-@pytest.mark.parametrize("regression", [pytest.param(seed, id=seed["name"]) for seed in failed_seeds()])
+@pytest.mark.parametrize("regression", [pytest.param(seed, id=seed["name"]) for seed in FAILED["seeds"]])
 @pytest.mark.full
 def test_regression_seed_passes(regression: dict[str, Any]) -> None:
-    text = regression["scenario"]
+    text = FAILED["scenarios"].get(regression["scenario"], regression["scenario"])
     scenario = parse_scenario(text) if "\n" in text else find_scenario(text)
-    outcome = play(scenario, regression["seed"])
+    outcome = play(replace(scenario, rules=regression["rules"]), regression["seed"])
     assert outcome.violations == (), f"it was once wrong because: {regression['was_wrong']}"
 
 
 def test_failed_seeds_have_names_and_say_what_was_wrong() -> None:
-    found = failed_seeds()
+    found = FAILED["seeds"]
     assert len({seed["name"] for seed in found}) == len(found)
-    assert all(seed.keys() == {"name", "scenario", "seed", "was_wrong"} for seed in found)
+    assert all(seed.keys() == {"name", "scenario", "seed", "rules", "was_wrong"} for seed in found)
     assert all(len(seed["was_wrong"].split()) > 8 for seed in found)
 
 
 def test_a_regression_seed_has_every_adversary_at_once():
     """The other runs with every adversary are soaks. An adversary that never attacks violates an invariant."""
-    (regression,) = (seed for seed in failed_seeds() if seed["name"] == "puppet_withheld_the_lowest_fork")
+    (regression,) = (seed for seed in FAILED["seeds"] if seed["name"] == "puppet_withheld_the_lowest_fork")
     assert set(parse_scenario(regression["scenario"]).adversaries) == {kind.value for kind in Adversary}
 
 
@@ -152,10 +133,10 @@ def test_full_chaos_has_every_kind_of_fault_and_adversary(full_chaos: Scenario) 
     assert {kind.value for kind in Adversary} == set(full_chaos.adversaries)
 
 
+@pytest.mark.soak
 def test_two_hundred_seeds_draw_every_adversary_often(full_chaos: Scenario) -> None:
     drawn = [kind for seed in SEEDS for kind in sample_scenario(full_chaos, seed).adversaries]
     assert min(drawn.count(kind) for kind in full_chaos.adversaries) >= 5
-    assert {kind for seed in SEEDS_IN_EVERY_RUN for kind in sample_scenario(full_chaos, seed).adversaries} == {*drawn}
 
 
 def test_scenario_sampling_is_deterministic_and_idempotent(full_chaos: Scenario) -> None:

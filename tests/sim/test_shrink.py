@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.testing.command.packaged import find_scenario
 from mesh.testing.command.scenario_text import as_toml
 from mesh.testing.command.shrink import reductions, shrink
@@ -54,6 +56,12 @@ def test_fault_that_matters_is_all_that_is_left() -> None:
     assert (found.adversaries, found.couriers, len(found.zones)) == ({}, (), 1)
     assert found.people.count == 1
     assert found.duration_s < 20
+
+
+@pytest.mark.parametrize("rules", [1, RULES_LATEST])
+def test_shrunk_scenario_names_its_rules(rules):
+    found = shrink(replace(full_chaos(), rules=rules), lambda scenario: True)
+    assert f"rules = {rules}" in as_toml(found.scenario).splitlines()
 
 
 def test_irreducible_scenario_is_unchanged() -> None:

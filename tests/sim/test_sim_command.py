@@ -14,6 +14,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from mesh.cli import main
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.testing.command.packaged import list_packaged, read_packaged
 from mesh.testing.command.report import SimReport, as_json, format_report, format_shrunk
 from mesh.testing.command.shrink import ShrinkResult
@@ -73,6 +74,16 @@ def test_passing_run_prints_its_statistics(quick: str, outcome: SimulationResult
     assert done.stdout.startswith(f"{quick}, seed 4: all checks passed\n")
     assert f"{outcome.paid} paid" in done.stdout
     assert outcome.trace_hash in done.stdout
+    assert f"rules       version {RULES_LATEST}\n" in done.stdout
+
+
+@pytest.mark.full
+def test_report_names_the_rules_before_and_after_an_upgrade(tmp_path):
+    path = tmp_path / "upgrade.toml"
+    path.write_text(f"rules = 2\n{QUICK}\n[actions]\nupgrade_rules = 1\n", encoding="utf-8")
+    done = run(str(path))
+    assert done.exit_code == 0
+    assert "rules       version 2, raised from 1 during the run" in done.stdout
 
 
 @pytest.mark.full
@@ -89,11 +100,13 @@ def test_json_has_the_same_keys_for_one_seed_and_for_many(quick: str) -> None:
     assert one["runs"][0].keys() == many["runs"][1].keys() == {
         *("scenario seed trace_hash violations simulated_s together_after_s events entries paid declined".split()),
         *("checked conflicts cards_copied fired open_taps copies holds program_error replay".split()),
+        *("rules", "initial_rules"),
     }  # fmt: skip
     assert one["format"] == "tapmesh-sim/1"
     assert many["seeds"] == {"first": 3, "last": 5, "count": 3}
     assert [each["seed"] for each in many["runs"]] == [3, 4, 5]
     assert many["runs"][1] == one["runs"][0]
+    assert many["rules"] == many["runs"][0]["rules"] == RULES_LATEST
     assert many["holds"] is True
     assert many["simulated_s"] == pytest.approx(sum(each["simulated_s"] for each in many["runs"]))
 

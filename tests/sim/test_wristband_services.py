@@ -11,7 +11,7 @@ from mesh.core.kinds import Operation
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
 from mesh.testing.venue_sim.world import World
-from tests.support.tiers import seed_sweep
+from tests.sim.episodes import BAR, TILL, open_episode
 
 EVENING: Final = """
 name = "errands"
@@ -33,6 +33,7 @@ count = 25
 taps_per_s = 2.0
 takes_back = 0.2
 at_the_till = 0.3
+returns_cups = 0.1
 
 [faults]
 zone_down = 1
@@ -42,8 +43,24 @@ reader_lost = 1
 
 
 @pytest.mark.proves("B8", "S1.20")
-@pytest.mark.parametrize("seed", seed_sweep([1, 2, 3], quick=0, in_ci=1))
-def test_every_operation_occurs_and_the_ledger_agrees(seed: int) -> None:
+def test_every_operation_occurs_and_the_ledger_agrees():
+    with open_episode() as episode:
+        episode.tap(TILL, Operation.ISSUE)
+        episode.tap(TILL, Operation.TOP_UP, 2000)
+        episode.tap(BAR, Operation.SALE, 500)
+        episode.tap(BAR, Operation.VOID)
+        episode.tap(BAR, Operation.SALE, 800)
+        episode.tap(BAR, Operation.DEPOSIT_RETURN, 200)
+        episode.tap(TILL, Operation.REFUND, 100)
+        episode.replace_wristband()
+        assert episode.tap(TILL, Operation.PAYOUT) == 1500
+        assert episode.violations() == []
+        assert {paid.operation for paid in episode.world.truth.paid.values()} == set(Operation)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_random_guests_reach_every_operation(seed: int) -> None:
     done: Counter[Operation] = Counter()
 
     def count(world: World) -> None:
@@ -51,4 +68,4 @@ def test_every_operation_occurs_and_the_ledger_agrees(seed: int) -> None:
 
     outcome = play(parse_scenario(EVENING), seed, after=count)
     assert not outcome.violations
-    assert done.keys() == set(Operation) - {Operation.DEPOSIT_RETURN}  # It needs an order with cups.
+    assert done.keys() == set(Operation)

@@ -39,6 +39,7 @@ def as_json(report: SimReport) -> dict[str, Any]:
     return {
         "format": FORMAT,
         "scenario": report.scenario.name,
+        "rules": report.scenario.rules,
         "holds": not report.failed,
         "seeds": {"first": results[0].seed, "last": results[-1].seed, "count": len(results)},
         "failed_seeds": [result.seed for result in report.failed],
@@ -99,6 +100,8 @@ def _format_run(outcome: SimulationResult, real_s: float) -> Iterator[str]:
     after_s = outcome.together_after_s
     status = "never converged" if after_s is None else f"converged {after_s:g} s after the faults ended"
     yield f"  time        {outcome.simulated_s:g} s simulated in {real_s:.1f} s, {status}"
+    upgrade = "" if outcome.initial_rules == outcome.rules else f", raised from {outcome.initial_rules} during the run"
+    yield f"  rules       version {outcome.rules}{upgrade}"
     yield f"  entries     {outcome.entries}, each sent {outcome.copies:g} times per receiving device"
     declined = _format_counts({_DECLINE_NAMES.get(code, code): n for code, n in outcome.declined.items()})
     yield f"  orders      {outcome.paid} paid; declined: {declined}; unfinished: {outcome.open_taps}"
@@ -118,6 +121,9 @@ def _format_sweep(report: SimReport) -> Iterator[str]:
     paid, entries = sum(result.paid for result in outcomes), sum(result.entries for result in outcomes)
     conflicts = sum(result.conflicts for result in outcomes)
     yield f"  {paid:,} orders paid, {entries:,} entries, {conflicts:,} wristbands with a double spend"
+    upgraded = sum(result.initial_rules != result.rules for result in outcomes)
+    upgrades = f", raised from an earlier one in {upgraded} of {len(results)} runs" if upgraded else ""
+    yield f"  rules version {report.scenario.rules}{upgrades}"
     if failed:
         yield f"  failed: {', '.join(str(result.seed) for result in failed)}"
 

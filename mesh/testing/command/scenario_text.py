@@ -13,9 +13,10 @@ def as_toml(scenario: Scenario) -> str:
     """Return TOML that :func:`mesh.testing.scenario.parse_scenario` parses into an equal scenario.
 
     >>> from mesh.testing.scenario import Zone
-    >>> print(as_toml(Scenario("small", (Zone("north", readers=1),), seed=17)))
+    >>> print(as_toml(Scenario("small", (Zone("north", readers=1),), seed=17, rules=6)))
     name = "small"
     seed = 17
+    rules = 6
     <BLANKLINE>
     [[zones]]
     name = "north"
@@ -41,11 +42,12 @@ def _format_table(table: object) -> list[str]:
 
 
 def _non_default_fields(table: Any) -> Iterator[tuple[str, object]]:
-    """Yield (name, value) for each field that differs from its default or has none."""
+    """Yield (name, value) for each field that differs from its default or has none, and for `rules`."""
     for field in fields(table):
         value = getattr(table, field.name)
         default = field.default if field.default_factory is MISSING else field.default_factory()
-        if default is MISSING or value != default:
+        # The default rules change with releases, and a saved scenario must keep its meaning.
+        if field.name == "rules" or default is MISSING or value != default:
             yield field.name, value
 
 

@@ -121,7 +121,7 @@ def _noise_reductions() -> Iterator[Reduction]:
     )
     yield Reduction("default disks", lambda current: replace(current, disk=default.disk))
     yield Reduction("simulated signatures", lambda current: replace(current, real_signatures=0.0))
-    for name in ("moves", "walks_away", "cancels"):
+    for name in ("moves", "walks_away", "cancels", "returns_cups"):
         yield Reduction(f"nobody {name.replace('_', ' ')}", partial(_disable_behaviour, name=name))
     yield Reduction(
         "guests always tap again", lambda current: replace(current, people=replace(current.people, holds_again=1.0))

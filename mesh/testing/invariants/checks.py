@@ -14,11 +14,13 @@ from typing import Final
 
 from gateway.settlement.accounting.ledger import Account
 from mesh.core.chain import parse_genesis
+from mesh.core.kinds import Operation
 from mesh.limits import BRANCHES_PER_LOG_MAX, LOGS_MAX, OPEN_INTENTS_MAX, OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.views.wristbands.account import find_conflicts
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.testing.invariants.audit import audit, is_signed_by_author
+from mesh.testing.invariants.balances import check_balances
 from mesh.testing.invariants.registers import check_registers
 from mesh.testing.invariants.settlement import check_settlement
 from mesh.testing.venue_sim.device import SimDevice
@@ -142,7 +144,16 @@ def _check_money_conserved(world: World) -> Iterator[str]:
     for tap_id in by_tap.keys() - world.truth.paid.keys():
         if not _was_lost_before_display(world, tap_id):
             yield f"{by_tap[tap_id].amount_minor} was debited and never shown as paid"
+    yield from _check_deposits(world)
+    yield from check_balances(world, view, _sample_wristbands(view))
     yield from _check_ledger(world, view)
+
+
+def _check_deposits(world: World) -> Iterator[str]:
+    for tap_id, due_minor in world.truth.deposits_due.items():
+        paid = world.truth.paid.get(tap_id)
+        if paid is not None and (paid.operation, paid.amount_minor) != (Operation.DEPOSIT_RETURN, due_minor):
+            yield f"{paid.device} took cups worth {due_minor}, but approved {paid.operation.name} {paid.amount_minor}"
 
 
 def _was_lost_before_display(world: World, tap_id: bytes) -> bool:
@@ -166,7 +177,7 @@ def _check_ledger(world: World, view: WristbandsView) -> Iterator[str]:
     if sum(totals.accounts.values()) != 0:
         yield f"the ledger's lines sum to {sum(totals.accounts.values())} instead of 0"
     transactions = [txn for band_id in view.cards() for txn in view.account(band_id).counted]
-    sold = _total(transactions, SALE=1, VOID=-1, REFUND=-1)
+    sold = _total(transactions, SALE=1, VOID=-1, REFUND=-1, DEPOSIT_RETURN=-1)
     paid_in = _total(transactions, ISSUE=1, TOP_UP=1, PAYOUT=-1)
     balances = sum(view.account(band_id).balance_minor for band_id in view.cards())
     if paid_in - sold != balances:
@@ -178,7 +189,7 @@ def _check_ledger(world: World, view: WristbandsView) -> Iterator[str]:
         # suspense. A sale that is untrusted here may also precede the service's first fork, and be valid there.
         untrusted_minor += max(0, totals.accounts[Account.SUSPENSE])
     sales = -totals.accounts[Account.VENUE_SALES]
-    if not sold - _total(invalid, VOID=1, REFUND=1) <= sales <= sold + untrusted_minor:
+    if not sold - _total(invalid, VOID=1, REFUND=1, DEPOSIT_RETURN=1) <= sales <= sold + untrusted_minor:
         yield f"the ledger pays the bars {sales}, but sales are {sold} valid and {untrusted_minor} untrusted"
     cash = totals.accounts[Account.TOP_UP_CASH]
     if cash < paid_in - _total(invalid, PAYOUT=1):
@@ -263,6 +274,9 @@ def _check_convergence(world: World) -> Iterator[str]:
     if not devices:
         return
     first, *others = devices
+    rules = _views(world)[0].rules()
+    if rules != world.truth.rules:
+        yield f"{first.name} uses accounting rules {rules} instead of {world.truth.rules}"
     overflowing = world.overflowing_logs()
     # A wristband that appears only in excess branches is unknown to some devices. All must agree on its balance.
     compared = {band_id for device in devices if device.process for band_id in _sample_wristbands(device.process.cards)}

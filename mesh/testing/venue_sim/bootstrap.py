@@ -25,7 +25,13 @@ class BootstrapLog:
     """The office's control log as it stands before the venue opens."""
 
     def __init__(
-        self, office: EnrolledDevice, scenario: Scenario, devices: Sequence[EnrolledDevice], settlement: EnrolledDevice
+        self,
+        office: EnrolledDevice,
+        scenario: Scenario,
+        devices: Sequence[EnrolledDevice],
+        settlement: EnrolledDevice,
+        *,
+        rules: int,
     ) -> None:
         self._office = office
         self.entries: list[bytes] = []
@@ -35,7 +41,8 @@ class BootstrapLog:
         self.log_id = b""
         genesis = self._append(Kind.GENESIS, encode_genesis(office.certificate.der, nonce, Lane.CONTROL, ()))
         self.log_id = entry_id(genesis)[:LOG_ID_BYTES]
-        self._append(Kind.VENUE_CHANGE, make_initial_change(self.log_id, make_venue_config(office, scenario)))
+        config = make_venue_config(office, scenario, rules=rules)
+        self._append(Kind.VENUE_CHANGE, make_initial_change(self.log_id, config))
         for device in (*devices, settlement):
             self._append(Kind.DEVICE, device.certificate.der)
         if scenario.phones.count or scenario.actions:
@@ -75,7 +82,7 @@ class BootstrapLog:
             device.storage.bootstrap = store.copy()
 
 
-def make_venue_config(office: EnrolledDevice, scenario: Scenario) -> ConfigFields:
+def make_venue_config(office: EnrolledDevice, scenario: Scenario, *, rules: int) -> ConfigFields:
     return ConfigFields(
         name=scenario.name[:64],
         currency="EUR",
@@ -85,6 +92,7 @@ def make_venue_config(office: EnrolledDevice, scenario: Scenario) -> ConfigField
         event=office.venue.root.venue_id[:4],
         card_id_key=CARD_ID_KEY,
         cash_rounding_minor=COIN_MINOR,
+        rules=rules,
         limits=ConfiguredLimits(
             offline_ceiling_minor=scenario.limits.offline_ceiling_cents,
             offline_taps_max=scenario.limits.offline_taps,

@@ -111,10 +111,12 @@ class SimCheckout:
         self._post(events.Arm(order))
         return order.tap_id
 
-    def ring_up_lines(self, lines: Sequence[OrderLine]) -> None:
-        """Start an order that any payment method can pay."""
+    def ring_up_lines(self, lines: Sequence[OrderLine]) -> bytes:
+        """Start an order that any payment method can pay, and return the id of its first tap."""
         order = Order(b"", 0, 0, self._process.wall_ms(), tuple(lines))
-        self._post(events.Arm(next_basket(CheckoutOrder(self._rng.randbytes(NONCE_BYTES), order))))
+        basket = next_basket(CheckoutOrder(self._rng.randbytes(NONCE_BYTES), order))
+        self._post(events.Arm(basket))
+        return basket.tap_id
 
     def void_last(self) -> bytes:
         """Start voiding the last sale and return the void's tap id."""

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Final
 
 from mesh.testing.scenario import Fault
+from mesh.testing.venue_sim.credit_faults import CreditFaults
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.people import Crowd
 from mesh.testing.venue_sim.world import World
@@ -22,10 +23,10 @@ FIRST_AT: Final = 0.1
 LAST_AT: Final = 0.85
 """Faults are scheduled between these fractions of the safety phase."""
 LONG_LAST_AT: Final = 0.4
-LONG_FAULTS: Final = frozenset({Fault.TORN_TWICE})
+LONG_FAULTS: Final = frozenset({Fault.TORN_TWICE, Fault.TORN_RETURN, Fault.LATE_CREDIT})
 """Faults that take several visits and may have to start over. They are scheduled before `LONG_LAST_AT`."""
 RETRY_S: Final = 2.0
-DEFERRED_FAULTS: Final = frozenset({Fault.WALK_AWAY, Fault.TORN_WRITE, Fault.TORN_TWICE, Fault.SETTLEMENT_POWER_CUT})
+DEFERRED_FAULTS: Final = LONG_FAULTS | {Fault.WALK_AWAY, Fault.TORN_WRITE, Fault.SETTLEMENT_POWER_CUT}
 SLOW_FACTOR: Final = (10.0, 100.0)
 
 
@@ -36,6 +37,7 @@ class FaultInjector:
         self._world = world
         self._crowd = crowd
         self._rng = world.make_rng("faults")
+        self.credits = CreditFaults(world, crowd)
         bands = WristbandFaults(world, crowd)
         self._injectors: Mapping[Fault, Callable[[], bool]] = {
             Fault.LINK_RESET: self._link_reset,
@@ -61,6 +63,8 @@ class FaultInjector:
             Fault.WALK_AWAY: crowd.walk_away,
             Fault.TORN_WRITE: crowd.tear_write,
             Fault.TORN_TWICE: bands.tear_twice,
+            Fault.TORN_RETURN: self.credits.tear_return,
+            Fault.LATE_CREDIT: self.credits.credit_late,
         }
 
     def schedule(self) -> None:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from mesh.core.entry import Position
 from mesh.core.kinds import Operation
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.testing.venue_sim.cash_drawer import SimCashDrawer
 from mesh.testing.venue_sim.wristband import SimWristband
 from reader.orders.intent import Intent
@@ -21,6 +22,8 @@ class ObservedPayment:
     operation: Operation
     amount_minor: int
     at_s: float
+    replaces: bytes = b""
+    """For a reissue, the id of the old wristband."""
 
 
 @dataclass(slots=True)
@@ -74,3 +77,7 @@ class GroundTruth:
     """Wristband writes started to pay or refund part of an order, by tap id."""
     refunded_in_ledger: set[bytes] = field(default_factory=set)
     """Tap ids of partial payments that a screen showed as refunded in the ledger rather than to the wristband."""
+    deposits_due: dict[bytes, int] = field(default_factory=dict)
+    """The deposit on the cups that a guest put on the counter, by the order's tap id."""
+    rules: int = RULES_LATEST
+    """The version of the accounting rules that the manager chose last."""

@@ -123,6 +123,11 @@ class SimOffice:
 
         await self._run(command)
 
+    async def upgrade_rules(self, rules: int) -> None:
+        """Raise the version of the accounting rules. Every simulated device supports the newest."""
+        await self.edit(ConfigEdit(rules=rules))
+        self._world.truth.rules = rules
+
     async def restore(self) -> None:
         """Replace both stores with the backup taken before opening, once the office's decisions are published."""
         device = self._device

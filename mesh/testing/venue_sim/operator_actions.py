@@ -57,6 +57,7 @@ class SimOperator:
             OperatorAction.REPLACE_DEVICE: self._replace_device,
             OperatorAction.RENAME_ZONE: self._rename_zone,
             OperatorAction.EDIT_LIMITS: self._edit_limits,
+            OperatorAction.UPGRADE_RULES: self._upgrade_rules,
         }
 
     def schedule(self) -> None:
@@ -225,12 +226,16 @@ class SimOperator:
                 await sleep(self._clock, self._rng.uniform(*NEXT_DEVICE_S))
         return True
 
+    async def _upgrade_rules(self) -> bool:
+        await self._office.upgrade_rules(self._world.scenario.rules)
+        return True
+
     async def _edit_limits(self) -> bool:
         """Edit limits at both offices: the ceiling at both, which conflicts, and one other field at each.
 
         No value exceeds the scenario's, which the limits-kept check uses as its upper bound.
         """
-        fields = make_venue_config(self._world.office.enrolled, self._world.scenario)
+        fields = make_venue_config(self._world.office.enrolled, self._world.scenario, rules=self._world.truth.rules)
         limits = fields.limits.with_cap(fields.per_tap_cap_minor)
         others = ({"offline_taps_max": limits.taps_max}, {"velocity_taps_max": limits.velocity_taps_max})
         for office, other in zip(self._offices, others, strict=True):

@@ -18,7 +18,7 @@ from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.split_payments import SplitPaymentDriver
 from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
-from mesh.testing.venue_sim.wristband_services import WristbandServices
+from mesh.testing.venue_sim.wristband_services import CUP_DEPOSIT_MINOR, WristbandServices, cup_return_line
 from reader.tap.events import Amber, AnyNotice, Cancel, Green, NotServed, Red, Screen, Served, TapNotice
 from reader.tap.phases import Unfinished, Writing
 
@@ -58,7 +58,7 @@ class Crowd:
         self.last_round_over = False
         self._peak_factor = max(config.by_hour, default=1.0)
         self._turns: list[Attendee] = []
-        self._services = WristbandServices(self, config, self.rng, self._on_wristband_lost)
+        self.services = WristbandServices(self, config, self.rng, self._on_wristband_lost)
         self.split_payments = SplitPaymentDriver(world, config, self.is_free, self.idle_with_balance)
         self._sellers: dict[str, list[SimDevice]] = {}
         self._tills: dict[str, list[SimDevice]] = {}
@@ -136,7 +136,9 @@ class Crowd:
         config, rng = self._config, self.rng
         if rng.random() < config.moves:
             attendee.zone = rng.choice(sorted(self._sellers))
-        if self._services.maybe_visit_till(attendee, self._tills_for(attendee)):
+        if self.services.maybe_visit_till(attendee, self._tills_for(attendee)):
+            return
+        if self.services.maybe_return_cups(attendee, self._sellers.get(attendee.zone, ())):
             return
         price = rng.randint(*config.price_cents)
         if attendee.balance_minor >= price or attendee.is_thief:
@@ -179,6 +181,9 @@ class Crowd:
         assert checkout is not None
         if visit.operation is Operation.VOID:
             visit.tap_id = checkout.void_last()
+        elif visit.operation is Operation.DEPOSIT_RETURN:
+            visit.tap_id = checkout.ring_up_lines([cup_return_line(visit.amount_minor // CUP_DEPOSIT_MINOR)])
+            self._world.truth.deposits_due[visit.tap_id] = visit.amount_minor
         else:
             visit.tap_id = checkout.ring_up(visit.operation, visit.amount_minor, visit.lost_record)
         if self.rng.random() < self._config.cancels:
@@ -307,7 +312,7 @@ class Crowd:
         if visit.device in attendee.unfinished_at:
             attendee.unfinished_at.remove(visit.device)
         self._world.clock.after(0.0, lambda: self._end_visit(visit))
-        if not attendee.is_probe and self._services.should_void(visit):
+        if not attendee.is_probe and self.services.should_void(visit):
             self._world.clock.after(0.0, lambda: self._void(visit))
         if attendee.is_thief:
             self._world.clock.after(self.rng.uniform(*self._config.clone_pace_s), lambda: self._steal(attendee))

@@ -16,7 +16,7 @@ from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.payment_methods import PaymentMethod
-from mesh.payments.entries.sale import LineKind, OrderLine, open_amount_line
+from mesh.payments.entries.sale import OrderLine, open_amount_line
 from mesh.testing.scenario import PeopleConfig
 from mesh.testing.venue_sim.attendee import Attendee
 from mesh.testing.venue_sim.cash_drawer import awaits_serving
@@ -24,6 +24,7 @@ from mesh.testing.venue_sim.checkout import SimCheckout
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World
 from mesh.testing.venue_sim.wristband import wristband_id_of
+from mesh.testing.venue_sim.wristband_services import cup_return_line
 from reader.orders.intent import Basket
 from reader.orders.order import CheckoutOrder
 from reader.payments.handler import Pay
@@ -137,7 +138,7 @@ class SplitPaymentDriver:
     def _draw_lines(self) -> tuple[OrderLine, ...]:
         """Draw a purchase, a purchase with a cup deposit refund, or a deposit refund alone."""
         price, draw = self._rng.randint(*self._config.price_cents), self._rng.random()
-        cups = OrderLine(LineKind.CUP_BACK, 0, -2, 100, 0, 0, None, -200, None)
+        cups = cup_return_line(2)
         if draw < 0.1:
             return (cups,)
         return (open_amount_line(price), cups) if draw < 0.3 and price > 200 else (open_amount_line(price),)

@@ -26,7 +26,7 @@ from mesh.payments.views.wristbands.view import InternPool
 from mesh.replication import overlay_events
 from mesh.replication.events import ContactsReceived
 from mesh.replication.frontier import Frontier
-from mesh.testing.scenario import Adversary, Fault, LinkQuality, Scenario, ZoneConfig, sample_scenario
+from mesh.testing.scenario import Adversary, Fault, LinkQuality, OperatorAction, Scenario, ZoneConfig, sample_scenario
 from mesh.testing.venue_sim.bootstrap import BootstrapLog
 from mesh.testing.venue_sim.checkout import stored_intents
 from mesh.testing.venue_sim.device import SimDevice
@@ -68,7 +68,10 @@ class World:
         self.trace = Trace(tell)
         self.batch_pool = BatchPool()
         self.sharing = InternPool()
-        self.truth = GroundTruth()
+        self.initial_rules = scenario.rules
+        if scenario.actions.get(OperatorAction.UPGRADE_RULES.value):
+            self.initial_rules = self.make_rng("rules").choice(scenario.earlier_rules)
+        self.truth = GroundTruth(rules=self.initial_rules)
         self.fired: Counter[str] = Counter()
         """The number of times that each kind of fault, action and adversary took effect."""
         self.network = SimNetwork(self.clock, self.make_rng("network"), scenario.network, scenario.backbone)
@@ -118,7 +121,7 @@ class World:
         enrolled = (
             [d.enrolled for d in self.devices.values()] + self._spares + [device for _, device in self.adversaries]
         )
-        self.bootstrap = BootstrapLog(self.office.enrolled, scenario, enrolled, service)
+        self.bootstrap = BootstrapLog(self.office.enrolled, scenario, enrolled, service, rules=self.initial_rules)
         for device in self.devices.values():
             self.bootstrap.install_on(device)
 
@@ -279,16 +282,20 @@ class World:
         if tap_id in self.truth.paid:
             # An approval is shown again after a restart or a repeated tap. It is not a second debit.
             return
-        paid = ObservedPayment(device.name, intent.card, intent.operation, intent.amount_minor, self.clock.now)
+        operation = intent.operation
+        if operation is Operation.REFUND and Role.TILL not in device.certificate.roles:
+            operation = Operation.DEPOSIT_RETURN  # A bar refunds nothing else.
+        replaces = decode_record(intent.about).card if operation is Operation.REISSUE else b""
+        paid = ObservedPayment(device.name, intent.card, operation, intent.amount_minor, self.clock.now, replaces)
         self.truth.paid[tap_id] = paid
         if device.is_honest:
             problem = find_limit_violation(intent, self.scenario.limits, self.settlement)
             if problem:
                 self.truth.limit_violations.append((device.name, problem))
             consumed = [(intent.card, intent.witness[:RECORD_BYTES])]
-            if intent.operation is Operation.REISSUE:
+            if replaces:
                 # A reissue also spends the lost wristband's last record.
-                consumed.append((decode_record(intent.about).card, intent.about))
+                consumed.append((replaces, intent.about))
             for band_id, record in consumed:
                 first = self.truth.consumed.setdefault(hashlib.sha256(band_id + record).digest()[:12], tap_id)
                 if first != tap_id:

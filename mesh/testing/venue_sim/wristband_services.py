@@ -1,4 +1,4 @@
-"""Wristband operations other than sales and top-ups: issue, void, refund, payout and reissue.
+"""Wristband operations other than sales and top-ups: issue, void, refund, cup return, payout and reissue.
 
 As in production, a till computes a lost wristband's balance from its local logs. A finder may then try to spend it too.
 """
@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from mesh.core.kinds import Operation
+from mesh.payments.entries.sale import LineKind, OrderLine
 from mesh.payments.views.wristbands.statement import (
     AccountStatement,
     account_statement,
@@ -26,6 +27,8 @@ from reader.card import BLANK_SLOT
 
 FOUND_PROBABILITY: Final = 0.5
 """Probability that somebody finds a lost wristband and tries to buy with it."""
+CUP_DEPOSIT_MINOR: Final = 100
+CUPS_RETURNED: Final = (1, 4)
 
 
 class CrowdActions(Protocol):
@@ -61,6 +64,16 @@ class WristbandServices:
             and self._rng.random() < self._config.takes_back
         )
 
+    def maybe_return_cups(self, attendee: Attendee, bars: Sequence[SimDevice]) -> bool:
+        """Possibly make the attendee return cups instead of buying. Return True if so."""
+        if not self._config.returns_cups or not attendee.balance_minor:
+            return False
+        if self._rng.random() >= self._config.returns_cups:
+            return False
+        deposit_minor = self._rng.randint(*CUPS_RETURNED) * CUP_DEPOSIT_MINOR
+        self._crowd.visit(attendee, bars, Operation.DEPOSIT_RETURN, deposit_minor)
+        return True
+
     def maybe_visit_till(self, attendee: Attendee, tills: Sequence[SimDevice]) -> bool:
         """Possibly send the attendee to a till instead of a bar. Return True if so."""
         if not self._config.at_the_till or attendee.is_thief or self._rng.random() >= self._config.at_the_till:
@@ -74,10 +87,11 @@ class WristbandServices:
             case Operation.PAYOUT:
                 self._crowd.visit(attendee, tills, Operation.PAYOUT, 0)
             case _:
-                return self._lose_and_reissue(attendee, tills)
+                return self.lose_and_reissue(attendee, tills)
         return True
 
-    def _lose_and_reissue(self, attendee: Attendee, tills: Sequence[SimDevice]) -> bool:
+    def lose_and_reissue(self, attendee: Attendee, tills: Sequence[SimDevice]) -> bool:
+        """Start replacing the attendee's wristband. Return False if that is not possible now."""
         free = [till for till in tills if self._crowd.is_free(till)]
         if not free or attendee.unfinished_at or attendee.planned_tears:
             return False
@@ -94,6 +108,10 @@ class WristbandServices:
         attendee.band, attendee.balance_minor = SimWristband(f"band {self._replaced} of the till", serial), 0
         self._crowd.visit(attendee, [till], Operation.REISSUE, statement.balance_minor, statement.newest)
         return True
+
+
+def cup_return_line(cups: int) -> OrderLine:
+    return OrderLine(LineKind.CUP_BACK, 0, -cups, CUP_DEPOSIT_MINOR, 0, 0, None, -cups * CUP_DEPOSIT_MINOR, None)
 
 
 def _load_statement(process: SimProcess, band_id: bytes) -> AccountStatement:
