@@ -6,7 +6,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from gateway.settlement.accounting.ledger import Account
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import BLANK
 from mesh.payments.views.wristbands.view import WristbandsView
@@ -22,8 +21,10 @@ def check_balances(world: World, view: WristbandsView, band_ids: Iterable[bytes]
     """Compare these wristbands' balances, in a device's view and in the ledger, with the ground truth."""
     oracle = BalanceOracle(world, view)
     ledger = world.settlement.ledger
+    posted = None
     # The service may store other branches of an overflowing log, with taps that this view lacks.
-    has_same_taps = bool(world.all_gateways) and not world.overflowing_logs()
+    if ledger is not None and world.all_gateways and not world.overflowing_logs():
+        posted = ledger.reports.wristband_balances()
     for band_id in band_ids:
         expected = oracle.balance_minor(band_id)
         if expected is None:
@@ -31,11 +32,8 @@ def check_balances(world: World, view: WristbandsView, band_ids: Iterable[bytes]
         shown = view.account(band_id).balance_minor
         if shown != expected:
             yield f"wristband {band_id.hex()} should have {expected}, but the devices count {shown}"
-        if ledger is not None and has_same_taps:
-            lines = ledger.reports.card(band_id).books.lines
-            owed = -sum(amount for (_, account), amount in lines.items() if account == Account.CARD_LIABILITY)
-            if owed != expected:
-                yield f"wristband {band_id.hex()} should have {expected}, but the ledger owes it {owed}"
+        if posted is not None and (owed := posted.get(band_id, 0)) != expected:
+            yield f"wristband {band_id.hex()} should have {expected}, but the ledger owes it {owed}"
 
 
 class BalanceOracle:

@@ -39,7 +39,7 @@ class CreditFaults:
         self._rng = world.make_rng("credit faults")
 
     def tear_return(self) -> bool:
-        """Make a guest return cups at a bar, and remove the wristband during the write."""
+        """Tear the writes of cup returns at bars, until a guest completes one by tapping again."""
         return self._start(Fault.TORN_RETURN, self._try_torn_return)
 
     def credit_late(self) -> bool:
@@ -74,7 +74,9 @@ class CreditFaults:
             return False
         tears = guest.band.tears
         checkout.remove_wristband()
-        return guest.band.tears > tears
+        if guest.band.tears == tears:
+            return False
+        return await self._is_approved(visit)
 
     async def _try_late_credit(self, guest: Attendee) -> bool:
         band_id = wristband_id_of(guest.band)
