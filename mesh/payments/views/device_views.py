@@ -21,6 +21,7 @@ from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
 from mesh.payments.entries.catalogue import decode_catalogue
+from mesh.payments.entries.fields import KIND
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_WRITERS
 from mesh.payments.entries.staff import decode_staff
 from mesh.payments.entries.tap_body import TapValues
@@ -169,6 +170,9 @@ class DeviceViews:
             self.closes.fold_postings(run)
             self.urgent_updates.fold_control(run, genesis)
             self.fold_control(run, genesis)
+            if any(fields[KIND] == Kind.VENUE_CHANGE for fields in run.fields):
+                # Newer rules can make a stored tap valid, and with it a double spend.
+                return self._report(self.cards.look_again())
         else:
             self.heartbeats.fold(run)
             self.health.fold(run, genesis)

@@ -6,6 +6,7 @@ import pytest
 
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.sqlite_store import SqliteLedger
+from mesh.core.chain import validate_batch
 from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.formats.offline_limits import ConfiguredLimits
@@ -68,6 +69,21 @@ def test_a_return_counts_once_the_event_has_the_rules_whichever_arrives_first(le
     assert (scene.balance(), posted(ledger, scene)) == (5600, (5600, -600))
     history = account_history(scene.replica().source, scene.guest.card)
     assert [describe_movement(one) for one in history.movements].count("Money back") == 2
+
+
+def test_a_double_spend_by_a_return_is_reported_when_the_rules_arrive_after_it():
+    scene = Scene(rules=RULES_DEPOSIT_RETURNS - 1)
+    scene.guest.clone().sell(scene.bar_a, 500)
+    scene.give_back(200)
+    replica = scene.replica()
+    reported = []
+    replica.views.on_conflicts = reported.extend
+
+    scene.edit(rules=RULES_DEPOSIT_RETURNS)
+    log_id = scene.office.log_id
+    replica.views.fold(validate_batch(log_id, scene.office.entries[-1:]), replica.geneses[log_id], None)
+    assert replica.views.cards.conflicts(scene.guest.card)
+    assert reported == [scene.guest.card]
 
 
 @pytest.mark.parametrize("operation", [Operation.REFUND, Operation.TOP_UP, Operation.PAYOUT])
