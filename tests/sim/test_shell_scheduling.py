@@ -1,16 +1,12 @@
-"""Detect a trio release that breaks the private API used by `tests.simulators.shell.determinism`.
+"""Detect a trio release that breaks the private API used by `tests.support.determinism`.
 
 Trio keeps the tasks of a cancel scope or nursery in sets, so their wake-up order normally depends on memory addresses.
 """
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from pathlib import Path
 from typing import Protocol
 
 import pytest
@@ -19,8 +15,8 @@ import trio.testing
 from trio._core import _run
 
 from tests.support.determinism import deterministic_scheduling, run_deterministically
+from tests.support.processes.hash_seed import run_with_another_hash_seed
 
-TREE = Path(__file__).resolve().parents[2]
 TASKS = 40
 PROGRAM = "from tests.sim.test_shell_scheduling import order; print(order(7))"
 
@@ -60,11 +56,7 @@ def test_same_seed_gives_the_same_order_of_tasks() -> None:
 
 
 def test_same_seed_gives_the_same_order_in_another_process() -> None:
-    environment = {**os.environ, "PYTHONPATH": str(TREE), "PYTHONHASHSEED": "4711"}
-    done = subprocess.run(
-        [sys.executable, "-c", PROGRAM], env=environment, cwd=TREE, capture_output=True, text=True, check=True
-    )
-    assert done.stdout.strip() == str(order(7))
+    assert run_with_another_hash_seed("-c", PROGRAM).strip() == str(order(7))
 
 
 def test_another_seed_gives_another_order() -> None:

@@ -79,7 +79,11 @@ class CheckoutHardware:
         self.screens: list[Screen] = []
         """The screens shown so far, in order."""
         self.tears = 0
-        self._machine, self._rng, self._before_approval = machine, rng, before_approval
+        self.before_approval = before_approval
+        """Called before a green screen. It may cut the power, so that nobody sees that screen."""
+        self._machine = machine
+        self._rng = rng
+        self._challenge_rng = random.Random(f"{machine.name}/challenges")
         self._band: EmulatedWristband | None = None
         self._tear_point: TearPoint | None = None
         self._bytes_left: int | None = None
@@ -121,10 +125,10 @@ class CheckoutHardware:
     # -- Display ---------------------------------------------------------------------------------------------------
 
     def show(self, screen: Screen, stages_ms: Mapping[str, float]) -> None:
+        if self._machine.is_on and isinstance(screen, Green):
+            self.before_approval(screen)
         if not self._machine.is_on:
             return
-        if isinstance(screen, Green):
-            self._before_approval(screen)
         event, fields = screens.fields(screen)
         wording = {"reason"} if event == "refused" else {"staff", "attendee", "detail"}
         facts = {name: value for name, value in fields.items() if name not in wording}
@@ -148,10 +152,10 @@ class CheckoutHardware:
     def activate(self, found: DetectedChip) -> ChipProfile:
         band = found.target
         assert isinstance(band, EmulatedWristband)
-        transceive = partial(self._transceive, band, activate_chip(band.image))
+        transceive = partial(self._transceive, band, activate_chip(band.image, self._challenge_rng.randbytes))
         if band.image.chip in LAYOUTS:
             return Ntag21xChip(found.uid, transceive, lambda: self._band is band)
-        return Ntag424Chip(found.uid, transceive, is_emulated=True)
+        return Ntag424Chip(found.uid, transceive, is_emulated=True, random_bytes=self._challenge_rng.randbytes)
 
     def close(self) -> None:
         self.remove_wristband()

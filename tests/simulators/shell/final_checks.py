@@ -40,11 +40,9 @@ class ShellRunResult:
     virtual_s: float
     entries: int
     approvals: int
-    tears: int
-    power_cuts: int
-    resets: int
+    random_faults: dict[str, int]
+    """The number of faults of each kind before the scripted episodes."""
     streams: int
-    conflicts: int
     durability_checks: int
 
 
@@ -117,8 +115,13 @@ class FinalChecks:
     def _all_screens(self) -> list[Screen]:
         return [screen for bar in self._bars for screen in bar.all_screens()]
 
-    def tears(self) -> int:
-        return sum(bar.tears + (bar.checkout.tears if bar.checkout else 0) for bar in self._bars)
+    def count_faults(self) -> dict[str, int]:
+        return {
+            "tears": sum(bar.tears + (bar.checkout.tears if bar.checkout else 0) for bar in self._bars),
+            "power cuts": sum(host.machine.power_cuts for host in self._hosts),
+            "resets": self._network.resets,
+            "double spends": len(self._hosts[0].reported_conflicts),
+        }
 
     async def wait_for_convergence(self) -> None:
         """Wait until all devices are up with identical, verified logs and have reported every conflict, or fail."""
@@ -147,7 +150,7 @@ class FinalChecks:
             digests.add(device.node.frontier.digest())
         return "" if len(digests) == 1 else f"there are {len(digests)} different sets of logs"
 
-    async def check(self) -> ShellRunResult:
+    async def check(self, random_faults: dict[str, int]) -> ShellRunResult:
         devices = [host.opened for host in self._hosts]
         all_logs = [await invariants.read_all_logs(device) for device in devices]
         logs = all_logs[0]
@@ -169,23 +172,19 @@ class FinalChecks:
         for host in self._hosts:
             reported = host.reported_conflicts
             require(reported == double_spent, invariants.CONFLICTS_REPORTED, f"{host.name} reports {len(reported)}")
-        outcome = ShellRunResult(
+        for kind, count in self.count_faults().items():
+            require(count > random_faults[kind], invariants.FAULTS_HAPPEN, f"the scripted episodes caused no {kind}")
+        return ShellRunResult(
             seed=self._seed,
             trace_hash=self._trace.hash,
             devices=len(devices),
             virtual_s=round(trio.current_time(), 3),
             entries=sum(map(len, logs.values())),
             approvals=len(seen),
-            tears=self.tears(),
-            power_cuts=sum(host.machine.power_cuts for host in self._hosts),
-            resets=self._network.resets,
+            random_faults=random_faults,
             streams=self._network.streams,
-            conflicts=len(double_spent),
             durability_checks=sum(host.monitor.checks for host in self._hosts),
         )
-        faults = (outcome.tears, outcome.power_cuts, outcome.resets, outcome.conflicts)
-        require(all(faults), invariants.FAULTS_HAPPEN, f"tears, power cuts, resets, conflicts: {faults}")
-        return outcome
 
 
 def _is_decline(screen: Screen, band_id: bytes) -> TypeGuard[Red]:

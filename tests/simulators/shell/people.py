@@ -57,7 +57,7 @@ async def visit(
     async with host.queue:
         if not await host.wait_until_up(PATIENCE_S):
             return VisitResult.LEFT
-        await _ring_up(host, order)
+        await ring_up(host, order)
         for attempt in range(TRIES_MAX):
             if not await host.wait_until_up(PATIENCE_S):
                 return VisitResult.LEFT
@@ -71,7 +71,7 @@ async def visit(
         return VisitResult.LEFT
 
 
-async def _ring_up(host: ShellHost, order: NewOrder) -> None:
+async def ring_up(host: ShellHost, order: NewOrder) -> None:
     """Enter an order and wait for the screen. A wristband presented earlier would only show its balance."""
     checkout = host.checkout
     if checkout is not None:

@@ -22,6 +22,7 @@ from reader.chips.timing import Chip
 from reader.payments.handler import Pay
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
 from tests.simulators.shell.device import ShellHost
+from tests.simulators.shell.episodes import ScriptedEpisodes
 from tests.simulators.shell.final_checks import LIVENESS_S_MAX, FinalChecks, ShellRunResult
 from tests.simulators.shell.invariants import DurabilityMonitor
 from tests.simulators.shell.machine import SimMachine
@@ -49,7 +50,6 @@ VOID_PROBABILITY: Final = 0.4
 CUTS_TRIED_MAX: Final = 5
 FAILURES_MAX: Final = 6
 CLONE_TRIES_MAX: Final = 8
-TEARS_TRIED_MAX: Final = 5
 TORN_SHARE: Final = 0.35
 RESET_SHARE: Final = 0.3
 
@@ -64,6 +64,7 @@ class ShellScenario:
         resources: ExitStack,
         trace: Trace,
         *,
+        rules: int,
         lies_about_sync: bool,
         disk_fails: bool,
     ) -> None:
@@ -83,6 +84,7 @@ class ShellScenario:
             card_id_key=derive_seed(seed, "ids")[:16],
             card_mac_key=derive_seed(seed, "macs")[:16],
             cash_rounding_minor=COIN_MINOR,
+            rules=rules,
         )
         self._scratch = resources.enter_context(simulated_disk())
         venue = VenueAuthority(f"simulated {seed}")
@@ -140,7 +142,10 @@ class ShellScenario:
             for band in [*self._bands, clone]:
                 await self._checks.check_blocked_if_double_spent(band)
             await self._checks.wait_for_convergence()
-            outcome = await self._checks.check()
+            random_faults = self._checks.count_faults()
+            episodes = ScriptedEpisodes(self._bars, self._network, self._checks, self._rng)
+            await episodes.play(self._make_wristband(len(self._bands)))
+            outcome = await self._checks.check(random_faults)
             nursery.cancel_scope.cancel()
         return outcome
 
@@ -180,7 +185,6 @@ class ShellScenario:
                 people.start_soon(self._pay_split_orders, split_payer)
                 if unlucky is not None:
                     people.start_soon(self._disk_failure, unlucky)
-            await self._ensure_torn_write(honest[1])
             done.set()
             nursery.cancel_scope.cancel()
         return clone
@@ -251,13 +255,6 @@ class ShellScenario:
             band.image = replace(band.image, memory=earlier)
             await trio.sleep(rng.uniform(0.0, 3.0))
             await visit(rng.choice(self._bars), band, sale(rng.randint(50, 900)), rng)
-
-    async def _ensure_torn_write(self, band: EmulatedWristband) -> None:
-        """Tear a write if no tap has been interrupted yet."""
-        for _ in range(TEARS_TRIED_MAX):
-            if self._checks.tears():
-                break
-            await visit(self._bars[0], band, sale(100), self._rng, tear_at=TearPoint.WRITING)
 
     async def _double_spend(self, original: EmulatedWristband, clone: EmulatedWristband) -> None:
         """Spend the same wristband record on both sides of a network partition."""
