@@ -17,6 +17,7 @@ import trio.testing
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.errors import StorageError
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.testing.disk import Disk, DiskVfs, Image
@@ -43,6 +44,7 @@ AWAY_S: Final = 0.8
 EVENT: Final = b"evnt"
 CARD_ID_KEY: Final = bytes(16)
 CARD_MAC_KEY: Final = bytes(range(16))
+ALL_IN_ONE: Final = (Role.READER, Role.TILL, Role.MANAGER)
 
 
 @dataclass
@@ -84,13 +86,14 @@ async def nothing(life: Life) -> None:
 class Bar:
     """One reader across restarts, each on a disk supplied by the test."""
 
-    def __init__(self, vfs: DiskVfs, directory: Path) -> None:
+    def __init__(self, vfs: DiskVfs, directory: Path, name: str = "bar A", roles: Sequence[Role] = ALL_IN_ONE) -> None:
         self._vfs = vfs
         venue = VenueAuthority()
-        self.enrolled = venue.device("bar A", Role.READER, Role.TILL, Role.MANAGER)
+        self.enrolled = venue.device(name, *roles)
         self.other_bar = venue.device("bar B", Role.READER)
+        self.trace = Trace()
         self.machine = SimMachine(
-            1, self.enrolled.certificate, self.enrolled.write_directory(directory / "bar-a"), vfs, Trace()
+            1, self.enrolled.certificate, self.enrolled.write_directory(directory / name), vfs, self.trace
         )
         self.screens: list[Screen] = []
         """All screens shown so far, across restarts."""
@@ -152,7 +155,7 @@ class InitialState:
     band: EmulatedWristband
 
 
-def prepare_venue(bar: Bar, chip: Chip) -> InitialState:
+def prepare_venue(bar: Bar, chip: Chip, *, rules: int = RULES_LATEST) -> InitialState:
     """Publish the venue configuration and top up one wristband, using the reader as manager and till."""
     band, logs = EmulatedWristband("the wristband", blank_image(b"serial 1", chip)), list[bytes]()
 
@@ -167,6 +170,7 @@ def prepare_venue(bar: Bar, chip: Chip) -> InitialState:
             event=EVENT,
             card_id_key=CARD_ID_KEY,
             card_mac_key=CARD_MAC_KEY,
+            rules=rules,
         )
         await life.device.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_initial_change(control, fields))
         await life.device.append(Lane.CONTROL, Kind.DEVICE, bar.other_bar.certificate.der)

@@ -9,6 +9,7 @@ import pytest
 from mesh.core.kinds import Role
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.testing.disk import DiskVfs, simulated_disk
+from tests.crash.seeding import seeded_sqlite
 from tests.support.factory import Venue
 
 
@@ -22,6 +23,12 @@ def vfs() -> Iterator[DiskVfs]:
 def identity(tmp_path_factory: pytest.TempPathFactory) -> Identity:
     bar = Venue().device("bar A", Role.READER)
     return load_identity(bar.write_directory(tmp_path_factory.mktemp("keys") / "bar-a"))
+
+
+@pytest.fixture(autouse=True)
+def _seed_sqlite():
+    with seeded_sqlite():
+        yield
 
 
 @pytest.fixture(scope="module", autouse=True)

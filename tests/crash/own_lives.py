@@ -12,8 +12,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, TypeAlias
 
-import trio
-
 from mesh.core.chain import KnownHead, validate_batch
 from mesh.core.entry import NO_PREV, decode_entry
 from mesh.core.kinds import Kind, Lane
@@ -23,7 +21,9 @@ from mesh.shell.identity.keys import LOG_KEY_FILE, Identity, load_signer
 from mesh.shell.storage.own_logs import LogWriter, OwnLogs
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs
+from tests.crash.seeding import seeded_runtime
 from tests.crash.sweep import DurabilityViolation, require
+from tests.support.devices.checkpoints import run_virtually
 
 Place: TypeAlias = tuple[bytes, int]
 """Log id and seq."""
@@ -108,7 +108,7 @@ class OwnLives:
         self.vfs.insert(disk)
         self.lives += 1
         try:
-            trio.run(self._live, works)
+            run_virtually(self._live, works)
         except StorageError as error:
             if disk.is_off or disk.failed:
                 return False
@@ -124,7 +124,7 @@ class OwnLives:
             self.opening_operations = self.vfs.disk.operations
             # Each process gets a new signer, with no memory of earlier signatures.
             identity = replace(self.identity, signer=load_signer(self.identity.directory / LOG_KEY_FILE))
-            logs = OwnLogs(identity, store, known_heads(store))
+            logs = OwnLogs(identity, store, known_heads(store), seeded_runtime(self.lives))
             if not works:
                 # Peers may have seen the recovered entries, so these must be durable without a further commit.
                 self.vfs.disk.cut_power()

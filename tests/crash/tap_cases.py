@@ -14,6 +14,7 @@ import trio.testing
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Operation
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.tap_body import TAP_ID_BYTES, TapBody, decode_abort, decode_tap
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.currency import Currency
@@ -36,6 +37,8 @@ SALE_MINOR: Final = 650
 OTHER_MINOR: Final = 300
 ELSEWHERE_MINOR: Final = 200
 LAST_MINOR: Final = 100
+IN_LAST_PAGE: Final = 21
+"""A tear position that no chip reaches before the intent is durable, and that leaves no valid record."""
 EUR: Final = Currency("EUR", 2)
 KEYS: Final = replace(chips.KEYS, event=EVENT)
 
@@ -99,15 +102,15 @@ class Case:
     """An order whose wristband write is torn after `torn_after` bytes, and then retried.
 
     The power or the disk fails at disk operation `at`, counted from the wristband's arrival. If `at` is None, the power
-    fails at the tear.
+    fails at the tear. If it is a `CrashState`, a script leads to that state, whatever the order of tasks.
     """
 
     torn_after: int
-    at: int | None
+    at: int | CrashState | None
     trouble: Fate | Error
     ending: FollowUp
-    again_at: int | None = None
-    """The disk operation of a second power cut, during the retry after the restart."""
+    again_at: int | CrashState | None = None
+    """The disk operation or the state of a second power cut, during the retry after the restart."""
     command: int | None = None
     """If set, the wristband leaves after this command instead, and the power fails then if `at` is None."""
 
@@ -138,7 +141,10 @@ class Tap:
             self._bar.disk.failure = Failure(1, self._case.trouble, lasts=True)
             assert not self._bar.live(self._afterwards), "a store opened on a disk that takes no write"
             self._starts_again()
-        if self._case.again_at is not None:
+        if isinstance(self._case.again_at, CrashState):
+            self._bar.live(self._retry_until_crash)
+            self._starts_again()
+        elif self._case.again_at is not None:
             self._bar.disk.cut_at = self._case.again_at
             self._bar.live(self._held_again)
             self._starts_again()
@@ -149,7 +155,8 @@ class Tap:
 
     def _insert(self, found: Image | Medium) -> None:
         case = self._case
-        seed = 1000 * case.torn_after + (case.at or 0)
+        operation = case.at if isinstance(case.at, int) else 0
+        seed = 1000 * case.torn_after + operation
         self._bar.insert(Disk(found, seed=seed, lies_about_sync=self._lies_about_sync))
 
     def _starts_again(self) -> None:
@@ -167,6 +174,9 @@ class Tap:
         self._tap_id = life.terminal.machine.tap_id
         disk, before = self._bar.disk, self._bar.disk.operations
         at, torn_after = self._case.at, self._case.torn_after
+        if isinstance(at, CrashState):
+            await self._crash_in(life, at)
+            return
 
         def after_command() -> None:
             self.commands += 1
@@ -188,6 +198,37 @@ class Tap:
         ):
             await life.holds(self._band)
         self.operations = disk.operations - before
+
+    async def _crash_in(self, life: Life, state: CrashState) -> None:
+        """Take the tap as far as `state`, and let the power or the disk fail there."""
+        match state:
+            case CrashState.NOTHING:
+                await life.holds(self._band, TearPoint.READING)
+            case CrashState.READ:
+                await life.holds(self._band, TearPoint.WRITING, after_bytes=IN_LAST_PAGE)
+            case CrashState.WRITTEN:
+                await life.holds(self._band, TearPoint.READING_BACK)
+            case CrashState.COMMITTED:
+                life.counter.before_approval = lambda green: self._fail_now()
+                await life.holds(self._band)
+            case CrashState.OVER:
+                await life.holds(self._band)
+        self._fail_now()
+        await life.holds(self._band)  # A failed disk is noticed only at the next write.
+
+    def _fail_now(self) -> None:
+        disk = self._bar.disk
+        if isinstance(self._case.trouble, Error):
+            disk.failure = Failure(disk.operations + 1, self._case.trouble, lasts=True)
+        else:
+            self._bar.machine.cut_power()
+
+    async def _retry_until_crash(self, life: Life) -> None:
+        await trio.sleep(AWAY_S)
+        if self._what_is_left(life.left_open) is self._case.again_at:
+            self._fail_now()
+        else:
+            await self._crash_in(life, self._case.again_at)
 
     async def _held_again(self, life: Life) -> None:
         await trio.sleep(AWAY_S)
@@ -276,7 +317,7 @@ class Tap:
         assert not set(charged) & set(aborted), "what is charged is not given up"
         assert set(charged) == paid.keys(), "what was shown as paid is charged, and nothing else is"
 
-        unknown = [one.intent.tap_id for one in life.left_open if not one.committed]
+        unknown = [pending.intent.tap_id for pending in life.left_open if not pending.committed]
         ends = {FinalState.TAP: charged, FinalState.ABORT: aborted, FinalState.UNKNOWN: unknown}
         end = next((end for end, tap_ids in ends.items() if self._tap_id in tap_ids), FinalState.NEVER_WAS)
         assert end is RESOLUTION[self.found][self._case.ending], f"{self.found} ended as {end}"
@@ -291,7 +332,8 @@ class Tap:
 
     def _entries(self, own: Mapping[bytes, list[bytes]]) -> tuple[list[bytes], list[bytes], WristbandsView]:
         """Return this case's charged and aborted tap ids, and a view of both bars' logs."""
-        ledger, charged, aborted = WristbandsView(), list[bytes](), list[bytes]()
+        ledger = WristbandsView(rules=lambda: RULES_LATEST)
+        charged, aborted = list[bytes](), list[bytes]()
         for log_id, log in [*own.items(), (self._elsewhere.log_id, self._elsewhere.entries)]:
             run = validate_batch(log_id, log)  # Raises if the hash chain is broken.
             ledger.open_log(log_id, parse_genesis(log[0], self._bar.enrolled.venue.root))

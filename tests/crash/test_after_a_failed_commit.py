@@ -17,6 +17,7 @@ from mesh.shell.storage import own_logs
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure
+from tests.crash.seeding import seeded_runtime
 from tests.support.factory import LogWriter, Venue
 from tests.support.processes.nodes import APPENDER, LOOPBACK, Enrolled
 from tests.support.processes.programs import Program
@@ -28,11 +29,11 @@ def fail_once(disk: Disk) -> None:
 
 
 async def test_own_store_takes_no_second_entry_after_a_failed_one(
-    vfs: DiskVfs, tmp_path: Path, identity: Identity
+    vfs: DiskVfs, tmp_path: Path, identity: Identity, autojump_clock
 ) -> None:
     vfs.insert(Disk())
     store = BatchStore(tmp_path / "own.db", Durability.POWER_CUT, vfs=vfs.name)
-    writer = own_logs.LogWriter(own_logs.OwnLogs(identity, store, []))
+    writer = own_logs.LogWriter(own_logs.OwnLogs(identity, store, [], seeded_runtime(1)))
     writer.append(Lane.MONEY, Kind.TAP, b"first")
     fail_once(vfs.disk)
     with pytest.raises(StorageError, match="simulated EIO"):

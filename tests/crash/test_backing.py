@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import pytest
 import trio
@@ -20,9 +19,9 @@ from mesh.shell.storage.replica import Heights, Replica
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.testing.disk import Disk, DiskVfs, Fate
 from tests.support.factory import LogWriter, Venue
+from tests.support.inline_threads import run_inline
 from tests.support.replication.network import runs_of
 
-_Result = TypeVar("_Result")
 STEP: Final = 4
 PUTS: Final = 6
 PAUSE_S: Final = REPLICA_SYNC_S / 2.5
@@ -37,12 +36,6 @@ def _log(name: str) -> LogWriter:
 
 
 LOGS: Final = (_log("bar A"), _log("bar B"))
-
-
-async def at_once(work: Callable[[], _Result], *, limiter: trio.CapacityLimiter | None = None) -> _Result:
-    """Run inline instead of in a thread, so that the mock clock advances and power cuts are deterministic."""
-    await trio.lowlevel.checkpoint()
-    return work()
 
 
 def write(store: BatchStore, log: LogWriter, first: int) -> None:
@@ -69,7 +62,7 @@ class Life:
     async def _run(self) -> None:
         writer = BatchStore(self._path, Durability.PROCESS, vfs=self._vfs.name)
         reader = BatchStore(self._path, Durability.PROCESS, vfs=self._vfs.name, read_only=True)
-        replica = Replica(writer, reader, at_once)
+        replica = Replica(writer, reader, run_inline)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(replica.run, lambda: dict(self.put), self.said.update, trio.lowlevel.checkpoint)

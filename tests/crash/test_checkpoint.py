@@ -14,6 +14,7 @@ from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from mesh.shell.storage.damage import MARKER_SUFFIX
 from mesh.shell.storage.store import OWN_FILE
 from mesh.testing.disk import Disk, Error, Fate
+from tests.crash.seeding import seeded_runtime
 from tests.crash.sweep import assert_no_violations, failures, power_cuts, require
 from tests.support.devices.checkpoints import (
     OBSERVER,
@@ -22,7 +23,6 @@ from tests.support.devices.checkpoints import (
     observe,
     office_log,
     run_virtually,
-    runtime,
     voucher_logs,
 )
 from tests.support.factory import LogWriter, Wristband
@@ -33,7 +33,7 @@ NEVER = 10**9
 
 
 def rounds():
-    """Return three rounds of (log, batch): issues, sales with a clone, and a revocation."""
+    """Return three rounds of (log, batch): issues, sales with a clone, and a revocation with newer rules."""
     till, first, second = LogWriter(TILL), LogWriter(BARS[0]), LogWriter(BARS[1])
     bands = [Wristband(VENUE, number) for number in range(12)]
     for band in bands:
@@ -62,6 +62,7 @@ class DeviceLives:
 
     def __init__(self, vfs, parent):
         self.vfs, self.opening_operations = vfs, 0
+        self._starts = 0
         self.directory = OBSERVER.write_directory(Path(tempfile.mkdtemp(dir=parent)) / "bar")
 
     def live(self, disk, *, works=True):
@@ -77,13 +78,14 @@ class DeviceLives:
 
     def _start(self, disk, interval, work):
         self.vfs.insert(disk)
+        self._starts += 1
         (self.directory / (OWN_FILE + MARKER_SUFFIX)).unlink(missing_ok=True)  # The real own.db holds only locks.
         return run_virtually(self._run, interval, work)
 
     async def _run(self, interval, work):
         reasons = set()
         options = {
-            "surroundings": runtime(interval, vfs=self.vfs.name),
+            "surroundings": seeded_runtime(self._starts, checkpoint_entries=interval, vfs=self.vfs.name),
             "progress": lambda *_, reason: reasons.add(reason),
         }
         async with open_device(self.directory, **options) as device:
@@ -118,7 +120,9 @@ def test_a_checkpoint_is_committed_only_when_its_entries_are_durable(lives, vfs)
     life = lives()
 
     async def cut_after_commit():
-        async with open_device(life.directory, surroundings=runtime(3, vfs=vfs.name)) as device:
+        async with open_device(
+            life.directory, surroundings=seeded_runtime(0, checkpoint_entries=3, vfs=vfs.name)
+        ) as device:
             await arrive(device, ROUNDS[0])
             while not device.checkpoints.written:  # noqa: ASYNC110 - the clock is virtual
                 await trio.sleep(0.001)

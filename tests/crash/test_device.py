@@ -1,4 +1,4 @@
-"""Power cuts under a complete reader, with the real `open_device`, journal and threads on a simulated disk."""
+"""Power cuts under a complete reader, with the real `open_device` and journal on a simulated disk."""
 
 from __future__ import annotations
 
@@ -12,17 +12,25 @@ import trio
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.errors import StorageError
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.running.device import Device, open_device
 from mesh.replication.frontier import Segment
+from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
 from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk
 from reader.orders.intent import Intent, IntentDraft, OpenIntent
 from reader.program.journal import DeviceJournal, open_journal
 from reader.tap.checkout import abort_transaction, commit_transaction, drop_intent_transaction, intent_transaction
+from tests.crash.seeding import seeded_runtime
+from tests.support.devices.checkpoints import deliver, run_virtually
 from tests.support.factory import NO_DOCUMENT, EnrolledDevice, LogWriter, Venue, Wristband
+from tests.support.replication.network import runs_of
+from tests.support.rules import config_log
 
 CUTS_APART = 9
+VENUE = Venue()
+CONFIG = config_log(VENUE, rules=RULES_LATEST)
 
 
 @pytest.fixture
@@ -39,6 +47,7 @@ class Bar:
     device: EnrolledDevice
     directory: Path
     band: Wristband
+    has_threads: bool
     lives: int = 0
     greens: set[bytes] = field(default_factory=set)
     """Ids of approved taps, whose entries must never be lost."""
@@ -50,12 +59,16 @@ class Bar:
         # On the real disk, own.db is only an empty lock file, so the marker file would report it as lost.
         (self.directory / "own.db.made").unlink(missing_ok=True)
         try:
-            trio.run(self._live, sells)
+            if self.has_threads:
+                trio.run(self._live, SYSTEM_RUNTIME, sells)
+            else:
+                run_virtually(self._live, seeded_runtime(self.lives), sells)
         except* StorageError:
             assert disk.is_off
 
-    async def _live(self, sells: bool) -> None:
-        async with open_device(self.directory) as device:
+    async def _live(self, runtime: Runtime, sells: bool) -> None:
+        async with open_device(self.directory, surroundings=runtime) as device:
+            deliver(device, CONFIG, *runs_of(CONFIG))
             await self._compare(device)
             journal = await open_journal(device)
             assert {open_tap.intent.tap_id for open_tap in journal.open_intents if open_tap.committed} <= self.taps()
@@ -101,19 +114,21 @@ class Bar:
         return draft.to_intent(band.sealed)
 
 
-@pytest.mark.full
+@pytest.mark.parametrize(
+    "has_threads", [pytest.param(False, marks=pytest.mark.full), pytest.param(True, marks=pytest.mark.soak)]
+)
 @pytest.mark.proves("S1.17")
 @pytest.mark.proves("S3.5")
 def test_reader_whose_power_is_cut_anywhere_serves_nothing_that_is_not_on_its_disk(
-    default_vfs: DiskVfs, tmp_path: Path
+    default_vfs: DiskVfs, tmp_path: Path, has_threads: bool
 ) -> None:
-    venue = Venue()
-    device = venue.device("bar A", Role.READER)
-    band = Wristband(venue, 1)
-    band.issue(LogWriter(venue.device("till", Role.TILL)), 5000)
+    """Real threads interleave differently in each run, so only the soak uses them."""
+    device = VENUE.device("bar A", Role.READER)
+    band = Wristband(VENUE, 1)
+    band.issue(LogWriter(VENUE.device("till", Role.TILL)), 5000)
 
     def bar(name: str) -> Bar:
-        return Bar(default_vfs, device, device.write_directory(tmp_path / name), band)
+        return Bar(default_vfs, device, device.write_directory(tmp_path / name), band, has_threads)
 
     whole = Disk()
     bar("whole").live(whole)

@@ -13,6 +13,7 @@ import pytest
 
 from mesh.core.kinds import Kind, Lane
 from mesh.core.kinds import Operation as Money
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.testing.disk import DiskVfs, Operation
@@ -72,7 +73,7 @@ def test_reader_warns_at_startup_if_limits_forbid_offline_payment(vfs: DiskVfs, 
 
     async def opens(life: Life) -> None:
         control = await life.device.open_lane(Lane.CONTROL)
-        fields = ConfigFields("Test venue", "EUR", 2, ("north",), 5_000, EVENT, CARD_ID_KEY, nobody)
+        fields = ConfigFields("Test venue", "EUR", 2, ("north",), 5_000, EVENT, CARD_ID_KEY, nobody, rules=RULES_LATEST)
         await life.device.append(Lane.CONTROL, Kind.VENUE_CHANGE, make_initial_change(control, fields))
         venue = VenueViews(life.device.views, lambda log_id: log_id.hex())
         warmth = await warm(life.device, venue, identity_of(life.device), None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import apsw
@@ -12,8 +13,9 @@ import pytest
 from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.errors import StorageError
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure, Fate, Operation
-from tests.crash.ledger_lives import LedgerLives, run_step, workload
+from tests.crash.ledger_lives import LedgerLives, late_credit_workload, open_ledger, run_step, workload
 from tests.crash.sweep import DiskDefect, assert_no_violations, failures, power_cuts, power_cuts_in_recovery
 
 FATES = list(Fate)
@@ -21,7 +23,7 @@ FATES = list(Fate)
 
 @pytest.fixture
 def ledger(vfs: DiskVfs, tmp_path: Path) -> Callable[[], LedgerLives]:
-    return lambda: LedgerLives(vfs, tmp_path / "settlement.db")
+    return lambda: LedgerLives(vfs, tmp_path / "settlement.db", workload())
 
 
 @pytest.mark.proves("S1.17")
@@ -30,6 +32,13 @@ def test_power_cut_loses_no_answered_batch_and_books_none_twice(
     ledger: Callable[[], LedgerLives],
 ) -> None:
     assert assert_no_violations(power_cuts(ledger, FATES, rotate=True, every=2))
+
+
+@pytest.mark.parametrize("every", [pytest.param(7, marks=pytest.mark.full), pytest.param(1, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("first_rules", [RULES_LATEST, RULES_ADJUSTMENTS], ids=["newest rules", "rules rise"])
+def test_power_cut_neither_loses_nor_repeats_cup_returns_and_late_credits(vfs, tmp_path, first_rules, every):
+    lives = partial(LedgerLives, vfs, tmp_path / "settlement.db", late_credit_workload(first_rules))
+    assert assert_no_violations(power_cuts(lives, FATES, rotate=every > 1, every=every))
 
 
 @pytest.mark.full
@@ -75,29 +84,29 @@ def test_batch_that_is_known_only_from_a_failed_commit_is_durable_before_it_is_a
     vfs: DiskVfs, tmp_path: Path
 ) -> None:
     """After a failed fsync, the next process finds the batch in the page cache and acknowledges the retry."""
-    path, root, batch = tmp_path / "settlement.db", workload().venue.root, workload().steps[0]
+    path, venue, batch = tmp_path / "settlement.db", workload().venue, workload().steps[0]
     counting = vfs.insert(Disk())
-    ledger = SqliteLedger(path, root, vfs=vfs.name)
+    ledger = open_ledger(vfs, path, venue)
     run_step(ledger, batch)
     sync = max(number for number, done in enumerate(counting.history, 1) if done is Operation.SYNC)
     ledger.close()
     failing = vfs.insert(Disk(seed=2, failure=Failure(sync, Error.EIO, lasts=True)))
-    ledger = SqliteLedger(path, root, vfs=vfs.name)
+    ledger = open_ledger(vfs, path, venue)
     with pytest.raises(StorageError, match=r"\(sync\)"):
         run_step(ledger, batch)
     with pytest.raises(StorageError, match="closed"):
         run_step(ledger, batch)
     ledger.close()
     still_up = vfs.insert(Disk(failing.medium))
-    ledger = SqliteLedger(path, root, vfs=vfs.name)
-    (outcome,) = ledger.accept(batch or ())
-    assert (outcome.stored, outcome.known) == (0, 5), "the cache shows what never reached the medium"
+    ledger = open_ledger(vfs, path, venue)
+    outcomes = [(outcome.stored, outcome.known) for outcome in ledger.accept(batch)]
+    assert outcomes == [(0, 2), (0, 5)], "the cache shows what never reached the medium"
     still_up.cut_power()
     with suppress(StorageError):
         ledger.close()
     vfs.insert(Disk(still_up.after_power_cut(Fate.DROPPED)))
-    ledger = SqliteLedger(path, root, vfs=vfs.name)
-    assert ledger.totals().entries == 5
+    ledger = open_ledger(vfs, path, venue)
+    assert ledger.totals().entries == 7
     ledger.close()
 
 
@@ -107,11 +116,11 @@ def test_disk_that_refuses_to_open_a_ledger_is_not_called_damage_and_lets_go_of_
     vfs: DiskVfs, tmp_path: Path, error: Error
 ) -> None:
     whole = vfs.insert(Disk())
-    SqliteLedger(tmp_path / "settlement.db", workload().venue.root, vfs=vfs.name).close()
+    open_ledger(vfs, tmp_path / "settlement.db", workload().venue).close()
     for at in range(1, whole.operations + 1):
         vfs.insert(Disk(failure=Failure(at, error)))
         try:
-            SqliteLedger(tmp_path / "settlement.db", workload().venue.root, vfs=vfs.name).close()
+            open_ledger(vfs, tmp_path / "settlement.db", workload().venue).close()
         except LedgerDamaged as wrong:
             pytest.fail(f"operation {at}: {wrong}")
         except StorageError:

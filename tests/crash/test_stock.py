@@ -11,9 +11,12 @@ from gateway.settlement.accounting.rows import OrderRow
 from gateway.settlement.accounting.stock import ShopOrderRequest
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.errors import StorageError
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.testing.disk import Disk, DiskVfs, Fate
+from tests.crash.ledger_lives import open_ledger
 from tests.support.factory import Venue
 from tests.support.register.stock import Office, Register, offered
+from tests.support.rules import publish_config
 
 VENUE = Venue("Stock")
 ORDERS = [ShopOrderRequest(f"web-{number}", "Bar A", "Beer", 2) for number in range(3)]
@@ -22,6 +25,7 @@ ORDERS = [ShopOrderRequest(f"web-{number}", "Bar A", "Beer", 2) for number in ra
 def work(ledger: SqliteLedger, answers: list[OrderRow]) -> None:
     """Run the idempotent workload from the start, appending the shop's responses to `answers`."""
     office, bar = Office(VENUE), Register(VENUE, "Bar A")
+    publish_config(office.log, rules=RULES_LATEST)
     office.deliver({("Bar A", 1): 5})
     ledger.accept(offered([office.log]))
     answers.append(ledger.order(ORDERS[0]))
@@ -38,7 +42,7 @@ def work(ledger: SqliteLedger, answers: list[OrderRow]) -> None:
 @pytest.mark.full
 def test_power_cut_preserves_shop_responses_and_counts_no_sale_twice(vfs: DiskVfs, tmp_path: Path) -> None:
     path, whole, told = tmp_path / "settlement.db", vfs.insert(Disk()), list[OrderRow]()
-    ledger = SqliteLedger(path, VENUE.root, vfs=vfs.name)
+    ledger = open_ledger(vfs, path, VENUE)
     began = whole.operations
     work(ledger, told)
     expected, end = ledger.reports.stock(), whole.operations
@@ -48,14 +52,14 @@ def test_power_cut_preserves_shop_responses_and_counts_no_sale_twice(vfs: DiskVf
     for cut in range(began + 1, end + 1):
         disk, answers = vfs.insert(Disk(seed=cut, cut_at=cut)), list[OrderRow]()
         with suppress(StorageError):
-            ledger = SqliteLedger(path, VENUE.root, vfs=vfs.name)
+            ledger = open_ledger(vfs, path, VENUE)
             work(ledger, answers)
         disk.cut_power()
         with suppress(StorageError):
             ledger.close()
         heard.add(len(answers))
         vfs.insert(Disk(disk.after_power_cut(list(Fate)[cut % len(Fate)])))
-        ledger = SqliteLedger(path, VENUE.root, vfs=vfs.name)
+        ledger = open_ledger(vfs, path, VENUE)
         again: list[OrderRow] = []
         work(ledger, again)
         assert answers == told[: len(answers)]

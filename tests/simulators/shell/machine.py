@@ -100,6 +100,7 @@ class SimMachine:
             jitter=self._bytes_rng.uniform,
             unix_ms=lambda: START_UNIX_MS + self._clock_offset_ms + round(trio.current_time() * 1000),
             monotonic_us=lambda: round(trio.current_time() * 1_000_000),
+            since_start=lambda: (f"boot {self.power_cuts}", round(trio.current_time() * 1000)),
             vfs=vfs.name,
             free_bytes=lambda directory: self.free_bytes,
             checkpoint_entries=random.Random(f"{seed}/{self.name}/checkpoints").choice(CHECKPOINT_ENTRIES),

@@ -3,9 +3,8 @@
 import os
 import subprocess
 import sys
-from pathlib import Path
 
-TREE = Path(__file__).resolve().parents[3]
+from tests.support.paths import TREE
 
 
 def run_with_another_hash_seed(*arguments):
