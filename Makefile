@@ -59,13 +59,13 @@ coverage: environment ## Run the tests of `make test`, and report the source tha
 durations: environment ## After .ci/run, record which tests are too slow for `make test`, and which start first
 	@$(BIN)/python -m tests.support.suite.durations $(REPORTS)/test.jsonl $(REPORTS)/test-full.jsonl
 
-check: environment ## Lint, formatting, types for Linux, Windows and macOS, import rules, and the names and flags of every release
+check: environment ## Lint, formatting, types for Linux, Windows and macOS, import rules, rules versions, and the names and flags of every release
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(call MYPY_FOR,win32)
 	$(call MYPY_FOR,darwin)
-	$(BIN)/python -m pytest -q tests/unit/test_imports.py
+	$(BIN)/python -m pytest -q tests/unit/test_imports.py tests/unit/test_rules_defaults.py
 	$(BIN)/python -m tools.compatibility
 
 javascript-tools: ## Install the JavaScript linter and axe-core; needs npm

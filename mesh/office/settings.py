@@ -24,6 +24,7 @@ from mesh.office.venue import (
     pin_default_zone,
     upgrade_rules,
 )
+from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.cash_rounding import default_increment
 from mesh.payments.formats.currencies import known_currency
 from mesh.payments.formats.rules_history import rules_of
@@ -67,7 +68,9 @@ def new_event_fields(name: str, currency: str, zones: Iterable[str], cap: str, r
     cap_minor = PER_TAP_CAP.parse(money, cap)
     increment = default_increment(money) if rounding is None else CASH_ROUNDING.parse(money, rounding)
     names = tuple(map(plain_name, zones))
-    return ConfigFields(name, money.code, money.exponent, names, cap_minor, b"", b"", cash_rounding_minor=increment)
+    return ConfigFields(
+        name, money.code, money.exponent, names, cap_minor, b"", b"", cash_rounding_minor=increment, rules=RULES_LATEST
+    )
 
 
 async def create_event(

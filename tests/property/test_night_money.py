@@ -175,5 +175,5 @@ def test_sale_that_only_the_next_bar_has_read_is_missing():
     stored = bar.fork(None)
     band.sell(bar, 300)
     band.sell(next_bar, 100)
-    devices = HeldLogs(evening.venue, [*evening.tills, stored, next_bar]).money().devices
+    devices = HeldLogs(evening.venue, [evening.config, *evening.tills, stored, next_bar]).money().devices
     assert devices[bar.device.certificate.serial].missing_minor == 300

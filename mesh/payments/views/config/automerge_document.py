@@ -177,7 +177,9 @@ def read_fields(document: Document) -> ConfigFields:
     values["device_zones"] = _guarded(lambda: _read_device_zones(document, zones))
     bar_keys = _guarded(lambda: sorted(key for key in document.keys(ROOT) if key.startswith(KEY_PREFIXES)))
     values["bars"] = decode_bars(_guarded(partial(_read_scalar, document, key)) for key in bar_keys)
-    return ConfigFields(zones=zones, limits=limits, courier_zones=_read_courier_zones(document, zones), **values)
+    values["courier_zones"] = _read_courier_zones(document, zones)
+    rules = values.pop("rules", RULES_INITIAL)  # The first release stored no version.
+    return ConfigFields(zones=zones, limits=limits, rules=rules, **values)
 
 
 def _read_device_zones(document: Document, zones: Sequence[str]) -> tuple[tuple[str, str], ...]:

@@ -246,7 +246,8 @@ def _make_config(closure: CausalClosure, fields: ConfigFields) -> VenueConfig:
     values = {field.name: getattr(fields, field.name) for field in dataclasses.fields(fields)}
     values["currency"] = Currency(fields.currency, values.pop("exponent"))
     values["stated"] = values.pop("limits")
-    return VenueConfig(digest=hashlib.sha256(b"".join(closure.heads)).digest(), **values)
+    rules = values.pop("rules")
+    return VenueConfig(digest=hashlib.sha256(b"".join(closure.heads)).digest(), rules=rules, **values)
 
 
 def _first_unreadable(encoded: list[bytes]) -> int:

@@ -150,7 +150,7 @@ class WristbandAccount:
     claims: tuple[ReimbursementClaim, ...] = ()
     """The claims that were applied."""
     rules: int = RULES_INITIAL
-    """The version of the accounting rules under which they were applied."""
+    """The version of the accounting rules under which the account was computed."""
     payouts: tuple[SignedPayout, ...] = ()
     """Bank payouts and donations in all states. Their debits are already included in the balance."""
     adjustments: tuple[SignedAdjustment, ...] = ()
@@ -211,7 +211,8 @@ def exclude_transactions(account: WristbandAccount, gone: Collection[Transaction
 
 def _make_account(counted: list[Transaction], uncounted: Sequence[Transaction]) -> WristbandAccount:
     balance = sum(txn.delta_minor for txn in counted)
-    return WristbandAccount(balance, tuple(counted), tuple(uncounted), find_conflicts(counted))
+    # These are the first version's rules. `apply_rules` adds the later ones.
+    return WristbandAccount(balance, tuple(counted), tuple(uncounted), find_conflicts(counted), rules=RULES_INITIAL)
 
 
 def _valid_voids(voids: Sequence[Transaction], posted: Sequence[Transaction]) -> list[Transaction]:

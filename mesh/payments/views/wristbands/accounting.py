@@ -69,6 +69,7 @@ def apply_rules(
     if adjustments := list(signed_adjustments(claims)):
         in_suspense = suspense_transactions(account, set(filter(aborts.has_tap, account.uncounted)))
         account = apply_adjustments(account, adjustments, in_suspense, read, aborts.has_record, aborts.has_tap_id)
+    account = replace(account, rules=rules)
     if claims:
-        return apply_reimbursements(replace(account, rules=rules), claims)
-    return replace(account, rules=rules) if account.links and rules_of(rules).has_adjustments else account
+        return apply_reimbursements(account, claims)
+    return account

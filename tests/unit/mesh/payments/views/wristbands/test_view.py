@@ -13,7 +13,7 @@ from mesh.payments.entries.tap_body import AbortBody, TapBody
 from mesh.payments.entries.tap_validation import TapRejection
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import key_id, record_hash
-from mesh.payments.views.wristbands.account import compute_account
+from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.replication.trust import TrustView
 from tests.support.factory import LogWriter, Venue, Wristband
@@ -146,7 +146,7 @@ def test_unknown_wristband_is_open_and_empty():
     assert view.standing(b"stranger", bytes(32), bytes(8), UNUSED_TAP_ID) == WristbandStanding(
         WristbandStatus.OPEN, (), None, None, None
     )
-    assert view.account(b"stranger") == compute_account([])
+    assert view.account(b"stranger") == WristbandAccount(0, (), (), (), rules=RULES_LATEST)
     assert not view.writes(b"stranger", bytes(32))
     assert make_wristbands_view().counted() == set() and list(make_wristbands_view().cards()) == []
 
