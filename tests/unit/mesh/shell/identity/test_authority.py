@@ -14,7 +14,7 @@ from mesh.core.enrolment import NoPossession, parse_request, parse_response
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
 from mesh.office import venue as office_venue
-from mesh.payments.entries.rules import RULES_LATEST, encode_rules
+from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST, encode_rules
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import open_device
 from mesh.payments.views.config.automerge_document import ConfigEdit
@@ -80,7 +80,7 @@ async def old_venue(tmp_path):
     """An event from before NTAG keys and versioned rules."""
     venue = tmp_path / "event"
     venue.mkdir()
-    await office_venue._fill_venue(venue, "manager", make_config("Old", event=b"2024"))
+    await office_venue._fill_venue(venue, "manager", make_config("Old", event=b"2024", rules=RULES_INITIAL))
     return venue
 
 
