@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-import sys
 from dataclasses import replace
 
 import pytest
@@ -14,10 +11,10 @@ from mesh.testing.command.packaged import find_scenario
 from mesh.testing.command.scenario_text import as_toml
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
-from tests.support.paths import TREE
+from tests.support.processes.hash_seed import run_with_another_hash_seed
 from tests.support.simulator import SHORT
 
-SIM = [sys.executable, "-c", "from mesh.testing.command.cli import sim; sim()"]
+SIM = ["-c", "from mesh.testing.command.cli import sim; sim()"]
 SOAKED = ("full-chaos", "bad-company", "two-zones", "one-bar", "couriers-only", "slow-links", "three-nights")
 
 
@@ -50,7 +47,6 @@ def test_traced_run_passes_and_repeats_in_a_process_with_another_hash_seed(name,
 
     path = tmp_path / "scenario.toml"
     path.write_text(as_toml(scenario), encoding="utf-8")
-    hash_seed = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
-    output = subprocess.check_output([*SIM, path, "--json"], cwd=TREE, env=os.environ | {"PYTHONHASHSEED": hash_seed})
+    output = run_with_another_hash_seed(*SIM, path, "--json")
     (there,) = json.loads(output)["runs"]
     assert (there["trace_hash"], there["fired"]) == (here.trace_hash, here.fired)
