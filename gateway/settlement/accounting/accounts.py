@@ -12,6 +12,7 @@ classified only when totals are requested.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, TypeAlias
 
@@ -53,8 +54,11 @@ class WristbandAccounts:
         self._reissues = ReissueTracker(rows, logs, checks.wristbands())
         self.on_posted: PostedCallback | None = None
         """Called inside the posting transaction."""
-        self._replaced_by_record: dict[bytes, set[bytes]] | None = None
-        """Loaded at the first abort, so that opening the ledger reads no taps for it."""
+        self._replaced_by_record: defaultdict[bytes, set[bytes]] = defaultdict(set)
+        """The replaced wristbands, by each record that their taps consumed. Its abort can release a carry-over."""
+        if rules_of(logs.rules_version()).carries_over:
+            for wristband in rows.prefetch_taps(rows.irregular_cards()):
+                self._index_if_replaced(wristband, list(rows.taps(wristband)))
 
     # -- Writing ---------------------------------------------------------------------------------------------------
 
@@ -107,9 +111,8 @@ class WristbandAccounts:
         """Recompute the postings and online check decisions of all dirty wristbands, and return their ids."""
         dirty, checked = self._ingest.dirty, self._checks.wristbands()
         cap_minor = tap_minor_max(self._logs.document.document())
-        if rules_of(self._logs.rules_version()).carries_over:
-            for record in self._ingest.aborted_records:
-                dirty.update(self._replaced_after(record))
+        for record in self._ingest.aborted_records:
+            dirty.update(self._replaced_by_record.get(record, ()))
         recomputed = self.with_linked(dirty)
         for wristband in self._rows.prefetch_taps(sorted(recomputed | self._reissues.successors(dirty))):
             transactions, postings = self.history(wristband)
@@ -141,18 +144,10 @@ class WristbandAccounts:
             found |= ends
         return found
 
-    def _replaced_after(self, record: bytes) -> Collection[bytes]:
-        """Return the replaced wristbands whose taps consumed a record. Its abort can release their carry-over."""
-        if self._replaced_by_record is None:
-            self._replaced_by_record = {}
-            for wristband in self._rows.prefetch_taps(self._rows.irregular_cards()):
-                self._index_if_replaced(wristband, list(self._rows.taps(wristband)))
-        return self._replaced_by_record.get(record, ())
-
     def _index_if_replaced(self, wristband: bytes, transactions: Sequence[Transaction]) -> None:
-        if self._replaced_by_record is not None and any(tx.operation == MOVED_AWAY for tx in transactions):
+        if any(tx.operation == MOVED_AWAY for tx in transactions):
             for record in {tx.consumed for tx in transactions} - {BLANK}:
-                self._replaced_by_record.setdefault(record, set()).add(wristband)
+                self._replaced_by_record[record].add(wristband)
 
     def _write(self, wristband: bytes, transactions: Sequence[Transaction], postings: ledger.WristbandPostings) -> None:
         sums, fingerprints = [0] * len(SUMMED_ACCOUNTS), None
