@@ -37,6 +37,7 @@ from typing import Any, Final, TypeVar, Union, get_args, get_origin, get_type_hi
 from mesh.core.text import decode_text, suggest_name
 from mesh.errors import LocalError
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
+from mesh.payments.formats.rules_history import rules_of
 from mesh.replication.overlay import LINKS_WANTED
 
 
@@ -368,6 +369,7 @@ def validate_scenario(scenario: Scenario) -> None:
     _check_values(scenario)
     _check_actions(scenario)
     _check_rules(scenario)
+    _check_credit_faults(scenario)
 
 
 def _check_rules(scenario: Scenario) -> None:
@@ -378,6 +380,19 @@ def _check_rules(scenario: Scenario) -> None:
         )
     if scenario.actions.get(OperatorAction.UPGRADE_RULES.value) and not scenario.earlier_rules:
         raise BadScenario(f"upgrade_rules needs rules above {RULES_INITIAL}: rules is the version after the upgrade")
+
+
+def _check_credit_faults(scenario: Scenario) -> None:
+    """Refuse a fault that could never fire, however long the run."""
+    returns_deposits = rules_of(scenario.rules).returns_deposits
+    if scenario.faults.get(Fault.TORN_RETURN.value):
+        if not returns_deposits:
+            raise BadScenario(f"torn_return needs newer rules: bars return no deposits under version {scenario.rules}")
+        if not scenario.people.holds_again:
+            raise BadScenario("torn_return needs people.holds_again above 0: the guest must tap again")
+    tills = sum(zone.tills for zone in scenario.zones)
+    if scenario.faults.get(Fault.LATE_CREDIT.value) and not returns_deposits and tills < 2:
+        raise BadScenario(f"late_credit needs two tills: bars return no deposits under version {scenario.rules}")
 
 
 def _check_actions(scenario: Scenario) -> None:

@@ -105,7 +105,7 @@ def _format_run(outcome: SimulationResult, real_s: float) -> Iterator[str]:
     yield f"  entries     {outcome.entries}, each sent {outcome.copies:g} times per receiving device"
     declined = _format_counts({_DECLINE_NAMES.get(code, code): n for code, n in outcome.declined.items()})
     yield f"  orders      {outcome.paid} paid; declined: {declined}; unfinished: {outcome.open_taps}"
-    yield f"  wristbands  {outcome.cards_copied} cloned or rolled back, {outcome.conflicts} with a double spend"
+    yield f"  wristbands  {outcome.cards_copied} cloned, rolled back or lost, {outcome.conflicts} with a double spend"
     yield f"  faults      {_format_counts(outcome.fired)}"
     yield f"  trace       {outcome.trace_hash}, {outcome.events} events"
 

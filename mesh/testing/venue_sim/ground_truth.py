@@ -78,6 +78,6 @@ class GroundTruth:
     refunded_in_ledger: set[bytes] = field(default_factory=set)
     """Tap ids of partial payments that a screen showed as refunded in the ledger rather than to the wristband."""
     deposits_due: dict[bytes, int] = field(default_factory=dict)
-    """The deposit on the cups that a guest put on the counter, by the order's tap id."""
+    """The deposit on the cups that a guest handed in, by the order's tap id."""
     rules: int = RULES_LATEST
     """The version of the accounting rules that the manager chose last."""
