@@ -22,7 +22,7 @@ def test(name):
         log.write(name)
 """
 SCHEDULED = """
-import pathlib, pytest, trio
+import hypothesis, pathlib, pytest, trio
 async def race():
     order = []
     async def arrive(number):
@@ -39,6 +39,12 @@ def test_first(shared):
 @pytest.mark.trio
 async def test_second(shared):
     pathlib.Path("orders").write_text(f"{shared};{await race()}")
+@pytest.mark.trio
+@hypothesis.given(hypothesis.strategies.none())
+@hypothesis.settings(deadline=None)
+async def test_property(example):
+    with open("orders", "a") as orders:
+        orders.write(f";{await race()}")
 """
 
 
@@ -176,17 +182,18 @@ def test_skipped_tests_are_grouped_by_the_missing_program(tmp_path):
 
 
 def run_races(directory, *options):
-    """Return pytest's output, and the order of the tasks in a shared fixture and in a test."""
+    """Return pytest's output, and the order of the tasks in a shared fixture, a test and a property."""
     output = run_suite(directory, SCHEDULED, "scheduling", *options)
     orders = (directory / "orders").read_text().split(";")
     (directory / "orders").unlink()
+    assert len(orders) == 3, output
     return output, orders
 
 
 @pytest.mark.full
 def test_order_of_tasks_depends_on_the_seed_and_not_on_other_tests(tmp_path):
     _, together = run_races(tmp_path)
-    _, alone = run_races(tmp_path, "-k", "second")
+    _, alone = run_races(tmp_path, "-k", "not first")
     _, reseeded = run_races(tmp_path, "--scheduler-seed=1")
     assert alone == together
     assert set(reseeded).isdisjoint(together)

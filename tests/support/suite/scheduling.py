@@ -65,3 +65,13 @@ def pytest_fixture_setup(fixturedef, request):
         return (yield)
     with _seeded(request.config, fixturedef.argname):
         return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pyfunc_call(pyfuncitem):
+    """Seed each example of a property, because Hypothesis resets trio's generator to a constant before it."""
+    with pytest.MonkeyPatch.context() as patch:
+        if handle := getattr(pyfuncitem.obj, "hypothesis", None):
+            with_seed = _seeded(pyfuncitem.config, pyfuncitem.nodeid)
+            patch.setattr(handle, "inner_test", with_seed(handle.inner_test))
+        return (yield)
