@@ -24,7 +24,7 @@ COMPILE := .venv-lock/bin/uv pip compile --quiet --universal --python-version 3.
 	--no-emit-index-url --no-emit-find-links --strip-extras --no-header --upgrade
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s%s\n", $$1, $$2 }' Makefile
 	@echo "  ARGS='...' is passed on: make demo ARGS=--watch, make test ARGS='-n0 tests/unit/mesh/courier'"
 
 environment:
@@ -65,7 +65,7 @@ check: environment ## Lint, formatting, types for Linux, Windows and macOS, impo
 	$(BIN)/mypy
 	$(call MYPY_FOR,win32)
 	$(call MYPY_FOR,darwin)
-	$(BIN)/python -m pytest -q tests/unit/test_imports.py tests/unit/test_rules_defaults.py
+	$(BIN)/python -m pytest -q tests/unit/test_imports.py tests/unit/test_rules_defaults.py tests/unit/mesh/payments/formats/test_rules_history.py
 	$(BIN)/python -m tools.compatibility
 
 javascript-tools: ## Install the JavaScript linter and axe-core; needs npm

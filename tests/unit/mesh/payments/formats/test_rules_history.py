@@ -11,7 +11,10 @@ from mesh.payments.formats.rules_history import INTRODUCED_IN, LATEST_VERSION, r
 from tests.support.paths import TREE
 
 ORDERINGS = (ast.Lt, ast.LtE, ast.Gt, ast.GtE)
-VERSION_VARIABLE = re.compile(r"(\b_?rules|money_rules|rules_version)(\(\))?$|rules\.known\(.*\)$|rules.*\.version$")
+VERSION_VARIABLE = re.compile(
+    r"(\b_?rules|money_rules|rules_version)(\(\)|'\]|'\))?$|rules\.known\(.*\)$|rules.*\.version$"
+)
+LITERAL_NUMBERS = re.compile(r"(range)?[(\[{]?\d[\d, ]*[)\]}]?")
 VERSION_NUMBER = re.compile(r"RULES_(?!WRITERS)[A-Z_]+|(INITIAL|LATEST)_VERSION|INTRODUCED_IN\[.*\]")
 
 
@@ -22,19 +25,29 @@ def specified_as_absent(version):
     return set(re.findall(r"^\|[^|]+\| `(\w+)` \|", applied, re.MULTILINE))
 
 
-def compares_versions(comparison):
+def compares_versions(node, is_version):
     """Testing whether two versions are equal, as a cache does, says nothing about what a version means."""
-    operands = [ast.unparse(operand) for operand in (comparison.left, *comparison.comparators)]
+    if isinstance(node, ast.Match):
+        return is_version(ast.unparse(node.subject))
+    if not isinstance(node, ast.Compare):
+        return False
+    operands = [ast.unparse(operand) for operand in (node.left, *node.comparators)]
     if any(map(VERSION_NUMBER.fullmatch, operands)):
         return True
-    is_ordering = any(isinstance(operator, ORDERINGS) for operator in comparison.ops)
-    has_literal = any(operand.isdecimal() for operand in operands)
-    return (is_ordering or has_literal) and any(map(VERSION_VARIABLE.search, operands))
+    is_ordering = any(isinstance(operator, ORDERINGS) for operator in node.ops)
+    has_literal = any(map(LITERAL_NUMBERS.fullmatch, operands))
+    return (is_ordering or has_literal) and any(map(is_version, operands))
 
 
 def lines_comparing_versions(source):
-    comparisons = (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Compare))
-    return [comparison.lineno for comparison in comparisons if compares_versions(comparison)]
+    nodes = list(ast.walk(ast.parse(source)))
+    assignments = (node for node in nodes if isinstance(node, ast.Assign))
+    aliases = {ast.unparse(node.targets[0]) for node in assignments if VERSION_VARIABLE.search(ast.unparse(node.value))}
+
+    def is_version(expression):
+        return expression in aliases or VERSION_VARIABLE.search(expression)
+
+    return [node.lineno for node in nodes if compares_versions(node, is_version)]
 
 
 @pytest.mark.parametrize("version", range(1, LATEST_VERSION + 1))
@@ -72,6 +85,10 @@ def test_released_constants_keep_their_values(version, names):
         ("views.money_rules() < needed", [1]),
         ("views.rules.known(serial) < needed", [1]),
         ("rules_of(number).version > 4", [1]),
+        ("config.rules in (5, 6)", [1]),
+        ("status['rules'] < 6", [1]),
+        ("version = config.rules\nversion >= 6", [2]),
+        ("match config.rules:\n    case 6: pass", [1]),
         ("number != RULES_BARS", [1]),
         ("logs.rules_version() != rules", []),
     ],
