@@ -63,9 +63,11 @@ class AdversaryProcess(SimProcess):
         also: Callable[[MemoryStore], None] | None = None,
         done: Callable[[EntryBatch], None] = lambda batch: None,
     ) -> None:
-        """Route the entry through `append`, which subclasses intercept, and drop the entries that describe it."""
-        (draft,) = (draft for draft in drafts if draft.kind not in {Kind.SALE, Kind.SUPPLEMENT, Kind.GIVEAWAY})
-        self.append(draft.lane, draft.kind, draft.body, also=also, done=done)
+        """Route each entry through `append`, which subclasses intercept, and drop those that describe a tap."""
+        first, *others = (draft for draft in drafts if draft.kind not in {Kind.SALE, Kind.SUPPLEMENT, Kind.GIVEAWAY})
+        self.append(first.lane, first.kind, first.body, also=also, done=done)
+        for draft in others:
+            self.append(draft.lane, draft.kind, draft.body)
 
     def count_attack(self, count: int = 1) -> None:
         """Record that the attack fired, for the faults-fired invariant."""
