@@ -21,7 +21,7 @@ from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from mesh.testing.disk import Disk, DiskVfs, Image
-from mesh.testing.virtual.authority import VenueAuthority
+from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority
 from mesh.testing.virtual.trace import Trace
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
@@ -44,7 +44,6 @@ AWAY_S: Final = 0.8
 EVENT: Final = b"evnt"
 CARD_ID_KEY: Final = bytes(16)
 CARD_MAC_KEY: Final = bytes(range(16))
-ALL_IN_ONE: Final = (Role.READER, Role.TILL, Role.MANAGER)
 
 
 @dataclass
@@ -86,15 +85,15 @@ async def nothing(life: Life) -> None:
 class Bar:
     """One reader across restarts, each on a disk supplied by the test."""
 
-    def __init__(self, vfs: DiskVfs, directory: Path, name: str = "bar A", roles: Sequence[Role] = ALL_IN_ONE) -> None:
+    def __init__(self, vfs: DiskVfs, directory: Path, enrolled: EnrolledDevice | None = None) -> None:
         self._vfs = vfs
         venue = VenueAuthority()
-        self.enrolled = venue.device(name, *roles)
+        self.enrolled = enrolled or venue.device("bar A", Role.READER, Role.TILL, Role.MANAGER)
         self.other_bar = venue.device("bar B", Role.READER)
         self.trace = Trace()
-        self.machine = SimMachine(
-            1, self.enrolled.certificate, self.enrolled.write_directory(directory / name), vfs, self.trace
-        )
+        certificate = self.enrolled.certificate
+        files = self.enrolled.write_directory(directory / certificate.name)
+        self.machine = SimMachine(1, certificate, files, vfs, self.trace)
         self.screens: list[Screen] = []
         """All screens shown so far, across restarts."""
 

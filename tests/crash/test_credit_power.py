@@ -12,7 +12,7 @@ import trio
 
 from gateway.settlement_api import OfferedBatch
 from mesh.core.chain import encode_batch, parse_genesis, validate_batch
-from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.entries.catalogue import Product
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.formats.wristband_id import card_id
@@ -72,7 +72,7 @@ class Site:
         self.till = Bar(vfs, directory)
         self.band = prepare_venue(self.till, chip, rules=rules).band
         self.spare = EmulatedWristband("the replacement", blank_image(b"new band", chip))
-        self.bar = Bar(vfs, directory, "bar B", [Role.READER])
+        self.bar = Bar(vfs, directory, self.till.other_bar)
         assert self.run(self.till, self.sync)
         assert self.run(self.bar, self.sync, partial(self.pay, NewOrder(Operation.SALE, BEER_MINOR)), self.sync)
 
