@@ -15,7 +15,7 @@ from pathlib import Path
 
 import cbor2
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from gateway.settlement.accounting.ledger import Account
@@ -25,7 +25,7 @@ from mesh.core.chain import EntryBatch, encode_batch, parse_genesis
 from mesh.core.entry import Position, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation, sign_revocation
-from mesh.payments.entries.rules import RULES_INITIAL
+from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.replication.trust import TrustView
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
@@ -279,9 +279,11 @@ def at_risk_by_wristband(report):
 @pytest.mark.proves("M7")
 @pytest.mark.proves("B2")
 @settings(max_examples=costly_examples(60))
-@given(st.integers(0, 2**32))
+@given(seed=st.integers(0, 2**32))
+@example(seed=196)  # Only a link reveals its double spend, and version 1 has no links.
+@pytest.mark.parametrize("rules", [RULES_LATEST, RULES_INITIAL])
 @pytest.mark.full
-def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_result(seed: int) -> None:
+def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_result(rules: int, seed: int) -> None:
     """A reader sells, forks and is revoked during a partition. Other nodes keep relaying its entries."""
     venue = Venue("Partition")
     world = World(seed)
@@ -293,6 +295,8 @@ def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_
     )
     gone = venue.device("gone", Role.READER)
     hosts = [world.join(device) for device in (office, till, *bars)]
+    for host in hosts:
+        host.cards = make_wristbands_view(rules=rules)
     thief = world.join(gone)
     control = hosts[0].open_log(Lane.CONTROL)
     credits_, sales = hosts[1].open_log(), [host.open_log() for host in hosts[2:]]
@@ -329,7 +333,15 @@ def test_partitioned_mesh_that_hears_statements_at_different_times_comes_to_one_
     logs = [credits_, *sales, stolen]
     for host in hosts:
         assert host.store.everything() == hosts[0].store.everything()
-        assert_host(host, logs, statements, gone)
+        assert outcome(host) == outcome(hosts[0])
+        if rules == RULES_INITIAL:  # The version that `expect` models.
+            assert_host(host, logs, statements, gone)
+
+
+def outcome(host):
+    """Return a host's balances, and the wristbands that have a double spend."""
+    balances = {card: host.cards.account(card).balance_minor for card in host.cards.cards()}
+    return balances, {conflict.card for conflict in host.cards.all_conflicts()}
 
 
 def disturb(world: World, hosts: list[MemoryHost], thief: MemoryHost) -> None:
@@ -350,8 +362,7 @@ def assert_host(host: MemoryHost, logs: list[LogWriter], statements: list[Revoca
         other.entries = [log.entries[0], *(entry for entry in log.entries[1:] if entry in stored)]
         known.append(other)
     expected: Expected = expect(known, {}, trusted)
-    assert {card: host.cards.account(card).balance_minor for card in host.cards.cards()} == expected.balances
-    assert {conflict.card for conflict in host.cards.all_conflicts()} == set(expected.conflicts)
+    assert outcome(host) == (expected.balances, set(expected.conflicts))
     if statements:
         assert gone.certificate.serial not in {peer.serial for peer in host.node.links.values()}
         assert len(host.revoked) >= 1
