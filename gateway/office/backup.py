@@ -20,7 +20,7 @@ from mesh.office.backup import make_portable
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.office.tickets.orders import TICKETS_DIRECTORY
 from mesh.office.voucher_batches import VOUCHERS_DIRECTORY
-from mesh.remedies import Refusal, option
+from mesh.payments.remedies import Refusal, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import create_file, require_creatable

@@ -1,4 +1,4 @@
-"""Messages on pages: their page wording, and a button for each remedy that they carry (:mod:`mesh.remedies`)."""
+"""Messages on pages: their page wording, and a button for each remedy that they carry (:mod:`mesh.payments.remedies`)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from typing import Final, NamedTuple
 from urllib.parse import quote_plus
 
 from gateway.office.roles import ORGANISER, User
-from mesh import messages, remedies
+from mesh import messages
+from mesh.payments import remedies
 from mesh.web.markup import Markup, render, tag
 
 

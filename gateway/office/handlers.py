@@ -20,7 +20,7 @@ from mesh.limits import WORKBOOK_BYTES_MAX
 from mesh.messages import capitalise, with_full_stop
 from mesh.office.spreadsheets.workbook import is_workbook
 from mesh.payments.formatting.labels import format_local_minute
-from mesh.remedies import is_caution
+from mesh.payments.remedies import is_caution
 from mesh.web.templates import render_template
 
 

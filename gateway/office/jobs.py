@@ -23,7 +23,7 @@ from gateway.office.office import Office
 from gateway.office.progress import Progress, describe_failure
 from gateway.office.roles import User
 from mesh.messages import render
-from mesh.remedies import Caution
+from mesh.payments.remedies import Caution
 from mesh.shell.system.output import log_to_stderr
 from mesh.shell.system.runtime import first_error, unix_ms
 

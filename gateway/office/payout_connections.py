@@ -18,7 +18,7 @@ from mesh.office.payouts.directory import DirectoryOffice, LedgerOrigin
 from mesh.office.payouts.procedure import Heads
 from mesh.office.payouts.runs import PayoutRefused
 from mesh.office.state import load_office
-from mesh.remedies import option
+from mesh.payments.remedies import option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.garbage_collector import collect_closed_devices

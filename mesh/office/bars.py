@@ -23,7 +23,7 @@ from mesh.payments.views.config.bars import NO_BARS, OPTIONAL_METHODS, Bar, Bars
 from mesh.payments.views.lists.bar_names import BarNames
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
-from mesh.remedies import Refusal, UseNewestRules
+from mesh.payments.remedies import Refusal, UseNewestRules
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 DEFAULT_METHODS: Final = frozenset(OPTIONAL_METHODS) - {PaymentMethod.CASH}

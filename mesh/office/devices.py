@@ -27,7 +27,7 @@ from mesh.office.sign_off import record_retirements
 from mesh.office.state import load_office
 from mesh.office.venue import build_bootstrap
 from mesh.payments.formats.join import DeviceAssignment, find_name_holder, roles_problem
-from mesh.remedies import Refusal, Retire
+from mesh.payments.remedies import Refusal, Retire
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.lock import StoreInUse

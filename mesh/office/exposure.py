@@ -19,7 +19,7 @@ from mesh.payments.formats.offline_limits import BOUNDS, DEFAULT_LIMITS, Configu
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.membership.chip_keys import KeySettings
-from mesh.remedies import advise
+from mesh.payments.remedies import advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 READERS_ASSUMED: Final = 10

@@ -32,7 +32,7 @@ from mesh.payments.formats.join_code import (
     welcome_pin,
     welcome_venue,
 )
-from mesh.remedies import Refusal, option
+from mesh.payments.remedies import Refusal, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
 from mesh.shell.system.files import AlreadyExists, CannotRead, read_file, write_new_file

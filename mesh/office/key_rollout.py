@@ -30,7 +30,7 @@ from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.membership.chip_keys import KeySettings, confirmation_ids, sent_keys
 from mesh.payments.views.night.undelivered import locate_devices
-from mesh.remedies import Retire, Revoke, advise, option
+from mesh.payments.remedies import Retire, Revoke, advise, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 
 

@@ -19,7 +19,7 @@ from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.setting_types import AMOUNT, Setting, ValueType
 from mesh.payments.views.config.settings import PER_TAP_CAP
-from mesh.remedies import option
+from mesh.payments.remedies import option
 
 _DIGITS_MAX: Final = 30
 

@@ -40,7 +40,7 @@ from mesh.payments.views.config.automerge_document import FiscalCountry
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.lists.bar_names import BarNames
 from mesh.payments.views.lists.price_review import PriceReview, review_prices
-from mesh.remedies import PublishPrices, Refusal
+from mesh.payments.remedies import PublishPrices, Refusal
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 

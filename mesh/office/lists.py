@@ -34,7 +34,7 @@ from mesh.payments.running.device import require_edit_quota
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.numbering import stable_numbers
 from mesh.payments.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
-from mesh.remedies import DeliverStock, Refusal, UseNewestRules, advise
+from mesh.payments.remedies import DeliverStock, Refusal, UseNewestRules, advise
 
 _PIN_MIN: Final = 1000
 _PINS: Final = 9000

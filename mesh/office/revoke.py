@@ -39,7 +39,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.running.device import Device
 from mesh.payments.running.key_distribution import KeyRotation, rotate
 from mesh.payments.views.config.document import VenueConfig
-from mesh.remedies import Publish, Refusal, ShowDevices, option
+from mesh.payments.remedies import Publish, Refusal, ShowDevices, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, Authority, find_device, open_authority
 from mesh.shell.identity.restore_detection import was_copied
 

@@ -15,7 +15,7 @@ from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.carry import apply_carry
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.remedies import CancelAdjustment, Caution, CorrectAmount, advise
+from mesh.payments.remedies import CancelAdjustment, Caution, CorrectAmount, advise
 
 
 def preview_rules(holdings: Holdings) -> Iterator[str]:

@@ -13,7 +13,7 @@ from mesh.payments.views.config.bars import TraderDetails
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import SELLER_OPTIONS
 from mesh.payments.views.config.settings import SETTINGS
-from mesh.remedies import Caution
+from mesh.payments.remedies import Caution
 
 ONE_COMPANY: Final = "fiscal mode reports every sale under the organiser's company"
 

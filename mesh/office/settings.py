@@ -33,7 +33,7 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.override_pin import new_override_pin
 from mesh.payments.views.config.seller import SELLER_OPTIONS
 from mesh.payments.views.config.settings import CASH_ROUNDING, FISCAL, PER_TAP_CAP, settings_in
-from mesh.remedies import Refusal, UseNewestRules, advise
+from mesh.payments.remedies import Refusal, UseNewestRules, advise
 
 _NAMES_MAX: Final = 5
 

@@ -49,7 +49,7 @@ from mesh.payments.views.config.automerge_document import (
 )
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.nights import night_for_new_device
-from mesh.remedies import Publish, Refusal, Retire
+from mesh.payments.remedies import Publish, Refusal, Retire
 from mesh.shell.identity.authority import (
     AUTHORITY_DIRECTORY,
     MANAGER_DIRECTORY,

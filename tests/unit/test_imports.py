@@ -24,13 +24,13 @@ from tests.support.library import PAYMENT_MODULES
 TREE: Final = Path(__file__).resolve().parents[2]
 PACKAGES: Final = ("mesh", "reader", "gateway", "tests", "experiments", "tools")
 
-FOUNDATION: Final = ("mesh.advice", "mesh.errors", "mesh.limits", "mesh.messages", "mesh.redaction", "mesh.remedies")
+FOUNDATION: Final = ("mesh.advice", "mesh.errors", "mesh.limits", "mesh.messages", "mesh.redaction")
 CRYPTOGRAPHY: Final = ("cbor2", "nacl", "cryptography")
 PRODUCT: Final = ("mesh", "reader", "gateway")
 FRONT_ENDS: Final = ("mesh.bench", "mesh.cli", "mesh.commands", "mesh.dashboard", "mesh.demo", "mesh.testing")
 NOT_MESH: Final = ("mesh.payments", "mesh.office", *FRONT_ENDS)
 """Everything else under `mesh` is the mesh, so a new folder starts with its rules."""
-PAYMENT_RULES: Final = tuple(f"mesh.payments.{name}" for name in ("formats", "entries", "views"))
+PAYMENT_RULES: Final = tuple(f"mesh.payments.{name}" for name in ("formats", "entries", "remedies", "views"))
 PURE: Final = tuple(
     """
     gateway.backends.delivery gateway.backends.event gateway.backends.postgres_tables gateway.backends.sale_event

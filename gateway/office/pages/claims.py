@@ -14,7 +14,7 @@ from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.printed_codes import CodeImport, check_sample, import_codes, remove_codes
 from mesh.office.payouts.selection import ClaimStatus
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.remedies import ListClaims
+from mesh.payments.remedies import ListClaims
 
 _ROWS_SHOWN_MAX: Final = 200
 

@@ -27,7 +27,7 @@ from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import DeviceState, NightReport, Severity
-from mesh.remedies import Caution
+from mesh.payments.remedies import Caution
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.runtime import unix_ms
 

@@ -13,7 +13,7 @@ from mesh.payments.formatting.table import format_section, format_table, join_se
 from mesh.payments.views.adjusting import Doubt
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.remedies import CorrectAmount, SettleMissingTaps, advise, option
+from mesh.payments.remedies import CorrectAmount, SettleMissingTaps, advise, option
 from mesh.shell.system.output import Json
 
 _ROWS_MAX: Final = 20

@@ -18,7 +18,7 @@ from mesh.payments.formatting.table import format_table
 from mesh.payments.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk
-from mesh.remedies import Caution, ChangeLimits, ShowCase, advise
+from mesh.payments.remedies import Caution, ChangeLimits, ShowCase, advise
 
 _Money: TypeAlias = Callable[[int], str]
 _BRANCHES_PER_ROW: Final = 3

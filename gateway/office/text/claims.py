@@ -21,7 +21,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
-from mesh.remedies import Caution, FetchClaims, advise
+from mesh.payments.remedies import Caution, FetchClaims, advise
 
 CODES_REMOVED: Final = "Removed the printed codes. Tills show the guest page's QR code again."
 _CONTACT_COLUMNS: Final = ("claim", "wristband", "email", "account_holder", "amount", "currency", "reason")

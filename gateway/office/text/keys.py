@@ -12,7 +12,7 @@ from mesh.office.key_rollout import KeyHolder, KeyStatus, Readiness
 from mesh.payments.formats.chip_keys import LAST_GENERATION
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.membership.chip_keys import KeySettings
-from mesh.remedies import Caution, Retire, Revoke, RotateKey, advise, option
+from mesh.payments.remedies import Caution, Retire, Revoke, RotateKey, advise, option
 
 _READINESS: Final = {
     Readiness.READY: "ready",

@@ -24,7 +24,7 @@ from mesh.payments.formatting.table import format_section, format_table, join_se
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
-from mesh.remedies import (
+from mesh.payments.remedies import (
     BackUp,
     CancelRun,
     Caution,

@@ -29,7 +29,7 @@ from mesh.payments.formatting.labels import (
 from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
-from mesh.remedies import Caution, ListCases, Publish, advise, option
+from mesh.payments.remedies import Caution, ListCases, Publish, advise, option
 
 _Money: TypeAlias = Callable[[int], str]
 _ROWS_AROUND: Final = 10

@@ -17,7 +17,7 @@ from mesh.payments.views.config.seller import missing_seller_warning, seller_lin
 from mesh.payments.views.config.setting_types import Setting
 from mesh.payments.views.config.settings import settings_in
 from mesh.payments.views.membership.chip_keys import KeySettings
-from mesh.remedies import UseNewestRules, advise
+from mesh.payments.remedies import UseNewestRules, advise
 
 
 def format_value(setting: Setting, config: VenueConfig) -> str:

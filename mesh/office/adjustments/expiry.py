@@ -22,7 +22,7 @@ from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import find_wristband
 from mesh.payments.views.wristbands.replacements import previous_wristbands
-from mesh.remedies import SettleMissingTaps, advise
+from mesh.payments.remedies import SettleMissingTaps, advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _SUBJECT: Final = bytes(HASH_PREFIX_BYTES)

@@ -26,7 +26,7 @@ from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.workplaces import adjusted_bar, bars_in_night, bars_with_sales, with_bar
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
-from mesh.remedies import Caution, SettleMissingTaps, ShowCase, option
+from mesh.payments.remedies import Caution, SettleMissingTaps, ShowCase, option
 
 _REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
 _NO_BAR: Final = "no bar"

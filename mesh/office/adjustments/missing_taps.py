@@ -31,7 +31,7 @@ from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.replacements import previous_wristbands
-from mesh.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise, option
+from mesh.payments.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise, option
 
 _NAMED_MAX: Final = 20
 _MAY_BE_REPLACEMENTS: Final = advise(

@@ -20,7 +20,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.wristbands.adjustments import superseding
 from mesh.payments.views.wristbands.resolution import require_decision_rules
-from mesh.remedies import Refusal
+from mesh.payments.remedies import Refusal
 
 
 class CannotAdjust(Refusal):

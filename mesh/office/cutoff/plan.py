@@ -22,7 +22,7 @@ from mesh.errors import LocalError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX
 from mesh.office.cutoff.history import DeviceHistory, LogHistory
 from mesh.office.cutoff.moment import find_moment
-from mesh.remedies import Publish, advise, option
+from mesh.payments.remedies import Publish, advise, option
 
 Cutoff: TypeAlias = Mapping[bytes, Position]
 

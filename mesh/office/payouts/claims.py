@@ -28,7 +28,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
-from mesh.remedies import ListClaims, SetGuestPage, advise
+from mesh.payments.remedies import ListClaims, SetGuestPage, advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.system.runtime import unix_ms
 

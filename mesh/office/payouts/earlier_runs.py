@@ -16,7 +16,7 @@ from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.payouts import PayoutState
-from mesh.remedies import CancelRun, ListAdjustments, advise, option
+from mesh.payments.remedies import CancelRun, ListAdjustments, advise, option
 
 NO_RUNS: Final = "none"
 _LOAD_ADVICE: Final = (

@@ -25,7 +25,7 @@ from mesh.payments.formats.access_code import derive_access_key, parse_page_addr
 from mesh.payments.running.sealed_keys import load_wristband_mac_key
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
-from mesh.remedies import Publish, Refusal, WriteGuestPageSettings, option
+from mesh.payments.remedies import Publish, Refusal, WriteGuestPageSettings, option
 from mesh.shell.identity.authority import MANAGER_DIRECTORY, Authority
 from mesh.shell.identity.keys import load_identity
 

@@ -13,7 +13,7 @@ from mesh.core.text import format_list
 from mesh.limits import PAYEE_NAME_CHARS_MAX
 from mesh.office.payouts.payee import EEA_COUNTRIES, SEPA_COUNTRIES, BadPayee, Payee, is_valid_bic, parse_iban
 from mesh.office.payouts.sepa_text import has_sepa_spelling, to_sepa_text
-from mesh.remedies import Refusal, SetPayer, option
+from mesh.payments.remedies import Refusal, SetPayer, option
 
 
 class PayerField(NamedTuple):

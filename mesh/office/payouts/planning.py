@@ -39,7 +39,7 @@ from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import paid_again, previous_wristbands
-from mesh.remedies import EndEvent, Enrol, Publish, SettleMissingTaps, ShowNight, UseNewestRules, advise
+from mesh.payments.remedies import EndEvent, Enrol, Publish, SettleMissingTaps, ShowNight, UseNewestRules, advise
 
 _NAMES_SHOWN_MAX: Final = 10
 

@@ -28,7 +28,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.tickets.duplicates import left_with_holders
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
-from mesh.remedies import CancelRun, SignRun, option
+from mesh.payments.remedies import CancelRun, SignRun, option
 
 Heads: TypeAlias = Mapping[bytes, Sequence[Position]]
 """By log id. Only a forked log has several."""

@@ -34,7 +34,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.payable import release_holds, released_rivals
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
-from mesh.remedies import FetchClaims, SetPayer, option
+from mesh.payments.remedies import FetchClaims, SetPayer, option
 
 _TERMS_VERSION: Final = 2
 _DAYS_AHEAD_USUAL: Final = 15

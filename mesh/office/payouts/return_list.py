@@ -23,7 +23,7 @@ from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subje
 from mesh.office.spreadsheets.sheet import find_table, format_problems
 from mesh.office.spreadsheets.values import parse_flag, parse_number
 from mesh.office.spreadsheets.workbook import is_workbook
-from mesh.remedies import Refusal, option
+from mesh.payments.remedies import Refusal, option
 
 _COLUMNS: Final = ("payment id",)
 _GUEST_COLUMNS: Final = ("wristband", "account holder", "iban", "bic", "email", "row number")

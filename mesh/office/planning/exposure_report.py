@@ -16,7 +16,7 @@ from mesh.office.planning.plan import format_length
 from mesh.office.planning.report import new_table, print_plot_and_text
 from mesh.office.planning.stolen import CashSource, StolenDeviceExposure
 from mesh.payments.formats.currency import Currency
-from mesh.remedies import advise, option
+from mesh.payments.remedies import advise, option
 
 FORMAT: Final = "tapmesh-exposure/1"
 BOUND: Final = advise(

@@ -10,7 +10,7 @@ from mesh.office.manager import manager_holdings
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.ticket_tills import loading_tills, lost_tills
-from mesh.remedies import advise, option
+from mesh.payments.remedies import advise, option
 
 
 class TicketExposure(NamedTuple):

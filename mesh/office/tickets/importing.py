@@ -32,7 +32,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.tickets.view import TicketsView
-from mesh.remedies import Caution, Refusal, UseNewestRules, option
+from mesh.payments.remedies import Caution, Refusal, UseNewestRules, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _Value = TypeVar("_Value")

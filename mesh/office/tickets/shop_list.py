@@ -26,7 +26,7 @@ from mesh.office.tickets import shop_columns
 from mesh.office.tickets.shop_columns import DATE, OPTIONAL, POSSIBLE_CODE, REQUIRED, UNCLEAR, USES, Column, mask_codes
 from mesh.payments.formats.currency import CURRENCY_SYMBOLS, Currency
 from mesh.payments.formats.ticket_code import CODE_CHARS_MAX, CODE_CHARS_MIN, is_ticket_code, ticket_id
-from mesh.remedies import Caution, advise, option
+from mesh.payments.remedies import Caution, advise, option
 
 _ESCAPED: Final = re.compile(r"'(?=[-+=@%|])")
 """The apostrophe with which exports keep a spreadsheet from evaluating a code."""

@@ -20,7 +20,7 @@ from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import Bars, bar_serial
 from mesh.payments.views.config.seller import trader_lines
 from mesh.payments.views.night.scope import NightChoice
-from mesh.remedies import AssignBars, advise, option
+from mesh.payments.remedies import AssignBars, advise, option
 
 _PAYMENT_MINOR_MAX: Final = 10**12
 

@@ -18,7 +18,7 @@ from mesh.payments.views.config.bars import Bars, bar_serial
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.workplaces import bars_with_sales
-from mesh.remedies import Refusal, ShowDevices, option
+from mesh.payments.remedies import Refusal, ShowDevices, option
 
 ALL_NIGHTS = range(1, NIGHTS_MAX + 1)
 

@@ -34,7 +34,7 @@ from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import NightChoice, select_night
-from mesh.remedies import AssignBars, ConfirmMove, Publish, UseNewestRules, advise, option
+from mesh.payments.remedies import AssignBars, ConfirmMove, Publish, UseNewestRules, advise, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.system.files import AlreadyExists, rename_into_place, write_new_file
 

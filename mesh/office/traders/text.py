@@ -32,7 +32,7 @@ from mesh.payments.formatting.table import format_section, format_table, join_se
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.workplaces import bars_with_sales
-from mesh.remedies import Caution, SettleMissingTaps, advise
+from mesh.payments.remedies import Caution, SettleMissingTaps, advise
 from mesh.shell.system.output import Json
 
 

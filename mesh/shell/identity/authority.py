@@ -41,7 +41,7 @@ from mesh.core.kinds import SELLING, Role
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.remedies import ConfirmMove, Publish, Refusal, Retire
+from mesh.payments.remedies import ConfirmMove, Publish, Refusal, Retire
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin, record_location
 from mesh.shell.system.files import AlreadyExists, CannotRead, make_new_directory, read_file, write_new_file

@@ -9,7 +9,7 @@ from mesh.core.device_name import plain_name
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.formats.currency import Currency
-from mesh.remedies import Refusal, option
+from mesh.payments.remedies import Refusal, option
 
 Section = Literal["payments", "services", "seller"]
 

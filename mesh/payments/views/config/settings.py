@@ -29,7 +29,7 @@ from mesh.payments.views.config.setting_types import (
     text,
     url,
 )
-from mesh.remedies import Refusal, option
+from mesh.payments.remedies import Refusal, option
 
 SELLER_TEXT: Final = text(SELLER_TEXT_CHARS_MAX)
 _STORED_PIN: Final = ValueType(bytes, lambda value: value == b"" or is_bytes_of(value, STORED_PIN_BYTES))

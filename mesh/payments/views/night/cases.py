@@ -21,7 +21,7 @@ from mesh.payments.views.wristbands.evidence import DoubleSpendProof
 from mesh.payments.views.wristbands.missing_writes import has_gaps, record_consumed
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.witnesses import WristbandSource
-from mesh.remedies import advise
+from mesh.payments.remedies import advise
 
 
 class _EntryNotStored(Exception):

@@ -16,7 +16,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import LiveStatus, PresenceSection
 from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.views.night.wording import Wording
-from mesh.remedies import Publish, advise
+from mesh.payments.remedies import Publish, advise
 
 QUOTA: Final = "quota"
 FAULT_CODES: Final = frozenset({*FaultCode, QUOTA})

@@ -19,7 +19,7 @@ from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.tickets.duplicates import all_duplicates, left_with_holders
 from mesh.payments.views.wristbands.caps import TillCap
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.remedies import ChangeLimits, ChangePin, ChargeDuplicates, PublishPrices, PublishStaff, Revoke, advise
+from mesh.payments.remedies import ChangeLimits, ChangePin, ChargeDuplicates, PublishPrices, PublishStaff, Revoke, advise
 
 _CARD_REFUND_REMEDY: Final = (
     "Look for the refund on that till's card terminal, and make it if it is missing. "

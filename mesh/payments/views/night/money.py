@@ -52,7 +52,7 @@ from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.sales.running_totals import Totals, add_up
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount
 from mesh.payments.views.wristbands.risk import assess_event
-from mesh.remedies import SettleMissingTaps, advise
+from mesh.payments.remedies import SettleMissingTaps, advise
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import LiveStatus, PresenceSection
 from mesh.payments.views.night.report import Gateway, Presence, Problem, Severity
 from mesh.payments.views.night.wording import Wording
-from mesh.remedies import advise, option
+from mesh.payments.remedies import advise, option
 
 RECENT_MS: Final = 15 * 60_000
 """Bars are switched off after they close, so a complete night is stale only after this time without contact."""

@@ -8,7 +8,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name, plain_name
-from mesh.remedies import CloseFor, Remedy, ShowCase, ShowNight, WriteOff, WriteOffPermanently
+from mesh.payments.remedies import CloseFor, Remedy, ShowCase, ShowNight, WriteOff, WriteOffPermanently
 
 LOAD_REVOKED: Final = "load its directory at the office with 'tapmesh device load', and move its cutoff"
 

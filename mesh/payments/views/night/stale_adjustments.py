@@ -23,7 +23,7 @@ from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.witnesses import Wristbands
-from mesh.remedies import CancelAdjustment, SettleMissingTaps, advise
+from mesh.payments.remedies import CancelAdjustment, SettleMissingTaps, advise
 
 
 class StaleAdjustment(NamedTuple):

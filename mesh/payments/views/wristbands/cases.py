@@ -41,7 +41,7 @@ from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.risk import Risk, assess_wristband
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
 from mesh.payments.views.wristbands.witnesses import WristbandSource
-from mesh.remedies import ListCases, Refusal, ShowWristband, option
+from mesh.payments.remedies import ListCases, Refusal, ShowWristband, option
 
 _ID_SUFFIX_DIGITS: Final = 8
 _BRANCH_NAME_DIGITS: Final = 6

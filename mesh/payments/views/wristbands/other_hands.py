@@ -37,7 +37,7 @@ from mesh.payments.views.wristbands.cases import (
 )
 from mesh.payments.views.wristbands.disputes import find_neighbour, unknown_successor
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.remedies import ShowCase, ShowWristband, option
+from mesh.payments.remedies import ShowCase, ShowWristband, option
 
 
 @dataclass(frozen=True, slots=True)

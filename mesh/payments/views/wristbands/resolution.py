@@ -29,7 +29,7 @@ from mesh.payments.views.wristbands.disputes import disputable_taps
 from mesh.payments.views.wristbands.payouts import paid_out_minor
 from mesh.payments.views.wristbands.reimbursements import cap_left_minor, gross_debit, net_debit, preview_decision
 from mesh.payments.views.wristbands.replacements import assess_replaced
-from mesh.remedies import ChangeLimits, Refusal, Remedy, UseNewestRules, option
+from mesh.payments.remedies import ChangeLimits, Refusal, Remedy, UseNewestRules, option
 
 
 class CannotResolve(Refusal):

@@ -16,7 +16,7 @@ from mesh.cli import main
 from mesh.errors import LocalError
 from mesh.payments.views.night.remedies import Remedies, at_office
 from mesh.payments.views.night.report import Problem, Severity
-from mesh.remedies import (
+from mesh.payments.remedies import (
     Caution,
     CloseFor,
     EndEvent,

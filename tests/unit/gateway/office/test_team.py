@@ -11,7 +11,7 @@ from gateway.office.roles import OfficeRole, User
 from gateway.office.team import TEAM_DIRECTORY, Team
 from mesh.errors import LocalError
 from mesh.limits import SCREEN_INVITED_S_MAX
-from mesh.remedies import Enrol, PublishPrices, advise
+from mesh.payments.remedies import Enrol, PublishPrices, advise
 from mesh.shell.system.file_identity import identify_file
 
 

@@ -18,7 +18,7 @@ from tests.support.paths import TREE
 from tests.support.payment_words import PAYMENT_WORDS
 
 UNREACHABLE = {
-    "mesh.remedies": "Authority.enrol raises its own errors in place of those with the office's remedies",
+    "mesh.payments.remedies": "Authority.enrol raises its own errors in place of those with the office's remedies",
     "mesh.shell.identity.pkcs11": "a member's keys are files",
 }
 
