@@ -1,4 +1,4 @@
-"""Messages on pages: their page wording, and a button for each remedy that they carry (:mod:`mesh.payments.remedies`)."""
+"""Messages on pages: their page wording, and a button for each remedy that they carry."""
 
 from __future__ import annotations
 

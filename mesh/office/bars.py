@@ -17,13 +17,13 @@ from mesh.office.state import OfficeState
 from mesh.office.traders.book import TraderBook
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import Refusal, UseNewestRules
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import NO_BARS, OPTIONAL_METHODS, Bar, Bars, Placement, bar_tag
 from mesh.payments.views.lists.bar_names import BarNames
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
-from mesh.payments.remedies import Refusal, UseNewestRules
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 DEFAULT_METHODS: Final = frozenset(OPTIONAL_METHODS) - {PaymentMethod.CASH}

@@ -17,9 +17,9 @@ from mesh.office.tickets.exposure import TicketExposure
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import BOUNDS, DEFAULT_LIMITS, ConfiguredLimits
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import advise
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.membership.chip_keys import KeySettings
-from mesh.payments.remedies import advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 READERS_ASSUMED: Final = 10

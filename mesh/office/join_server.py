@@ -23,8 +23,8 @@ from mesh.payments.formats import join
 from mesh.payments.formats.join_guard import GuardAction, JoinGuard
 from mesh.payments.join.discovery import announce_office
 from mesh.payments.join.stream import ConnectionLost, JoinStream, office_context
-from mesh.payments.running.clock import read_time_zone
 from mesh.payments.remedies import Refusal, option
+from mesh.payments.running.clock import read_time_zone
 from mesh.shell.identity.authority import Authority
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.listeners import open_dual_stack_listeners

@@ -25,12 +25,12 @@ from mesh.office.venue import OlderDevices
 from mesh.payments.entries import wristband_record
 from mesh.payments.formats.chip_keys import ADMIN_KEY, LAST_GENERATION
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import Retire, Revoke, advise, option
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.membership.chip_keys import KeySettings, confirmation_ids, sent_keys
 from mesh.payments.views.night.undelivered import locate_devices
-from mesh.payments.remedies import Retire, Revoke, advise, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
 
 

@@ -15,11 +15,11 @@ from mesh.office.planning.draft import parse_velocity
 from mesh.office.planning.plan import format_length
 from mesh.office.venue import edit_document, read_config
 from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.remedies import option
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.setting_types import AMOUNT, Setting, ValueType
 from mesh.payments.views.config.settings import PER_TAP_CAP
-from mesh.payments.remedies import option
 
 _DIGITS_MAX: Final = 30
 

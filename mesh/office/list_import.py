@@ -36,11 +36,11 @@ from mesh.office.state import OfficeState, load_office
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.staff import StaffList
 from mesh.payments.formats.currency import Currency
+from mesh.payments.remedies import PublishPrices, Refusal
 from mesh.payments.views.config.automerge_document import FiscalCountry
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.lists.bar_names import BarNames
 from mesh.payments.views.lists.price_review import PriceReview, review_prices
-from mesh.payments.remedies import PublishPrices, Refusal
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 

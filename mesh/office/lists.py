@@ -30,11 +30,11 @@ from mesh.payments.entries.staff import HASH_BYTES, SALT_BYTES, Cashier, StaffLi
 from mesh.payments.entries.stock import Delivery
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import DeliverStock, Refusal, UseNewestRules, advise
 from mesh.payments.running.device import require_edit_quota
 from mesh.payments.views.lists.catalogue import product_name
 from mesh.payments.views.lists.numbering import stable_numbers
 from mesh.payments.views.register.voucher_number import SERIAL_DIGITS, make_voucher_number
-from mesh.payments.remedies import DeliverStock, Refusal, UseNewestRules, advise
 
 _PIN_MIN: Final = 1000
 _PINS: Final = 9000

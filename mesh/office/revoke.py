@@ -36,10 +36,10 @@ from mesh.office.payouts.runs import released_payouts_beyond, short_id
 from mesh.office.registry_recovery import RegistryRecovery, recover_registry
 from mesh.office.venue import NotIssued, publish_certificates
 from mesh.payments.entries.transaction import Transaction
+from mesh.payments.remedies import Publish, Refusal, ShowDevices, option
 from mesh.payments.running.device import Device
 from mesh.payments.running.key_distribution import KeyRotation, rotate
 from mesh.payments.views.config.document import VenueConfig
-from mesh.payments.remedies import Publish, Refusal, ShowDevices, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, Authority, find_device, open_authority
 from mesh.shell.identity.restore_detection import was_copied
 

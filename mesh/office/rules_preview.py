@@ -9,13 +9,13 @@ from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import CancelAdjustment, Caution, CorrectAmount, advise
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.carry import apply_carry
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.remedies import CancelAdjustment, Caution, CorrectAmount, advise
 
 
 def preview_rules(holdings: Holdings) -> Iterator[str]:

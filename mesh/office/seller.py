@@ -8,12 +8,12 @@ from typing import Any, Final
 from mesh.errors import LocalError
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.siret import SIREN_DIGITS, BadBusinessNumber, parse_siret, parse_vat_number
+from mesh.payments.remedies import Caution
 from mesh.payments.views.config.automerge_document import NO_FISCAL
 from mesh.payments.views.config.bars import TraderDetails
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import SELLER_OPTIONS
 from mesh.payments.views.config.settings import SETTINGS
-from mesh.payments.remedies import Caution
 
 ONE_COMPANY: Final = "fiscal mode reports every sale under the organiser's company"
 

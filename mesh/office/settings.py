@@ -28,12 +28,12 @@ from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.cash_rounding import default_increment
 from mesh.payments.formats.currencies import known_currency
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import Refusal, UseNewestRules, advise
 from mesh.payments.views.config.automerge_document import NO_FISCAL, ConfigEdit, ConfigFields
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.override_pin import new_override_pin
 from mesh.payments.views.config.seller import SELLER_OPTIONS
 from mesh.payments.views.config.settings import CASH_ROUNDING, FISCAL, PER_TAP_CAP, settings_in
-from mesh.payments.remedies import Refusal, UseNewestRules, advise
 
 _NAMES_MAX: Final = 5
 

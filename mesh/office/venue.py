@@ -36,6 +36,7 @@ from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.join import DeviceAssignment
 from mesh.payments.formats.programs import needs_zone
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import Publish, Refusal, Retire
 from mesh.payments.running.device import Device, QuotaExhausted, open_device
 from mesh.payments.running.key_distribution import distribute_missing_keys, publish_wristband_key
 from mesh.payments.views.config.automerge_document import (
@@ -49,7 +50,6 @@ from mesh.payments.views.config.automerge_document import (
 )
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.nights import night_for_new_device
-from mesh.payments.remedies import Publish, Refusal, Retire
 from mesh.shell.identity.authority import (
     AUTHORITY_DIRECTORY,
     MANAGER_DIRECTORY,

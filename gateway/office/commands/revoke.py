@@ -40,8 +40,8 @@ from mesh.office.revoke import (
 )
 from mesh.office.venue import build_bootstrap
 from mesh.payments.formatting.labels import describe_device
-from mesh.payments.running.key_distribution import KeyRotation
 from mesh.payments.remedies import Revoke, WriteOffPermanently
+from mesh.payments.running.key_distribution import KeyRotation
 from mesh.shell.system.files import require_absent, write_new_file
 
 _LOG_POSITION: Final = re.compile(

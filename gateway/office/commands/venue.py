@@ -39,10 +39,10 @@ from mesh.office.venue import accept_response, build_bootstrap, enrol, read_conf
 from mesh.payments.formats.join import roles_problem
 from mesh.payments.formatting.labels import describe_device, format_entries
 from mesh.payments.formatting.table import format_table
+from mesh.payments.remedies import is_caution
 from mesh.payments.service.notice_text import roles_text
 from mesh.payments.service.status_text import TEST_EVENT
 from mesh.payments.views.config.settings import CASH_ROUNDING, PER_TAP_CAP, settings_in
-from mesh.payments.remedies import is_caution
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
 from mesh.shell.system.files import require_absent, write_new_file

@@ -13,8 +13,8 @@ from mesh.office.payouts.claims import Imported, fetch_claims, list_contacts, op
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.printed_codes import CodeImport, check_sample, import_codes, remove_codes
 from mesh.office.payouts.selection import ClaimStatus
-from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.remedies import ListClaims
+from mesh.payments.views.wristbands.number import wristband_number
 
 _ROWS_SHOWN_MAX: Final = 200
 

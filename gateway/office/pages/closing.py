@@ -21,13 +21,13 @@ from mesh.office.sign_off import end_event, resume_event
 from mesh.payments.archive.archive import missing_lines
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formatting.night import STATE_LABELS, night_lines
+from mesh.payments.remedies import Caution
 from mesh.payments.service.night import open_holdings
 from mesh.payments.service.night_archive import archive_night, archived_figures
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import DeviceState, NightReport, Severity
-from mesh.payments.remedies import Caution
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.runtime import unix_ms
 

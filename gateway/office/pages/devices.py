@@ -36,10 +36,10 @@ from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.office.traders.text import nights_text
 from mesh.office.venue import read_config
 from mesh.payments.formats.join import DeviceAssignment
+from mesh.payments.remedies import WriteOffPermanently
 from mesh.payments.service.night import read_night
 from mesh.payments.views.register.predecessors import find_predecessor
 from mesh.payments.views.workplaces import bars_in_night
-from mesh.payments.remedies import WriteOffPermanently
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.web.qr import qr_svg
 

@@ -26,12 +26,12 @@ from mesh.office.state import load_office
 from mesh.office.tickets.exposure import ticket_exposure
 from mesh.office.venue import read_config
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import Caution, advise
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import missing_seller_warning
 from mesh.payments.views.config.setting_types import Setting
 from mesh.payments.views.config.settings import settings_in
 from mesh.payments.views.membership.chip_keys import KeySettings
-from mesh.payments.remedies import Caution, advise
 
 _RATE_PARTS: Final = ("velocity_taps", "velocity_minutes")
 _SAVED: Final = "Saved. The Lists page shows which bars have the new settings."

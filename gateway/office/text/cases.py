@@ -15,10 +15,10 @@ from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_time, money_format, operation_label
 from mesh.payments.formatting.table import format_table
+from mesh.payments.remedies import Caution, ChangeLimits, ShowCase, advise
 from mesh.payments.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk
-from mesh.payments.remedies import Caution, ChangeLimits, ShowCase, advise
 
 _Money: TypeAlias = Callable[[int], str]
 _BRANCHES_PER_ROW: Final = 3

@@ -17,11 +17,11 @@ from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband
 from mesh.payments.formats.csv_export import NameCell, encode_csv
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.table import format_table
+from mesh.payments.remedies import Caution, FetchClaims, advise
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
-from mesh.payments.remedies import Caution, FetchClaims, advise
 
 CODES_REMOVED: Final = "Removed the printed codes. Tills show the guest page's QR code again."
 _CONTACT_COLUMNS: Final = ("claim", "wristband", "email", "account_holder", "amount", "currency", "reason")

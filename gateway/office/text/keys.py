@@ -11,8 +11,8 @@ from mesh.core.text import format_count
 from mesh.office.key_rollout import KeyHolder, KeyStatus, Readiness
 from mesh.payments.formats.chip_keys import LAST_GENERATION
 from mesh.payments.formatting.table import format_table
-from mesh.payments.views.membership.chip_keys import KeySettings
 from mesh.payments.remedies import Caution, Retire, Revoke, RotateKey, advise, option
+from mesh.payments.views.membership.chip_keys import KeySettings
 
 _READINESS: Final = {
     Readiness.READY: "ready",

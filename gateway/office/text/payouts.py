@@ -21,9 +21,6 @@ from mesh.office.payouts.runs import SHORT_ID_DIGITS, Run, short_id, total_minor
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.table import format_section, format_table, join_sections
-from mesh.payments.views.payable import Hold
-from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 from mesh.payments.remedies import (
     BackUp,
     CancelRun,
@@ -37,6 +34,9 @@ from mesh.payments.remedies import (
     advise,
     option,
 )
+from mesh.payments.views.payable import Hold
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
 Document = dict[str, Any]
 

@@ -26,10 +26,10 @@ from mesh.payments.formatting.labels import (
     operation_label,
     total_label,
 )
+from mesh.payments.remedies import Caution, ListCases, Publish, advise, option
 from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
-from mesh.payments.remedies import Caution, ListCases, Publish, advise, option
 
 _Money: TypeAlias = Callable[[int], str]
 _ROWS_AROUND: Final = 10

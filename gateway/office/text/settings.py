@@ -12,12 +12,12 @@ from mesh.office.planning.plan import format_length
 from mesh.office.seller import vat_number_warning
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.table import format_table
+from mesh.payments.remedies import UseNewestRules, advise
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import missing_seller_warning, seller_lines
 from mesh.payments.views.config.setting_types import Setting
 from mesh.payments.views.config.settings import settings_in
 from mesh.payments.views.membership.chip_keys import KeySettings
-from mesh.payments.remedies import UseNewestRules, advise
 
 
 def format_value(setting: Setting, config: VenueConfig) -> str:

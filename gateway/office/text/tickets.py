@@ -16,9 +16,9 @@ from mesh.office.tickets.shop_list import Place
 from mesh.payments.formats.csv_export import NameCell
 from mesh.payments.formats.ticket_code import ticket_number
 from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.remedies import Caution, ChargeDuplicates, advise, option
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.remedies import Caution, ChargeDuplicates, advise, option
 
 _ROWS_MAX: Final = 50
 _TALLIES: Final = {

@@ -8,9 +8,9 @@ from functools import partial
 from gateway.settlement.reports.summary import ClosingSummary
 from mesh.messages import join
 from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.remedies import ChargeDuplicates, SettleMissingTaps, advise
 from mesh.payments.views.night.remedies import at_office
 from mesh.payments.views.register.sales import format_plain_amount
-from mesh.payments.remedies import ChargeDuplicates, SettleMissingTaps, advise
 
 
 def paid_in_rows(summary: ClosingSummary) -> dict[str, int]:

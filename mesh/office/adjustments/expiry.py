@@ -15,6 +15,7 @@ from mesh.office.payouts.planning import closing_obstacles, entry_reader, event_
 from mesh.office.payouts.selection import Decision, StoredClaim
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.remedies import SettleMissingTaps, advise
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
@@ -22,7 +23,6 @@ from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import find_wristband
 from mesh.payments.views.wristbands.replacements import previous_wristbands
-from mesh.payments.remedies import SettleMissingTaps, advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _SUBJECT: Final = bytes(HASH_PREFIX_BYTES)

@@ -19,6 +19,7 @@ from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise, option
 from mesh.payments.running.device import Device
 from mesh.payments.views.adjusting import Doubt, TapSearch, UnpostedTaps, Verdict
 from mesh.payments.views.device_views import DeviceViews
@@ -31,7 +32,6 @@ from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.replacements import previous_wristbands
-from mesh.payments.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise, option
 
 _NAMED_MAX: Final = 20
 _MAY_BE_REPLACEMENTS: Final = advise(

@@ -14,13 +14,13 @@ from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.currency import Currency
+from mesh.payments.remedies import Refusal
 from mesh.payments.views.adjusting import UnpostedTaps
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.wristbands.adjustments import superseding
 from mesh.payments.views.wristbands.resolution import require_decision_rules
-from mesh.payments.remedies import Refusal
 
 
 class CannotAdjust(Refusal):

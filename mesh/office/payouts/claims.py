@@ -23,12 +23,12 @@ from mesh.office.payouts.runs import PayoutRefused, select_by_id, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims, destination
 from mesh.office.spreadsheets.grid import Note
 from mesh.payments.formats.currency import Currency
+from mesh.payments.remedies import ListClaims, SetGuestPage, advise
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
-from mesh.payments.remedies import ListClaims, SetGuestPage, advise
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.system.runtime import unix_ms
 

@@ -13,10 +13,10 @@ from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.remedies import CancelRun, ListAdjustments, advise, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.payouts import PayoutState
-from mesh.payments.remedies import CancelRun, ListAdjustments, advise, option
 
 NO_RUNS: Final = "none"
 _LOAD_ADVICE: Final = (

@@ -22,10 +22,10 @@ from mesh.limits import CLAIMS_PER_REQUEST_MAX, GUEST_REQUEST_BYTES_MAX, SEALED_
 from mesh.messages import message_of
 from mesh.office.payouts.claim import ClaimKey
 from mesh.payments.formats.access_code import derive_access_key, parse_page_address
+from mesh.payments.remedies import Publish, Refusal, WriteGuestPageSettings, option
 from mesh.payments.running.sealed_keys import load_wristband_mac_key
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.remedies import Publish, Refusal, WriteGuestPageSettings, option
 from mesh.shell.identity.authority import MANAGER_DIRECTORY, Authority
 from mesh.shell.identity.keys import load_identity
 

@@ -23,6 +23,7 @@ from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.entries.rules import RULES_BANK_PAYOUTS
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import EndEvent, Enrol, Publish, SettleMissingTaps, ShowNight, UseNewestRules, advise
 from mesh.payments.views.adjusting import Doubt, TapSearch
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
@@ -39,7 +40,6 @@ from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import paid_again, previous_wristbands
-from mesh.payments.remedies import EndEvent, Enrol, Publish, SettleMissingTaps, ShowNight, UseNewestRules, advise
 
 _NAMES_SHOWN_MAX: Final = 10
 

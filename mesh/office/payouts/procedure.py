@@ -24,11 +24,11 @@ from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id
 from mesh.payments.entries.bank_payout import PayoutCorrection, PayoutRelease, PayoutReversal, ReversalReason
 from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_PAYOUT_CORRECTIONS
 from mesh.payments.formats.currency import Currency
+from mesh.payments.remedies import CancelRun, SignRun, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.tickets.duplicates import left_with_holders
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
-from mesh.payments.remedies import CancelRun, SignRun, option
 
 Heads: TypeAlias = Mapping[bytes, Sequence[Position]]
 """By log id. Only a forked log has several."""

@@ -29,12 +29,12 @@ from mesh.payments.entries.bank_payout import (
     PayoutRelease,
     split_release,
 )
+from mesh.payments.remedies import FetchClaims, SetPayer, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.payable import release_holds, released_rivals
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
-from mesh.payments.remedies import FetchClaims, SetPayer, option
 
 _TERMS_VERSION: Final = 2
 _DAYS_AHEAD_USUAL: Final = 15

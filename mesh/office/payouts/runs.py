@@ -10,9 +10,9 @@ from typing import Final, TypeVar
 
 from mesh.core.entry import Position
 from mesh.payments.entries.bank_payout import PayoutMethod
+from mesh.payments.remedies import Refusal, SignRun, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout, SignedRelease
-from mesh.payments.remedies import Refusal, SignRun, option
 
 SHORT_ID_DIGITS: Final = 8
 FILE_METHODS: Final = {"xml": PayoutMethod.TRANSFER, "csv": PayoutMethod.OTHER_TRANSFER}

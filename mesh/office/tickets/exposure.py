@@ -8,9 +8,9 @@ from typing import NamedTuple
 from mesh.core.text import format_count
 from mesh.office.manager import manager_holdings
 from mesh.payments.formats.currency import Currency
+from mesh.payments.remedies import advise, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.ticket_tills import loading_tills, lost_tills
-from mesh.payments.remedies import advise, option
 
 
 class TicketExposure(NamedTuple):

@@ -29,10 +29,10 @@ from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.entries.ticket import TicketList
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import Caution, Refusal, UseNewestRules, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.tickets.view import TicketsView
-from mesh.payments.remedies import Caution, Refusal, UseNewestRules, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _Value = TypeVar("_Value")

@@ -16,11 +16,11 @@ from mesh.office.traders import drafts, text
 from mesh.office.traders.book import Trader, payment_id
 from mesh.office.traders.office import Issue, Presentation, TraderOffice, today
 from mesh.payments.entries.trader import Assignment
+from mesh.payments.remedies import AssignBars, advise, option
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import Bars, bar_serial
 from mesh.payments.views.config.seller import trader_lines
 from mesh.payments.views.night.scope import NightChoice
-from mesh.payments.remedies import AssignBars, advise, option
 
 _PAYMENT_MINOR_MAX: Final = 10**12
 

@@ -29,10 +29,10 @@ from mesh.payments.entries.trader import (
     Payment,
 )
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import AssignBars, advise
 from mesh.payments.views.config.bars import NO_BARS, Bars, bar_serial
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.remedies import AssignBars, advise
 
 Record: TypeAlias = Assignment | Payment | IssuedStatement
 _DEFINITIONS: Final = {int(one.kind): one for one in (TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT)}

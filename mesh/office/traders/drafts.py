@@ -14,11 +14,11 @@ from mesh.limits import NAME_BYTES_MAX, NIGHTS_MAX, TRADER_BARS_MAX
 from mesh.office.traders.book import Trader, TraderBook, payment_id
 from mesh.payments.entries.sale import RATE_MAX
 from mesh.payments.entries.trader import ORGANISER, Assignment, Commission, Payment
+from mesh.payments.remedies import Refusal, ShowDevices, option
 from mesh.payments.views.config.bars import Bars, bar_serial
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.workplaces import bars_with_sales
-from mesh.payments.remedies import Refusal, ShowDevices, option
 
 ALL_NIGHTS = range(1, NIGHTS_MAX + 1)
 

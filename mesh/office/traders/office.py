@@ -29,12 +29,12 @@ from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatemen
 from mesh.payments.entries.trader import Assignment, IssuedStatement, Payment
 from mesh.payments.formats.rules_history import INTRODUCED_IN, rules_of
 from mesh.payments.formatting.labels import format_time
+from mesh.payments.remedies import AssignBars, ConfirmMove, Publish, UseNewestRules, advise, option
 from mesh.payments.running.device import Device, require_edit_quota
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import NightChoice, select_night
-from mesh.payments.remedies import AssignBars, ConfirmMove, Publish, UseNewestRules, advise, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.system.files import AlreadyExists, rename_into_place, write_new_file
 

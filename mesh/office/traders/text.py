@@ -29,10 +29,10 @@ from mesh.payments.entries.trader import Amounts, Assignment, Commission, Paymen
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.remedies import Caution, SettleMissingTaps, advise
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.workplaces import bars_with_sales
-from mesh.payments.remedies import Caution, SettleMissingTaps, advise
 from mesh.shell.system.output import Json
 
 

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from mesh.messages import _
+from mesh.payments.remedies import advise, option
 from mesh.payments.views.config.bars import TraderDetails
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.settings import settings_in
-from mesh.payments.remedies import advise, option
 
 SELLER_OPTIONS: Final = {setting.key: setting.option for setting in settings_in("seller")}
 """The fields of the venue configuration, and the options of `tapmesh venue edit` that set them."""

@@ -15,6 +15,7 @@ from mesh.payments.formats.cash_rounding import INCREMENT_MINOR_MAX, NO_ROUNDING
 from mesh.payments.formats.chip_keys import FIRST_GENERATION, KEY_NUMBERS, LAST_GENERATION
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.ledger_address import is_ledger_address, parse_ledger_address
+from mesh.payments.remedies import Refusal, option
 from mesh.payments.views.config.bars import NO_BARS, Bars
 from mesh.payments.views.config.override_pin import STORED_PIN_BYTES
 from mesh.payments.views.config.setting_types import (
@@ -29,7 +30,6 @@ from mesh.payments.views.config.setting_types import (
     text,
     url,
 )
-from mesh.payments.remedies import Refusal, option
 
 SELLER_TEXT: Final = text(SELLER_TEXT_CHARS_MAX)
 _STORED_PIN: Final = ValueType(bytes, lambda value: value == b"" or is_bytes_of(value, STORED_PIN_BYTES))

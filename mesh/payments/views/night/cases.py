@@ -9,6 +9,7 @@ from mesh.core.chain import Genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.payments.entries.tap_body import TapBody, decode_tap
 from mesh.payments.entries.transaction import Transaction
+from mesh.payments.remedies import advise
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.remedies import Remedies
@@ -21,7 +22,6 @@ from mesh.payments.views.wristbands.evidence import DoubleSpendProof
 from mesh.payments.views.wristbands.missing_writes import has_gaps, record_consumed
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.witnesses import WristbandSource
-from mesh.payments.remedies import advise
 
 
 class _EntryNotStored(Exception):

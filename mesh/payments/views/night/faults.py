@@ -12,11 +12,11 @@ from mesh.core.kinds import SELLING, Lane
 from mesh.core.quota import Quotas, Usage
 from mesh.limits import QUOTA_STOP_SHARE, QUOTA_WARN_SHARE
 from mesh.payments.entries.health import Fault, FaultCode
+from mesh.payments.remedies import Publish, advise
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import LiveStatus, PresenceSection
 from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.views.night.wording import Wording
-from mesh.payments.remedies import Publish, advise
 
 QUOTA: Final = "quota"
 FAULT_CODES: Final = frozenset({*FaultCode, QUOTA})

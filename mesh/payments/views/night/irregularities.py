@@ -7,6 +7,15 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from mesh.payments.formats.ticket_code import ticket_number
+from mesh.payments.remedies import (
+    ChangeLimits,
+    ChangePin,
+    ChargeDuplicates,
+    PublishPrices,
+    PublishStaff,
+    Revoke,
+    advise,
+)
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.night.division import Night
@@ -19,7 +28,6 @@ from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.tickets.duplicates import all_duplicates, left_with_holders
 from mesh.payments.views.wristbands.caps import TillCap
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.remedies import ChangeLimits, ChangePin, ChargeDuplicates, PublishPrices, PublishStaff, Revoke, advise
 
 _CARD_REFUND_REMEDY: Final = (
     "Look for the refund on that till's card terminal, and make it if it is missing. "

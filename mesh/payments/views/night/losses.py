@@ -8,6 +8,7 @@ from typing import Final
 
 from mesh.core.kinds import Role
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import CorrectAmount, ListAdjustments, ListCases, SettleMissingTaps, ShowCase, advise
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.remedies import at_office
@@ -22,7 +23,6 @@ from mesh.payments.views.wristbands.losses import REASON_TEXTS, LossAccount, Los
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import assess_replaced, paid_again
 from mesh.payments.views.wristbands.statement import wristband_statement
-from mesh.payments.remedies import CorrectAmount, ListAdjustments, ListCases, SettleMissingTaps, ShowCase, advise
 
 ITEMS_PER_REASON_MAX: Final = 50
 """The smaller items beyond this number are listed as one, so that the sums stay exact."""

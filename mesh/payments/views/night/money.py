@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from mesh.core.kinds import SELLING, Role
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import SettleMissingTaps, advise
 from mesh.payments.views.night.adjustments import adjusted_takings, night_adjustments, sum_adjustments
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.drawers import adjust_drawers, drawer_problems, drawer_shifts, drawers_of_night
@@ -52,7 +53,6 @@ from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.sales.running_totals import Totals, add_up
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount
 from mesh.payments.views.wristbands.risk import assess_event
-from mesh.payments.remedies import SettleMissingTaps, advise
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,11 +11,11 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Role
 from mesh.core.text import format_list
+from mesh.payments.remedies import advise, option
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import LiveStatus, PresenceSection
 from mesh.payments.views.night.report import Gateway, Presence, Problem, Severity
 from mesh.payments.views.night.wording import Wording
-from mesh.payments.remedies import advise, option
 
 RECENT_MS: Final = 15 * 60_000
 """Bars are switched off after they close, so a complete night is stale only after this time without contact."""

@@ -14,6 +14,7 @@ from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import CancelAdjustment, SettleMissingTaps, advise
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import BatchReader
 from mesh.payments.views.tickets.duplicates import holders_of
@@ -23,7 +24,6 @@ from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.witnesses import Wristbands
-from mesh.payments.remedies import CancelAdjustment, SettleMissingTaps, advise
 
 
 class StaleAdjustment(NamedTuple):

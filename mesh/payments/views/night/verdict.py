@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.payments.remedies import EndEvent, Enrol, Publish, advise
 from mesh.payments.views.night.bars import SETTLE
 from mesh.payments.views.night.division import DeviceProgress, NightProgress
 from mesh.payments.views.night.phase import NightTiming, Phase
 from mesh.payments.views.night.remedies import Remedies, at_office
 from mesh.payments.views.night.report import DeviceState, Problem, Severity
 from mesh.payments.views.night.wording import Wording
-from mesh.payments.remedies import EndEvent, Enrol, Publish, advise
 
 CLOSES_APART_MS: Final = 6 * 3600 * 1000
 """A bar that closed this long before another may have been closed in error, or on another day."""

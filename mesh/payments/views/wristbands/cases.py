@@ -21,6 +21,7 @@ from mesh.limits import DOUBLE_SPEND_TAPS_MAX
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
+from mesh.payments.remedies import ListCases, Refusal, ShowWristband, option
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import (
     ConflictBranches,
@@ -41,7 +42,6 @@ from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.risk import Risk, assess_wristband
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
 from mesh.payments.views.wristbands.witnesses import WristbandSource
-from mesh.payments.remedies import ListCases, Refusal, ShowWristband, option
 
 _ID_SUFFIX_DIGITS: Final = 8
 _BRANCH_NAME_DIGITS: Final = 6

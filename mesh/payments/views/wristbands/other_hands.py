@@ -13,6 +13,7 @@ from mesh.core.device_name import folded_name
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.remedies import ShowCase, ShowWristband, option
 from mesh.payments.views.wristbands.account import (
     Basis,
     WristbandAccount,
@@ -37,7 +38,6 @@ from mesh.payments.views.wristbands.cases import (
 )
 from mesh.payments.views.wristbands.disputes import find_neighbour, unknown_successor
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.remedies import ShowCase, ShowWristband, option
 
 
 @dataclass(frozen=True, slots=True)

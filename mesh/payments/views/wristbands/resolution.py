@@ -13,6 +13,7 @@ from mesh.payments.entries.case_decision import CaseAction, CaseDecision
 from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
 from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import ChangeLimits, Refusal, Remedy, UseNewestRules, option
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import forgive_disputed
@@ -29,7 +30,6 @@ from mesh.payments.views.wristbands.disputes import disputable_taps
 from mesh.payments.views.wristbands.payouts import paid_out_minor
 from mesh.payments.views.wristbands.reimbursements import cap_left_minor, gross_debit, net_debit, preview_decision
 from mesh.payments.views.wristbands.replacements import assess_replaced
-from mesh.payments.remedies import ChangeLimits, Refusal, Remedy, UseNewestRules, option
 
 
 class CannotResolve(Refusal):

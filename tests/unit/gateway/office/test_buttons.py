@@ -14,8 +14,6 @@ from gateway.office.pages import ROUTES
 from gateway.office.progress import describe_failure
 from mesh.cli import main
 from mesh.errors import LocalError
-from mesh.payments.views.night.remedies import Remedies, at_office
-from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.remedies import (
     Caution,
     CloseFor,
@@ -29,6 +27,8 @@ from mesh.payments.remedies import (
     option,
     remedies_in,
 )
+from mesh.payments.views.night.remedies import Remedies, at_office
+from mesh.payments.views.night.report import Problem, Severity
 from tests.support.paths import TREE
 
 

@@ -7,10 +7,10 @@ from mesh.core.revocation import parse_revocation
 from mesh.dashboard.page import render_page
 from mesh.payments.entries.heartbeat import Heartbeat, UplinkState
 from mesh.payments.entries.night_mark import NightEvent, SignOffType
+from mesh.payments.remedies import EndEvent, WriteOff, WriteOffPermanently, remedies_in
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.undelivered import find_undelivered, find_undelivered_lists, listed_zones
-from mesh.payments.remedies import EndEvent, WriteOff, WriteOffPermanently, remedies_in
 from tests.support.devices.telemetry import status
 from tests.support.night.closing import ID_KEY, ClosingNight, tapmesh
 from tests.support.night.event import Bar, Event
