@@ -46,6 +46,7 @@ class Backend(Protocol):
         self, config: VenueConfig, events: Sequence[AnyEvent], nonce: int, clock_s: float, checkpoint: str = ""
     ) -> BackendResponse:
         """Send one batch, signed at `clock_s`, to follow `checkpoint`. Failures are returned, not raised."""
+        ...
 
     async def close(self) -> None: ...
 

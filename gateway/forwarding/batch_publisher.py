@@ -28,11 +28,13 @@ _NAMES_MAX: Final = 10
 class BatchSigner(Protocol):
     async def acknowledgement_batch(self, log_ids: Sequence[bytes]) -> bytes | None:
         """Return the service's signed batch for these logs, or None if it is too old. Raises `PeerError`."""
+        ...
 
 
 class AcknowledgementLog(Protocol):
     async def publish(self, ack: bytes) -> None:
         """Append an individual acknowledgement, unless the mesh already has it."""
+        ...
 
     async def publish_batch(self, batch: bytes) -> None: ...
 

@@ -32,6 +32,7 @@ class EntrySource(Protocol):
 
     async def changes(self, instance: bytes, since: int) -> ChangePage | None:
         """List the logs that changed, or return None if the service is too old to serve entries."""
+        ...
 
     async def entries(self, request: DownloadRequest) -> list[OfferedBatch]: ...
 

@@ -42,15 +42,19 @@ class LocalLogs(AcknowledgementLog, Protocol):
 
     def lane(self, log_id: bytes) -> Lane | None:
         """Return the log's lane, or None if the log is not stored locally."""
+        ...
 
     async def read(self, target: LocalHead, first_seq: int, last_seq: int) -> OfferedBatch:
         """Return a non-empty batch from `first_seq` that ends at a verified signature, by `last_seq` if possible."""
+        ...
 
     def has_check_response(self, response: bytes) -> bool:
         """True if this online check response, or a newer one, is already in the mesh."""
+        ...
 
     async def publish_check_response(self, response: bytes) -> None:
         """Append an online check response to this device's control log."""
+        ...
 
 
 class LedgerUpstream(Protocol):

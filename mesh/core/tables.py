@@ -25,9 +25,11 @@ class SavedTables(Protocol):
 
     def read(self, table: str, key: bytes) -> bytes:
         """Return the encoded value of a saved key."""
+        ...
 
     def scan(self, table: str) -> Iterator[tuple[bytes, bytes]]:
         """Yield all keys of a table with their encoded values. This may take as long as reading all tables."""
+        ...
 
 
 def _unchanged(value: Any) -> Any:

@@ -40,12 +40,15 @@ class Keys(Protocol):
         self, name: ChunkName, genesis: Genesis, entries: Sequence[bytes], *, is_key_chunk: bool
     ) -> Callable[[], bytes] | None:
         """Return a function that encrypts the chunk, or None if there is no suitable key."""
+        ...
 
     def decryptor(self, name: ChunkName, parcel: bytes) -> Callable[[], BatchImported]:
         """Return a function that decrypts and verifies the chunk, or raises `UnknownKey` or another `PeerError`."""
+        ...
 
     def learn_keys(self, imported: BatchImported) -> None:
         """Keep any keys from a verified chunk that the node could not store yet."""
+        ...
 
 
 class Policy(Protocol):
@@ -54,9 +57,11 @@ class Policy(Protocol):
 
     def classify(self, log: LogState, *, is_suspect: bool) -> LogSnapshot:
         """Return the log with its priorities. A suspect log's author is revoked or over quota."""
+        ...
 
     def amount_at_risk(self, entries: Sequence[bytes]) -> Amount:
         """Sum up encoded entries of the application's lane. This runs in a thread."""
+        ...
 
 
 def snapshot_logs(node: Node, policy: Policy) -> Iterator[tuple[bytes, LogSnapshot]]:

@@ -17,9 +17,11 @@ class Job(Protocol):
 
     def start(self, on_end: Callable[[], None]) -> None:
         """Begin. Call `on_end` once, at the latest when the node closes."""
+        ...
 
     def cancel(self) -> bool:
         """End the job now if it has done nothing yet, and return True in that case."""
+        ...
 
 
 async def complete(job: Job) -> None:

@@ -16,9 +16,11 @@ class LedgerLink(Protocol):
     @property
     def problem(self) -> str:
         """Why the office is not in sync with the ledger. Empty if it is, if it has no address, or on standby."""
+        ...
 
     async def sync(self) -> bool:
         """Wait until the office and the ledger have each other's entries. Return False if that fails."""
+        ...
 
 
 async def sync_after_round(link: LedgerLink, publishing: PublishingRound) -> bool:

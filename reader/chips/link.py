@@ -39,13 +39,16 @@ class HardwareAntenna(Antenna, Protocol):
     @property
     def model(self) -> str:
         """The NFC reader's name, as its driver reports it."""
+        ...
 
     @property
     def warnings(self) -> tuple[tuple[str, str], ...]:
         """Problems that do not prevent taps, each with its remedy."""
+        ...
 
     def connect(self, found: DetectedChip) -> ChipLink:
         """Activate the chip found by the last poll. Raises `ChipLost`, or `ChipRefused` for an unsupported type."""
+        ...
 
 
 def open_driver(link: ChipLink) -> Ntag21xChip | Ntag424Chip:

@@ -87,6 +87,7 @@ class ChipProfile(Protocol):
     @property
     def capacity(self) -> int:
         """Size in bytes of a slot in this interface: a record plus its signature or MAC."""
+        ...
 
     @property
     def seal_kind(self) -> SealKind: ...
@@ -94,24 +95,30 @@ class ChipProfile(Protocol):
     @property
     def obstacle(self) -> ChipObstacle | None:
         """The reason why this chip must not be written, if :meth:`read_slots` found one."""
+        ...
 
     def select(self) -> ChipIdentity:
         """Make the slots accessible and identify the chip. Must be called first."""
+        ...
 
     def enter(self, card: WristbandContext | None) -> None:
         """Supply the context before reading, or None if this device has no venue configuration yet.
 
         Raises :class:`ChipRefused` if the chip needs a value that is missing.
         """
+        ...
 
     def read_slots(self) -> tuple[bytes, bytes]:
         """Read both slots, `capacity` bytes each, in as few exchanges as possible."""
+        ...
 
     def read_slot(self, index: int) -> bytes:
         """Read one slot, to verify a write."""
+        ...
 
     def write_slot(self, index: int, data: bytes) -> None:
         """Write one slot. An interrupted write must leave the other slot intact."""
+        ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,9 +143,12 @@ class Antenna(Protocol):
 
         `keep_field` allows an empty field to stay on until the next poll, which then finds a chip sooner.
         """
+        ...
 
     def activate(self, found: DetectedChip) -> ChipProfile:
         """Activate the chip found by the last poll, or raise :class:`ChipLost`."""
+        ...
 
     def close(self) -> None:
         """Release the hardware after any exchange in progress has finished or timed out."""
+        ...

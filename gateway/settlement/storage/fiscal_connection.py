@@ -54,17 +54,21 @@ class FiscalConnection(Protocol):
 
     def snapshot(self) -> AbstractContextManager[LedgerRows | None]:
         """Open a consistent, read-only view, or yield None if there is no ledger. Raises `LedgerUnavailable`."""
+        ...
 
     def read_acks(self) -> dict[int, FiscalMark]:
         """Return the stored fiscal acknowledgements by register serial."""
+        ...
 
     def write_acks(self, acks: Sequence[FiscalMark]) -> None:
         """Durably replace older acknowledgements. There must be at most one per register."""
+        ...
 
     def hold_lease(
         self, on_waiting: Callable[[str, Level], None], *, creates_ledger: bool
     ) -> AbstractAsyncContextManager[FiscalLease | None]:
         """Wait for the lease and hold it, or yield None if the store cannot be shared between machines."""
+        ...
 
     def close(self) -> None: ...
 

@@ -43,29 +43,36 @@ class LedgerStore(Protocol):
 
     def add_collectors(self, monitor: Monitor) -> None:
         """Register the metrics of the storage itself, if it has any."""
+        ...
 
     def exists(self) -> bool: ...
 
     def warning(self) -> str | None:
         """Return why the ledger may lack its newest entries."""
+        ...
 
     def read(self) -> AbstractContextManager[VenueLedger]:
         """Open a consistent, read-only snapshot."""
+        ...
 
     def read_rows(self) -> AbstractContextManager[LedgerRows]:
         """Open a snapshot without loading its logs, which takes milliseconds."""
+        ...
 
     def connect_fiscal(self, *, allows_read_only: bool = False) -> FiscalConnection:
         """Return a connection for the fiscal agent or its acknowledgements, which opens on first use.
 
         `allows_read_only` accepts a read-only server if there is no other.
         """
+        ...
 
     def contacts(self) -> dict[int, int]:
         """Return the Unix time in milliseconds of each forwarding device's last request, by serial number."""
+        ...
 
     def back_up(self, path: Path) -> int:
         """Write a snapshot to the new SQLite file `path`, and return its entry count."""
+        ...
 
     def write(
         self,
@@ -80,6 +87,7 @@ class LedgerStore(Protocol):
         `report` receives messages for the operator from a worker thread, and `on_waiting` the reason for waiting. After
         `LedgerUnavailable`, which may be in an exception group, the caller may try again.
         """
+        ...
 
 
 def wait_briefly(remedy: str) -> Callable[[str, Level], None]:

@@ -23,9 +23,11 @@ class RawKey(Protocol):
     @property
     def public_key(self) -> bytes:
         """The 32-byte public key."""
+        ...
 
     def sign(self, message: bytes) -> bytes:
         """Return the 64-byte signature, or raise `LocalError` if the key is unavailable."""
+        ...
 
 
 class KeyFailed(LocalError):

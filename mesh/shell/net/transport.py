@@ -34,17 +34,21 @@ class BoundListeners:
 class LinkTransport(Protocol):
     async def listen(self, host: str, port: int) -> BoundListeners:
         """Start listening, on a free port if `port` is 0. Raises `OSError`."""
+        ...
 
     async def dial(self, host: str, port: int) -> trio.abc.Stream:
         """Open an unauthenticated connection. Raises `OSError`."""
+        ...
 
     async def authenticate(self, stream: trio.abc.Stream) -> DeviceCertificate:
         """Identify the peer on a new stream, or raise `PeerError`. The caller sets the deadline."""
+        ...
 
     def discovery(
         self, own: NodeAnnouncement, interfaces: Sequence[str] | None
     ) -> AbstractAsyncContextManager[trio.MemoryReceiveChannel[DiscoveryEvent]]:
         """Announce this device and receive discovery events for the duration of the block."""
+        ...
 
 
 class TlsTransport:

@@ -19,10 +19,12 @@ class PublishedList(Protocol):
     @property
     def digest(self) -> bytes:
         """The SHA-256 of the entry body."""
+        ...
 
     @property
     def replaces(self) -> tuple[bytes, ...]:
         """The digests of the versions that this one replaces."""
+        ...
 
 
 ListT = TypeVar("ListT", bound=PublishedList)

@@ -19,9 +19,11 @@ class LogExtents(Protocol):
 
     def held_seq(self, log_id: bytes) -> int:
         """Return the last seq up to which the log is stored without a gap, or -1."""
+        ...
 
     def settled_seq(self, log_id: bytes) -> int:
         """Return the last seq that the ledger is known to have, or -1."""
+        ...
 
 
 class Holdings(LogExtents, Protocol):
@@ -30,17 +32,21 @@ class Holdings(LogExtents, Protocol):
     @property
     def certificate(self) -> DeviceCertificate:
         """The device that holds these logs."""
+        ...
 
     @property
     def geneses(self) -> Mapping[bytes, Genesis]:
         """By log id."""
+        ...
 
     @property
     def last_ms(self) -> Mapping[bytes, int]:
         """The time of each log's newest entry, by its author's clock."""
+        ...
 
     def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
         """Yield the stored entries in a range of seqs. The branches of a fork follow one another."""
+        ...
 
 
 def has_ledger(views: DeviceViews) -> bool:
