@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -28,16 +27,20 @@ SLICE_ENTRIES: Final = 64
 """Entries posted or verified per step. A step takes a few milliseconds, which bounds the delay to a tap."""
 
 
-@dataclass(eq=False, repr=False)
 class LedgerUpdater:
     """Async access to the open local ledger. Implements `gateway.forwarding.sender.LedgerUpstream`."""
 
-    _ledger: LocalLedger
-    _yield_to_tap: Callable[[], Awaitable[None]]
-    _in_thread: ThreadRunner
-    _money_heads: Callable[[], list[LocalHead]]
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        ledger: LocalLedger,
+        yield_to_tap: Callable[[], Awaitable[None]],
+        in_thread: ThreadRunner,
+        money_heads: Callable[[], list[LocalHead]],
+    ) -> None:
+        self._money_heads = money_heads
+        self._ledger = ledger
+        self._yield_to_tap = yield_to_tap
+        self._in_thread = in_thread
         self._limiter = trio.CapacityLimiter(1)
         self._changed = trio.Event()
 

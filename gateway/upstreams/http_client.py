@@ -11,7 +11,7 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress
-from dataclasses import KW_ONLY, dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -34,7 +34,6 @@ _TLS_ROUND_TRIPS: Final = 3
 """Allowed for the TLS handshake, if the link is too slow for `HANDSHAKE_S_MAX`."""
 
 
-@dataclass(eq=False, repr=False)
 class HttpClient:
     """A keep-alive connection to one server, for one request at a time.
 
@@ -48,17 +47,24 @@ class HttpClient:
         detects_outages: If True, a request on a dead connection fails within seconds.
     """
 
-    _server: Endpoint
-    _tls: ssl.SSLContext | None
-    _: KW_ONLY
-    body_bytes_max: int
-    truncates: bool = False
-    check_server: Callable[[bytes], None] | None = None
-    reconnects: bool = True
-    detects_outages: bool = False
-
-    def __post_init__(self) -> None:
-        self._watchdog = Watchdog() if self.detects_outages else None
+    def __init__(
+        self,
+        server: Endpoint,
+        tls: ssl.SSLContext | None,
+        *,
+        body_bytes_max: int,
+        truncates: bool = False,
+        check_server: Callable[[bytes], None] | None = None,
+        reconnects: bool = True,
+        detects_outages: bool = False,
+    ) -> None:
+        self._server = server
+        self._tls = tls
+        self._body_bytes_max = body_bytes_max
+        self._truncates = truncates
+        self._check_server = check_server
+        self._reconnects = reconnects
+        self._watchdog = Watchdog() if detects_outages else None
         self._proxy: Proxy | None = None
         self._transport: httpx2.AsyncHTTPTransport | None = None
         self._stream: httpcore2.AsyncNetworkStream | None = None
@@ -93,7 +99,7 @@ class HttpClient:
                 self._transport = None
 
     async def _attempt(self, request: Request, timeout_s: float) -> Response:
-        exchange = _Exchange(request.body, self._stream, self._server, self.check_server, self.reconnects)
+        exchange = _Exchange(request.body, self._stream, self._server, self._check_server, self._reconnects)
         try:
             with trio.fail_after(timeout_s), exchange.scope:
                 return await self._send_watched(request, exchange)
@@ -138,11 +144,11 @@ class HttpClient:
         extensions = {"trace": exchange.trace, "target": request.path.encode()}  # The target is sent verbatim.
         prepared = httpx2.Request(request.method, url, headers=headers, stream=exchange, extensions=extensions)
         async with aclosing(await self._transport.handle_async_request(prepared)) as response:
-            truncate = self.truncates or not response.is_success
+            truncate = self._truncates or not response.is_success
             try:
-                body = await exchange.read_body(response, self.body_bytes_max, truncate=truncate)
+                body = await exchange.read_body(response, self._body_bytes_max, truncate=truncate)
             except httpx2.TransportError:
-                if not (self.truncates or (truncate and "retry-after" in response.headers)):
+                if not (self._truncates or (truncate and "retry-after" in response.headers)):
                     raise
                 body = b""  # The status and the headers say all that the caller needs.
         received = dict(response.headers.items())
@@ -174,25 +180,29 @@ class HttpClient:
         return RequestFailed(reason, exchange.is_sent, timed_out, exchange.is_sent and exchange.is_reused, tls_error)
 
 
-@dataclass(eq=False, repr=False)
 class _Exchange(httpx2.AsyncByteStream):
     """One request in progress: its body, its inactivity deadline, and how far it got."""
 
-    _body: bytes
-    stream: httpcore2.AsyncNetworkStream | None
-    _server: Endpoint
-    _check_server: Callable[[bytes], None] | None
-    _reconnects: bool
-    is_reused: bool = True
-    has_tunnel: bool = False
-    is_sent: bool = False
-    problem: str = ""
-    """The reason why this side aborted the exchange."""
-
-    def __post_init__(self) -> None:
-        self._may_connect = self._reconnects or self.stream is None or self._socket.fileno() < 0
+    def __init__(
+        self,
+        body: bytes,
+        stream: httpcore2.AsyncNetworkStream | None,
+        server: Endpoint,
+        check_server: Callable[[bytes], None] | None,
+        reconnects: bool,
+    ) -> None:
+        self._body = body
+        self._server = server
+        self._check_server = check_server
+        self.stream = stream
+        self._may_connect = reconnects or stream is None or self._socket.fileno() < 0
         self.scope = trio.move_on_after(HANDSHAKE_S_MAX)
         self._started_at = trio.current_time()
+        self.is_reused = True
+        self.has_tunnel = False
+        self.is_sent = False
+        self.problem = ""
+        """The reason why this side aborted the exchange."""
 
     @property
     def _socket(self) -> trio.socket.SocketType:

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.chain import EntryBatch
@@ -33,17 +32,22 @@ them all would make every lost link cost more as the event goes on. Lazy push st
 """
 
 
-@dataclass(eq=False, repr=False)
 class Plumtree:
     """Sends one node's pushes, grafts and prunes. Keeps live references to its arguments."""
 
-    _frontier: Frontier
-    _links: Mapping[int, PeerState]
-    _own: AbstractSet[bytes]
-    _trees: BroadcastTrees
-    _announcer: Announcer
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        frontier: Frontier,
+        links: Mapping[int, PeerState],
+        own: AbstractSet[bytes],
+        trees: BroadcastTrees,
+        announcer: Announcer,
+    ) -> None:
+        self._frontier = frontier
+        self._links = links
+        self._own = own
+        self._trees = trees
+        self._announcer = announcer
         self._signed_tips: set[bytes] = set()
         """Ids of the batch tips whose signatures were verified during the current event."""
         self._delivered_at: dict[bytes, float] = {}

@@ -12,7 +12,6 @@ import secrets
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -135,11 +134,11 @@ async def _receive_request(stream: trio.SocketStream, expected: bytes) -> bool:
 # -- Client --------------------------------------------------------------------------------------------------------
 
 
-@dataclass(slots=True)
 class StatusClient:
-    _socket: socket.socket
-    _token: bytes
-    _directory: Path
+    def __init__(self, sock: socket.socket, token: bytes, directory: Path) -> None:
+        self._socket = sock
+        self._token = token
+        self._directory = directory
 
     def request(self) -> dict[str, Any]:
         """Return the current status, or raise :class:`NoStatusResponse`."""

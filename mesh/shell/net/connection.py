@@ -7,7 +7,6 @@ Storage errors still propagate, because the process must exit after a failed com
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import KW_ONLY, dataclass
 from types import TracebackType
 from typing import Final
 
@@ -22,13 +21,17 @@ DISCONNECT_ERRORS: Final = (trio.BrokenResourceError, trio.ClosedResourceError, 
 _ERROR_CHARS_MAX: Final = 200
 
 
-@dataclass(eq=False, repr=False)
 class ConnectionGuard:
     """Context manager that reports and suppresses errors, except for cancellation and the types in `propagate`."""
 
-    _report: Callable[[str], None] = log_to_stderr
-    _: KW_ONLY
-    propagate: tuple[type[TapmeshError], ...] = (StorageError,)
+    def __init__(
+        self,
+        report: Callable[[str], None] = log_to_stderr,
+        *,
+        propagate: tuple[type[TapmeshError], ...] = (StorageError,),
+    ) -> None:
+        self._report = report
+        self._propagate = propagate
 
     def __enter__(self) -> None:
         pass
@@ -42,7 +45,7 @@ class ConnectionGuard:
         def is_fatal(leaf: BaseException) -> bool:
             if isinstance(leaf, BaseExceptionGroup):
                 return False  # `split` then tests its members.
-            return not isinstance(leaf, Exception) or isinstance(leaf, self.propagate)
+            return not isinstance(leaf, Exception) or isinstance(leaf, self._propagate)
 
         group = error if isinstance(error, BaseExceptionGroup) else BaseExceptionGroup("", [error])
         fatal, others = group.split(is_fatal)
