@@ -111,7 +111,7 @@ async def test_handshakes_that_never_end_hold_a_few_places_and_keep_nobody_out(t
         for _ in range(3 * HANDSHAKES_MAX):
             stream = await at.tcp()
             await stream.send_all(b"\x16\x03\x01\x02\x00\x01")  # the beginning of a TLS ClientHello
-            assert len(at.network._handshakes) <= HANDSHAKES_MAX
+            assert at.network.handshakes <= HANDSHAKES_MAX
         await at.wait_for_log("too many concurrent handshakes")
         await at.expect_unharmed()
 

@@ -25,22 +25,27 @@ class TapPriority:
     """The process's tap gate. :meth:`begin` and `in_tap` may be used from any thread, the rest only from trio's."""
 
     def __init__(self) -> None:
-        self.in_tap = False
+        self._in_tap = False
         self._tap_ended = trio.Event()
         self._yield_deadline = math.inf
         self._gc_was_enabled = gc.isenabled()
         self._switch_s = sys.getswitchinterval()
 
+    @property
+    def in_tap(self) -> bool:
+        return self._in_tap
+
     def begin(self) -> None:
         """Pause background work, because a wristband was detected."""
-        self.in_tap = True
+        self._in_tap = True
         gc.disable()
         sys.setswitchinterval(TAP_SWITCH_INTERVAL_S)
 
     def end(self) -> None:
         """Resume background work. Does nothing outside a tap."""
-        if self.in_tap:
-            self.in_tap, self._yield_deadline = False, math.inf
+        if self._in_tap:
+            self._in_tap = False
+            self._yield_deadline = math.inf
             sys.setswitchinterval(self._switch_s)
             if self._gc_was_enabled:
                 gc.enable()
@@ -49,8 +54,8 @@ class TapPriority:
 
     async def yield_to_tap(self) -> None:
         """Wait for the current tap to end, for at most `YIELD_S_MAX`."""
-        if self.in_tap:
+        if self._in_tap:
             self._yield_deadline = min(self._yield_deadline, trio.current_time() + YIELD_S_MAX)
             with trio.move_on_at(self._yield_deadline):
-                while self.in_tap:
+                while self._in_tap:
                     await self._tap_ended.wait()

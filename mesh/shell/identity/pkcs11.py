@@ -90,27 +90,37 @@ class WrongSignature(KeyFailed):
 class TokenKey:
     """A thread-safe :class:`~mesh.shell.identity.signers.RawKey` inside a token."""
 
-    __slots__ = ("_private", "public_key", "uri")
+    __slots__ = ("_private", "_public_key", "_uri")
 
     def __init__(self, uri: TokenUri, private: SignMixin, public_key: bytes) -> None:
-        self.uri, self._private, self.public_key = uri, private, public_key
+        self._uri = uri
+        self._private = private
+        self._public_key = public_key
         self.sign(_SELF_TEST)
+
+    @property
+    def public_key(self) -> bytes:
+        return self._public_key
+
+    @property
+    def uri(self) -> TokenUri:
+        return self._uri
 
     def sign(self, message: bytes) -> bytes:
         """Return a verified signature, or raise :class:`TokenUnavailable` or :class:`WrongSignature`."""
-        signature = _call_token(self.uri, lambda: self._private.sign(message, mechanism=Mechanism.EDDSA))
+        signature = _call_token(self._uri, lambda: self._private.sign(message, mechanism=Mechanism.EDDSA))
         try:
-            nacl.bindings.crypto_sign_open(signature + message, self.public_key)
+            nacl.bindings.crypto_sign_open(signature + message, self._public_key)
         except (nacl.exceptions.BadSignatureError, nacl.exceptions.ValueError) as error:
             raise WrongSignature(
-                f"{self.uri.display_name} returned a signature that does not verify. {_NOTHING_SIGNED}. Do not use "
+                f"{self._uri.display_name} returned a signature that does not verify. {_NOTHING_SIGNED}. Do not use "
                 f"this token again: a faulty signature may have leaked its key. Enrol the device again with another "
                 f"one"
             ) from error
         return signature
 
     def __repr__(self) -> str:
-        return f"TokenKey({self.uri})"
+        return f"TokenKey({self._uri})"
 
 
 def open_key(uri: TokenUri) -> TokenKey:

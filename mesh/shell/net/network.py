@@ -377,6 +377,11 @@ class Network:
             self.outbound_handshakes -= dialled
             self._handshakes.discard(scope)
 
+    @property
+    def handshakes(self) -> int:
+        """The number of inbound connections that are not authenticated yet."""
+        return len(self._handshakes)
+
     async def _admit(self, stream: trio.abc.Stream, connection: Connection, scope: trio.CancelScope) -> Link | None:
         """Execute the policy's decision on a connection, and return the new link if there is one."""
         number = self._last_link_number + 1
