@@ -78,6 +78,15 @@ class _Link:
         self.in_flight[log_id] = entries
 
 
+@dataclass(frozen=True, slots=True)
+class Fetch:
+    """An instruction to request `log_id` up to `target` on `link`."""
+
+    link: LinkId
+    log_id: bytes
+    target: Position
+
+
 class FetchScheduler:
     """The pending fetches of one node. Its arguments work like `Frontier.holds` and `Frontier.missing_entries`."""
 
@@ -183,8 +192,8 @@ class FetchScheduler:
                     self._drop_satisfied(log_id, pending)
         return earliest
 
-    def take_due(self, now: float) -> Iterator[tuple[LinkId, bytes, Position]]:
-        """Yield the (link, log id, target) requests to send now, and mark them as in flight."""
+    def take_due(self, now: float) -> Iterator[Fetch]:
+        """Yield the requests to send now, and mark them as in flight."""
         if not self.may_fetch:
             return
         self.may_fetch = False
@@ -196,14 +205,14 @@ class FetchScheduler:
                     if self._logs[log_id].requested is None:
                         yield self._request(log_id, urgency, now)
 
-    def _request(self, log_id: bytes, urgency: Urgency, now: float) -> tuple[LinkId, bytes, Position]:
+    def _request(self, log_id: bytes, urgency: Urgency, now: float) -> Fetch:
         """Take up the log's first offer on a link that has room. The caller knows that there is one."""
         pending = self._logs[log_id]
         link, target = next(offer for offer in pending.offers if self._links[offer[0]].has_room(urgency))
         pending.requested, pending.requested_at = (link, target), now
         entries = self._missing_entries(log_id, target.seq) if urgency is Urgency.IN_ORDER else 0
         self._links[link].occupy(log_id, entries)
-        return link, log_id, target
+        return Fetch(link, log_id, target)
 
     def offers(self) -> Iterator[tuple[bytes, LinkId, Position]]:
         """Yield the outstanding (log id, link, target) offers. Within a log, the one in flight comes first."""

@@ -55,7 +55,7 @@ from mesh.replication.ingest import Ingester, authenticate
 from mesh.replication.peer import PeerState
 from mesh.replication.plumtree import Plumtree
 from mesh.replication.priority import LIVE_ENTRIES_MAX
-from mesh.replication.progress import NodeStatus, ProgressTracker
+from mesh.replication.progress import NodeStatus, PeerOffer, ProgressTracker
 from mesh.replication.revocation_notice import build_notices, verify_notice
 from mesh.replication.session import Session
 from mesh.replication.survey import Surveyor
@@ -227,7 +227,8 @@ class Node:
 
     def status(self, now: float) -> NodeStatus:
         """Return a snapshot of local contents, each peer's sync progress, and the replicas of our own logs."""
-        return self._progress.status(self._links, self._fetches.offers(), self.own_replicas(), now)
+        offers = (PeerOffer(log_id, link, target) for log_id, link, target in self._fetches.offers())
+        return self._progress.status(self._links, offers, self.own_replicas(), now)
 
     # -- Events, links and messages --------------------------------------------------------------------------------
 
@@ -470,8 +471,8 @@ class Node:
 
     def _send_wants(self, now: float, effects: list[Effect]) -> None:
         if self._fetches.may_fetch:
-            for link_id, log_id, target in self._fetches.take_due(now):
-                self._plumtree.send_want(link_id, log_id, target, effects)
+            for fetch in self._fetches.take_due(now):
+                self._plumtree.send_want(fetch.link, fetch.log_id, fetch.target, effects)
                 self._timer_at = min(self._timer_at, now + WANT_RETRY_S)
         if self._trees.orphaned:
             self._plumtree.repair(now, effects)

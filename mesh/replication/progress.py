@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Position
@@ -23,8 +23,6 @@ from mesh.replication.peer import PeerState
 
 PLAN_TIMEOUT_S: Final = LINK_SILENCE_S_MAX
 """A peer's planned transfers are ignored after this much silence. By then they were requested elsewhere."""
-_Offers: TypeAlias = Iterable[tuple[bytes, int, Position]]
-"""The log id, link and target of each position that a peer advertised and that we lack."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +91,15 @@ class NodeStatus:
         return InboundTransfer(
             sum(peer.coming.entries for peer in self.peers), sum(peer.coming.bytes for peer in self.peers)
         )
+
+
+@dataclass(frozen=True, slots=True)
+class PeerOffer:
+    """A position that a peer advertised and that we lack."""
+
+    log_id: bytes
+    link: int
+    target: Position
 
 
 @dataclass(slots=True)
@@ -190,7 +197,11 @@ class ProgressTracker:
     # -- Status ------------------------------------------------------------------------------------------------------
 
     def status(
-        self, links: Mapping[int, PeerState], offers: _Offers, own_logs: Iterable[OwnLogReplicas], now: float
+        self,
+        links: Mapping[int, PeerState],
+        offers: Iterable[PeerOffer],
+        own_logs: Iterable[OwnLogReplicas],
+        now: float,
     ) -> NodeStatus:
         """Build a status. The cost per peer depends on how much differs, not on how much is stored."""
         missing = tuple(self._missing(offers))
@@ -198,13 +209,13 @@ class ProgressTracker:
         logs = self._frontier.logs
         return NodeStatus(entry_count(logs.values()), len(logs), peers, missing, tuple(own_logs))
 
-    def _missing(self, offers: _Offers) -> Iterator[IncompleteLog]:
-        by_log: dict[bytes, list[tuple[int, Position]]] = {}
-        for log_id, link, target in offers:
-            by_log.setdefault(log_id, []).append((link, target))
+    def _missing(self, offers: Iterable[PeerOffer]) -> Iterator[IncompleteLog]:
+        by_log: dict[bytes, list[PeerOffer]] = {}
+        for offer in offers:
+            by_log.setdefault(offer.log_id, []).append(offer)
         for log_id, offered in by_log.items():
-            links = tuple(dict.fromkeys(link for link, _ in offered))
-            yield IncompleteLog(log_id, self._held_seq(log_id), max(target.seq for _, target in offered), links)
+            links = tuple(dict.fromkeys(offer.link for offer in offered))
+            yield IncompleteLog(log_id, self._held_seq(log_id), max(offer.target.seq for offer in offered), links)
         # Entries beyond a gap prove that the gap exists, even if no peer offers it: a courier skipped a chunk.
         for log_id, log in self._frontier.logs.items():
             if len(log.branches) > 1 and log_id not in by_log and log_id not in self._frontier.quarantined:

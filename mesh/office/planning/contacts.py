@@ -13,21 +13,27 @@ plans comparable seed by seed: adding a courier or removing an outage can only m
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable
-from functools import partial
+from dataclasses import dataclass
 from heapq import heappop, heappush
 from math import floor, inf, log
 from random import Random
-from typing import TypeAlias
+from typing import Final, Protocol
 
 from mesh.limits import PLAN_HORIZON_S
 from mesh.office.planning.plan import CONTACT_SETUP_S, GOSSIP_S, UPLINK_S, CourierRoute, OutagePattern, VenuePlan
 
-UpTimes: TypeAlias = Callable[[float], tuple[float, float]]
-"""Sorted, disjoint, half-open intervals during which a link is available.
 
-Returns the interval that contains a time (>= 0), else the next one, else `(inf, inf)`.
-"""
+class UpTimes(Protocol):
+    """Sorted, disjoint, half-open intervals during which a link is available."""
+
+    def interval(self, at_s: float) -> tuple[float, float]:
+        """Return the interval that contains `at_s` (>= 0), else the next one, else `(inf, inf)`."""
+        ...
+
+
+class AlwaysDown:
+    def interval(self, at_s: float) -> tuple[float, float]:
+        return inf, inf
 
 
 class BetweenOutages:
@@ -57,13 +63,20 @@ class BetweenOutages:
         return -log(1.0 - self._rng.random()) * self._every_s
 
 
-def _periodic_visit(courier: CourierRoute, first_s: float, at_s: float) -> tuple[float, float]:
-    """Return the current or next visit to one stop. Visits start at `first_s` plus any number of rounds."""
-    rounds = floor((at_s - first_s) / courier.round_s)
-    start = first_s + rounds * courier.round_s
-    if at_s >= start + courier.stay_s:
-        start = first_s + (rounds + 1) * courier.round_s
-    return start, start + courier.stay_s
+class PeriodicVisits:
+    """A courier's visits to one stop: `stay_s` long, starting at `first_s` plus any multiple of `round_s`."""
+
+    def __init__(self, first_s: float, round_s: float, stay_s: float) -> None:
+        self._first_s = first_s
+        self._round_s = round_s
+        self._stay_s = stay_s
+
+    def interval(self, at_s: float) -> tuple[float, float]:
+        rounds = floor((at_s - self._first_s) / self._round_s)
+        start = self._first_s + rounds * self._round_s
+        if at_s >= start + self._stay_s:
+            start = self._first_s + (rounds + 1) * self._round_s
+        return start, start + self._stay_s
 
 
 class RandomWalk:
@@ -95,12 +108,23 @@ class RandomWalk:
         self._zone = (self._zone + 1 + int(self._rng.random() * others)) % (others + 1)
 
 
+@dataclass(frozen=True, slots=True)
+class RandomVisits:
+    """The visits of a random walk to one zone."""
+
+    walk: RandomWalk
+    zone: int
+
+    def interval(self, at_s: float) -> tuple[float, float]:
+        return self.walk.interval(self.zone, at_s)
+
+
 def next_exchange_s(needed: tuple[UpTimes, ...], at_s: float) -> float:
     """Return the first time from `at_s` at which all of `needed` have been up for `CONTACT_SETUP_S`, or `inf`."""
     while at_s < PLAN_HORIZON_S:
         start, end = -inf, inf
         for times in needed:
-            up_start, up_end = times(at_s)
+            up_start, up_end = times.interval(at_s)
             start, end = max(start, up_start), min(end, up_end)
         ready = max(at_s, start + CONTACT_SETUP_S)
         if ready < end:
@@ -111,6 +135,7 @@ def next_exchange_s(needed: tuple[UpTimes, ...], at_s: float) -> float:
 
 _Edge = tuple[int, tuple[UpTimes, ...], float]
 """The target node, what must be up to reach it, and the delay."""
+_NEVER: Final = AlwaysDown()
 
 
 class ContactGraph:
@@ -133,13 +158,10 @@ class ContactGraph:
                 self._edges[ledger].append((index, self._outward[index], UPLINK_S))
         for number, courier in enumerate(plan.couriers):
             rng = named_rng(seed, f"courier {number}")
-            for stop, visits in self._visits(courier, rng):
-                self._add_contact(len(plan.zones) + number, stop, visits)
-
-    def _add_contact(self, node: int, zone: int, visits: UpTimes) -> None:
-        needed = (visits, *self._local[zone])
-        self._edges[zone].append((node, needed, GOSSIP_S))
-        self._edges[node].append((zone, needed, GOSSIP_S))
+            if courier.wanders:
+                self._join_wanderer(len(plan.zones) + number, RandomWalk(len(plan.zones), courier, rng))
+            else:
+                self._join_courier(len(plan.zones) + number, courier, rng.random())
 
     def earliest_arrivals(self, zone: str, at_s: float) -> list[float]:
         """Return when each node receives an entry written in `zone` at `at_s` (time-dependent Dijkstra).
@@ -167,14 +189,21 @@ class ContactGraph:
                         unreached.discard(other)
         return arrivals[:-1]
 
-    def _visits(self, courier: CourierRoute, rng: Random) -> list[tuple[int, UpTimes]]:
-        """Return each zone at which the courier stops, with the times of the visits."""
-        if courier.wanders:
-            walk = RandomWalk(len(self.zones), courier, rng)
-            return [(zone, partial(walk.interval, zone)) for zone in range(len(self.zones))]
-        step_s, phase_s = courier.round_s / len(courier.stops), rng.random() * courier.round_s
-        stops = enumerate(map(self.zones.index, courier.stops))
-        return [(zone, partial(_periodic_visit, courier, step_s * number - phase_s)) for number, zone in stops]
+    def _join_courier(self, node: int, courier: CourierRoute, phase: float) -> None:
+        step_s = courier.round_s / len(courier.stops)
+        for number, name in enumerate(courier.stops):
+            zone = self.zones.index(name)
+            visits = PeriodicVisits(step_s * number - phase * courier.round_s, courier.round_s, courier.stay_s)
+            self._add_contact(node, zone, visits)
+
+    def _join_wanderer(self, node: int, walk: RandomWalk) -> None:
+        for zone in range(len(self.zones)):
+            self._add_contact(node, zone, RandomVisits(walk, zone))
+
+    def _add_contact(self, node: int, zone: int, visits: UpTimes) -> None:
+        needed = (visits, *self._local[zone])
+        self._edges[zone].append((node, needed, GOSSIP_S))
+        self._edges[node].append((zone, needed, GOSSIP_S))
 
 
 def named_rng(seed: int, name: str) -> Random:
@@ -186,5 +215,5 @@ def _up_times(outage: OutagePattern | None, seed: int, name: str) -> tuple[UpTim
     if outage is None:
         return ()
     if outage.down_s >= outage.every_s:
-        return (lambda at_s: (inf, inf),)
-    return (BetweenOutages(outage, named_rng(seed, name)).interval,)
+        return (_NEVER,)
+    return (BetweenOutages(outage, named_rng(seed, name)),)

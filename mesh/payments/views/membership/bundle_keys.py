@@ -12,13 +12,20 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
-from contextlib import suppress
+from dataclasses import dataclass
 
 from mesh.core.bundle_key import KeyName, decode_sealed_keys, may_hold_bundle_key
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
 from mesh.replication.trust import TrustView
+
+
+@dataclass(frozen=True, slots=True)
+class _EntryRef:
+    log_id: bytes
+    seq: int
+    entry_id: bytes
 
 
 def _newest_first(name: KeyName) -> tuple[int, bytes]:
@@ -31,14 +38,17 @@ class BundleKeysView:
     def __init__(self, trust: TrustView, may_hold: Callable[[frozenset[Role]], bool] = may_hold_bundle_key) -> None:
         self._trust = trust
         self._may_hold = may_hold
-        self._entries: dict[tuple[bytes, int, bytes], tuple[KeyName, dict[int, bytes]]] = {}
+        self._entries: dict[_EntryRef, tuple[KeyName, dict[int, bytes]]] = {}
 
     def fold(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
         """Add an entry. It is ignored if it is malformed or not from a manager."""
-        if Role.MANAGER in roles:
-            with suppress(PeerError):
-                sealed = decode_sealed_keys(body)
-                self._entries[log_id, seq, entry_id] = (sealed.name, dict(sealed.boxes))
+        if Role.MANAGER not in roles:
+            return
+        try:
+            sealed = decode_sealed_keys(body)
+        except PeerError:
+            return
+        self._entries[_EntryRef(log_id, seq, entry_id)] = (sealed.name, dict(sealed.boxes))
 
     @property
     def entry_count(self) -> int:
@@ -80,6 +90,6 @@ class BundleKeysView:
     def _holders(self) -> dict[KeyName, set[int]]:
         holders: defaultdict[KeyName, set[int]] = defaultdict(set)
         for entry, (name, boxes) in self._entries.items():
-            if not self._trust.is_cut_off(*entry):
+            if not self._trust.is_cut_off(entry.log_id, entry.seq, entry.entry_id):
                 holders[name] |= boxes.keys()
         return dict(holders)

@@ -4,7 +4,7 @@ import pytest
 
 from mesh.core.entry import Position
 from mesh.limits import BRANCHES_PER_LOG_MAX, WANT_RETRY_S
-from mesh.replication.fetch_scheduler import WANTS_IN_FLIGHT_PER_LINK, WANTS_LOW_WATER, FetchScheduler
+from mesh.replication.fetch_scheduler import WANTS_IN_FLIGHT_PER_LINK, WANTS_LOW_WATER, Fetch, FetchScheduler
 from tests.support.replication.batches import is_in_flight
 
 LOG, OTHER_LOG, THIRD_LOG = b"L" * 16, b"M" * 16, b"N" * 16
@@ -47,7 +47,7 @@ def drained(fetches):
     """Respond to every request with `Missing`, and return the requests."""
     found = []
     while fetches.pending_logs():
-        found += [(link, target) for link, _, target in take_due(fetches)]
+        found += [(fetch.link, fetch.target) for fetch in take_due(fetches)]
         link, target = found[-1]
         fetches.on_missing(link, LOG, target)
     return found
@@ -57,14 +57,14 @@ def test_stored_position_is_not_fetched(fetches, stored):
     stored.whole.add((OTHER_LOG, FIVE))
     fetches.offer(FIRST, LOG, FIVE)
     fetches.offer(FIRST, OTHER_LOG, FIVE)
-    assert take_due(fetches) == [(FIRST, LOG, FIVE)]
+    assert take_due(fetches) == [Fetch(FIRST, LOG, FIVE)]
     assert fetches.pending_logs() == 1
 
 
 @pytest.mark.parametrize("allow_detached", [False, True])
 def test_detached_segment_completes_a_fetch_only_if_allowed(fetches, stored, allow_detached):
     fetches.offer(FIRST, LOG, FIVE, allow_detached=allow_detached)
-    assert take_due(fetches) == [(FIRST, LOG, FIVE)]
+    assert take_due(fetches) == [Fetch(FIRST, LOG, FIVE)]
     stored.pieces.add((LOG, FIVE))
     fetches.on_batch(FIRST, LOG, 0.1)
     assert is_in_flight(fetches, FIRST, LOG) == bool(fetches.pending_logs()) != allow_detached
@@ -73,12 +73,12 @@ def test_detached_segment_completes_a_fetch_only_if_allowed(fetches, stored, all
 def test_one_peer_is_asked_at_a_time_until_the_target_is_stored(fetches, stored):
     fetches.offer(FIRST, LOG, FIVE)
     fetches.offer(SECOND, LOG, FIVE)
-    assert take_due(fetches) == [(FIRST, LOG, FIVE)]
+    assert take_due(fetches) == [Fetch(FIRST, LOG, FIVE)]
     fetches.on_batch(FIRST, LOG, 0.1)
     assert take_due(fetches, 0.1) == []
     assert is_in_flight(fetches, FIRST, LOG) and fetches.pending_logs() == 1
     fetches.on_missing(FIRST, LOG, FIVE)
-    assert take_due(fetches, 0.1) == [(SECOND, LOG, FIVE)]
+    assert take_due(fetches, 0.1) == [Fetch(SECOND, LOG, FIVE)]
     stored.whole.add((LOG, FIVE))
     fetches.on_batch(SECOND, LOG, 0.2)
     assert fetches.pending_logs() == 0
@@ -86,7 +86,7 @@ def test_one_peer_is_asked_at_a_time_until_the_target_is_stored(fetches, stored)
 
 def test_duplicate_offer_is_requested_once(fetches):
     fetches.offer(FIRST, LOG, FIVE)
-    assert take_due(fetches) == [(FIRST, LOG, FIVE)]
+    assert take_due(fetches) == [Fetch(FIRST, LOG, FIVE)]
     fetches.offer(FIRST, LOG, FIVE)
     assert take_due(fetches) == []
     fetches.on_missing(FIRST, LOG, FIVE)
@@ -97,7 +97,7 @@ def test_peer_has_room_for_as_many_positions_as_a_log_has_branches(fetches):
     for number in range(BRANCHES_PER_LOG_MAX + 1):
         fetches.offer(FIRST, LOG, position(number))
         if number == 0:
-            assert take_due(fetches) == [(FIRST, LOG, position(0))]
+            assert take_due(fetches) == [Fetch(FIRST, LOG, position(0))]
     fetches.offer(SECOND, LOG, FIVE)
     fetches.on_missing(FIRST, LOG, position(0))
     assert drained(fetches) == [
@@ -119,17 +119,17 @@ def test_completed_fetch_starts_the_next_offer(fetches, stored):
     fetches.offer(FIRST, LOG, FIVE)
     fetches.offer(SECOND, LOG, FIVE)
     fetches.offer(SECOND, LOG, NINE)
-    assert take_due(fetches) == [(FIRST, LOG, FIVE)]
+    assert take_due(fetches) == [Fetch(FIRST, LOG, FIVE)]
     stored.whole.add((LOG, FIVE))
     fetches.on_batch(FIRST, LOG, 0.1)
-    assert take_due(fetches, 0.1) == [(SECOND, LOG, NINE)]
+    assert take_due(fetches, 0.1) == [Fetch(SECOND, LOG, NINE)]
     assert is_in_flight(fetches, SECOND, LOG)
 
 
 def test_unrelated_missing_response_is_ignored(fetches):
     fetches.offer(FIRST, LOG, FIVE)
     fetches.offer(FIRST, LOG, NINE)
-    assert take_due(fetches) == [(FIRST, LOG, FIVE)]
+    assert take_due(fetches) == [Fetch(FIRST, LOG, FIVE)]
     fetches.on_missing(FIRST, LOG, NINE)
     fetches.on_missing(FIRST, LOG, position(1))
     fetches.on_missing(SECOND, LOG, FIVE)
@@ -144,7 +144,7 @@ def test_link_down_keeps_other_fetches(fetches):
     fetches.offer(FIRST, LOG, FIVE)
     fetches.offer(SECOND, LOG, FIVE)
     fetches.offer(SECOND, OTHER_LOG, NINE)
-    assert take_due(fetches) == [(FIRST, LOG, FIVE), (SECOND, OTHER_LOG, NINE)]
+    assert take_due(fetches) == [Fetch(FIRST, LOG, FIVE), Fetch(SECOND, OTHER_LOG, NINE)]
     fetches.link_down(SECOND)
     assert take_due(fetches) == []
     assert (is_in_flight(fetches, FIRST, LOG), fetches.pending_logs()) == (True, 1)
@@ -161,7 +161,7 @@ def test_link_down_drops_its_offers(fetches, in_flight):
         assert len(take_due(fetches)) == 2
     fetches.link_down(FIRST)
     assert fetches.pending_logs() == 1
-    assert take_due(fetches) == [(SECOND, LOG, NINE)]
+    assert take_due(fetches) == [Fetch(SECOND, LOG, NINE)]
 
 
 def test_link_down_leaks_no_state(fetches):
@@ -180,22 +180,22 @@ def test_unexpired_want_does_not_delay_other_timeouts(fetches):
     fetches.offer(SECOND, OTHER_LOG, NINE)
     take_due(fetches, 1.0)
     fetches.expire(WANT_RETRY_S)
-    assert take_due(fetches, WANT_RETRY_S) == [(SECOND, LOG, FIVE)]
+    assert take_due(fetches, WANT_RETRY_S) == [Fetch(SECOND, LOG, FIVE)]
     fetches.expire(1.0 + WANT_RETRY_S)
-    assert take_due(fetches, 1.0 + WANT_RETRY_S) == [(SECOND, OTHER_LOG, NINE)]
+    assert take_due(fetches, 1.0 + WANT_RETRY_S) == [Fetch(SECOND, OTHER_LOG, NINE)]
     assert is_in_flight(fetches, SECOND, LOG)
 
 
 def test_queued_log_does_not_delay_other_timeouts(fetches, monkeypatch):
     monkeypatch.setattr("mesh.replication.fetch_scheduler.WANTS_IN_FLIGHT_PER_LINK", 1)
     fetches.offer(FIRST, LOG, FIVE)
-    assert take_due(fetches) == [(FIRST, LOG, FIVE)]
+    assert take_due(fetches) == [Fetch(FIRST, LOG, FIVE)]
     fetches.offer(FIRST, OTHER_LOG, FIVE)
     fetches.offer(SECOND, THIRD_LOG, FIVE)
-    assert take_due(fetches) == [(SECOND, THIRD_LOG, FIVE)]
+    assert take_due(fetches) == [Fetch(SECOND, THIRD_LOG, FIVE)]
     fetches.on_missing(FIRST, LOG, FIVE)
     fetches.offer(FIRST, LOG, NINE)
-    assert take_due(fetches, 1.0) == [(FIRST, OTHER_LOG, FIVE)]
+    assert take_due(fetches, 1.0) == [Fetch(FIRST, OTHER_LOG, FIVE)]
     fetches.expire(WANT_RETRY_S)
     assert fetches.pending_logs() == 2
     assert not is_in_flight(fetches, SECOND, THIRD_LOG)
@@ -215,18 +215,18 @@ def test_completed_want_frees_its_in_flight_slot(fetches, stored, monkeypatch):
     logs = [bytes([number]) * 16 for number in range(5)]
     for log_id in logs:
         fetches.offer(FIRST, log_id, FIVE)
-    assert take_due(fetches, 0.0) == [(FIRST, logs[0], FIVE)]
+    assert take_due(fetches, 0.0) == [Fetch(FIRST, logs[0], FIVE)]
     fetches.on_missing(FIRST, logs[0], FIVE)
-    assert take_due(fetches, 0.0) == [(FIRST, logs[1], FIVE)]
+    assert take_due(fetches, 0.0) == [Fetch(FIRST, logs[1], FIVE)]
     stored.whole.add((logs[1], FIVE))
     fetches.on_batch(FIRST, logs[1], 0.0)
-    assert take_due(fetches, 0.0) == [(FIRST, logs[2], FIVE)]
+    assert take_due(fetches, 0.0) == [Fetch(FIRST, logs[2], FIVE)]
     fetches.expire(WANT_RETRY_S)
-    assert take_due(fetches, WANT_RETRY_S) == [(FIRST, logs[3], FIVE)]
+    assert take_due(fetches, WANT_RETRY_S) == [Fetch(FIRST, logs[3], FIVE)]
     assert take_due(fetches, WANT_RETRY_S) == []
     fetches.link_down(FIRST)
     fetches.offer(FIRST, logs[4], FIVE)
-    assert take_due(fetches, WANT_RETRY_S) == [(FIRST, logs[4], FIVE)]
+    assert take_due(fetches, WANT_RETRY_S) == [Fetch(FIRST, logs[4], FIVE)]
 
 
 def test_busy_peer_is_skipped(fetches, monkeypatch):
@@ -234,7 +234,7 @@ def test_busy_peer_is_skipped(fetches, monkeypatch):
     for log_id in (LOG, OTHER_LOG):
         for link in (FIRST, SECOND, THIRD):
             fetches.offer(link, log_id, FIVE)
-    assert take_due(fetches) == [(FIRST, LOG, FIVE), (SECOND, OTHER_LOG, FIVE)]
+    assert take_due(fetches) == [Fetch(FIRST, LOG, FIVE), Fetch(SECOND, OTHER_LOG, FIVE)]
 
 
 def test_timeout_moves_a_fetch_to_the_next_peer(fetches):
@@ -244,7 +244,7 @@ def test_timeout_moves_a_fetch_to_the_next_peer(fetches):
     fetches.expire(WANT_RETRY_S - 0.01)
     assert take_due(fetches, WANT_RETRY_S - 0.01) == []
     fetches.expire(WANT_RETRY_S)
-    assert take_due(fetches, WANT_RETRY_S) == [(SECOND, LOG, FIVE)]
+    assert take_due(fetches, WANT_RETRY_S) == [Fetch(SECOND, LOG, FIVE)]
     fetches.expire(2 * WANT_RETRY_S)
     assert take_due(fetches, 2 * WANT_RETRY_S) == []
     assert fetches.pending_logs() == 0
@@ -266,7 +266,7 @@ def test_detached_head_is_still_fetched(fetches, stored):
     fetches.offer(FIRST, LOG, FIVE, allow_detached=True)
     assert take_due(fetches, 0.0) == []
     fetches.offer(FIRST, LOG, FIVE)
-    assert take_due(fetches, 0.0) == [(FIRST, LOG, FIVE)]
+    assert take_due(fetches, 0.0) == [Fetch(FIRST, LOG, FIVE)]
 
 
 def test_response_about_something_else_changes_nothing(fetches):
@@ -280,9 +280,9 @@ def test_in_flight_limit_and_low_water_mark(fetches, stored):
     logs = [number.to_bytes(16, "big") for number in range(WANTS_IN_FLIGHT_PER_LINK + 3)]
     for log_id in logs:
         fetches.offer(FIRST, log_id, FIVE)
-    assert [log_id for _, log_id, _ in take_due(fetches)] == logs[:WANTS_IN_FLIGHT_PER_LINK]
+    assert [fetch.log_id for fetch in take_due(fetches)] == logs[:WANTS_IN_FLIGHT_PER_LINK]
     for log_id in logs[: WANTS_IN_FLIGHT_PER_LINK - WANTS_LOW_WATER - 1]:
         fetches.on_missing(FIRST, log_id, FIVE)
     assert take_due(fetches, 0.0) == []
     fetches.on_missing(FIRST, logs[-4], FIVE)
-    assert [log_id for _, log_id, _ in fetches.take_due(0.0)] == logs[WANTS_IN_FLIGHT_PER_LINK:]
+    assert [fetch.log_id for fetch in fetches.take_due(0.0)] == logs[WANTS_IN_FLIGHT_PER_LINK:]

@@ -45,7 +45,7 @@ def asked(*links):
     wants = FetchScheduler(lambda *_: False, lambda *_: 1)
     for link in links:
         wants.offer(link, b"log", HEAD)
-    assert [link for link, _, _ in wants.take_due(0)] == [1]
+    assert [ask.link for ask in wants.take_due(0)] == [1]
     return wants
 
 
@@ -61,7 +61,7 @@ def test_want_leaves_a_slow_link_if_another_neighbour_offers_the_log():
     wants = asked(1, 2)
     wants.link_slow(1, 1)
     wants.expire(WANT_RETRY_S)
-    assert [link for link, _, _ in wants.take_due(WANT_RETRY_S)] == [2]
+    assert [ask.link for ask in wants.take_due(WANT_RETRY_S)] == [2]
 
 
 def test_comparisons_are_rare_only_while_the_link_is_slow():

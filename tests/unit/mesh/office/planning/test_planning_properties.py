@@ -152,9 +152,9 @@ def _intersect(needed: Sequence[UpTimes]) -> list[tuple[float, float]]:
 
 
 def _intervals(times: UpTimes) -> list[tuple[float, float]]:
-    found = [times(0.0)]
+    found = [times.interval(0.0)]
     while found[-1][1] < END_S:
-        found.append(times(found[-1][1]))
+        found.append(times.interval(found[-1][1]))
     return list(takewhile(lambda interval: interval[0] < inf, found))
 
 
