@@ -1,4 +1,4 @@
-"""The delivery state of each backend in an outbox: its cursor, dead letters and committed batches.
+"""The delivery state of each backend in an outbox: its cursor and dead letters.
 
 An outbox is a table with one row per tap or sale, and a change number that increases with every update. A backend
 therefore needs only a cursor (the column `told`): rows with higher numbers are queued, in that order, and a row that
@@ -16,6 +16,7 @@ from typing import Final, Generic, Protocol, TypeVar
 
 import apsw
 
+from gateway.backends.journal import BatchJournal
 from gateway.backends.progress import SNAPSHOT_TABLE, find_cursor, record_snapshot, rewind
 from gateway.settlement.storage.database import BUSY_MS, select, transaction
 from gateway.upstreams.addresses import display_name
@@ -27,15 +28,6 @@ CREATE TABLE IF NOT EXISTS backend (address TEXT PRIMARY KEY, told INTEGER NOT N
 CREATE TABLE IF NOT EXISTS refused (
     address TEXT NOT NULL, name BLOB NOT NULL, answer TEXT NOT NULL, PRIMARY KEY (address, name)
 ) WITHOUT ROWID;
-"""
-
-JOURNAL_BATCHES_MAX: Final = 20_000
-"""Batches kept per backend. A backend that loses more than this is sent everything again."""
-_JOURNAL_TABLE: Final = """
-CREATE TABLE IF NOT EXISTS delivered_batch (
-    address TEXT NOT NULL, number INTEGER NOT NULL, checkpoint TEXT NOT NULL, first_change INTEGER NOT NULL,
-    PRIMARY KEY (address, number)
-) WITHOUT ROWID
 """
 
 
@@ -178,40 +170,3 @@ def _rewind_file(path: Path, names: Collection[str], since_s: float) -> list[str
     except apsw.Error as error:
         raise StorageError(f"{path} cannot be written ({error}); nothing was changed in it") from error
     return list(map(display_name, known))
-
-
-class BatchJournal:
-    """The batches that each backend committed, to find what it lost. The caller owns the transaction.
-
-    A backend with a cursor returns a unique checkpoint for each batch. If it later reports an older checkpoint, the
-    batches after that one are lost. A plain position would not do: dead letters are delivered out of order, and a power
-    cut on this device can reuse change numbers.
-    """
-
-    def __init__(self, db: apsw.Connection) -> None:
-        self._db = db
-        db.execute(_JOURNAL_TABLE)
-
-    def latest(self, address: str) -> str:
-        """Return the checkpoint that the backend should have, or "" if there is none."""
-        query = "SELECT checkpoint FROM delivered_batch WHERE address = ? ORDER BY number DESC LIMIT 1"
-        found = select(self._db, query, (address,))
-        return found[0][0] if found else ""
-
-    def append(self, address: str, checkpoint: str, first_change: int) -> None:
-        """Record a committed batch and the lowest change number in it."""
-        query = "SELECT coalesce(max(number), 0) + 1 FROM delivered_batch WHERE address = ?"
-        ((number,),) = select(self._db, query, (address,))
-        self._db.execute("INSERT INTO delivered_batch VALUES (?, ?, ?, ?)", (address, number, checkpoint, first_change))
-        expired = (address, number - JOURNAL_BATCHES_MAX)
-        self._db.execute("DELETE FROM delivered_batch WHERE address = ? AND number <= ?", expired)
-
-    def roll_back(self, address: str, checkpoint: str) -> int:
-        """Forget the batches after `checkpoint`, and return the cursor from which to resend: 0 if it is unknown."""
-        query = "SELECT number FROM delivered_batch WHERE address = ? AND checkpoint = ?"
-        found = select(self._db, query, (address, checkpoint))
-        later = (address, found[0][0] if found else 0)
-        query = "SELECT coalesce(min(first_change) - 1, 0) FROM delivered_batch WHERE address = ? AND number > ?"
-        ((cursor,),) = select(self._db, query, later)
-        self._db.execute("DELETE FROM delivered_batch WHERE address = ? AND number > ?", later)
-        return cursor if found else 0

@@ -10,9 +10,9 @@ from typing import Final
 import click
 import trio
 
+from gateway.guest_page.attempts import Network
 from gateway.guest_page.server import GuestServer, open_site
 from gateway.guest_page.settings import Organiser, make_settings, read_page_settings
-from gateway.guest_page.sign_in import Network
 from mesh.commands.options import DIRECTORY, FILE, out_option, venue_option
 from mesh.commands.output import echo
 from mesh.commands.unpublished import office_command

@@ -22,13 +22,13 @@ from urllib.parse import unquote
 import trio
 
 from gateway.guest_page import texts
+from gateway.guest_page.attempts import Network, identify_client
 from gateway.guest_page.claim_store import ClaimStore
 from gateway.guest_page.ledger_reader import LedgerReader
 from gateway.guest_page.office_api import OFFICE_ROUTES, handle_office
 from gateway.guest_page.opening import open_source
 from gateway.guest_page.pages import HEADERS
 from gateway.guest_page.settings import PageSettings
-from gateway.guest_page.sign_in import Network, identify_client
 from gateway.guest_page.site import GuestSite
 from mesh.errors import TapmeshError
 from mesh.limits import GUEST_CONNECTIONS_MAX, GUEST_REQUEST_BYTES_MAX

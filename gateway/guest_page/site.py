@@ -19,12 +19,13 @@ from typing import Final
 from urllib.parse import parse_qsl
 
 from gateway.guest_page import texts
+from gateway.guest_page.attempts import AttemptLimit
 from gateway.guest_page.claim_store import ClaimStore, StoredClaim
 from gateway.guest_page.claims import WristbandClaims
 from gateway.guest_page.ledger_reader import LedgerReader
 from gateway.guest_page.pages import PAYEE_FIELDS, Pages, Visit
 from gateway.guest_page.settings import PageSettings
-from gateway.guest_page.sign_in import AttemptLimit, SignIn
+from gateway.guest_page.sign_in import SignIn
 from gateway.settlement.accounting.rows import LedgerUnavailable
 from mesh.office.payouts.claim import CLAIM_ID_BYTES, SEED_BYTES, seal_claim
 from mesh.office.payouts.guest_page import CODES, HOLDS

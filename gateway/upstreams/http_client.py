@@ -23,7 +23,7 @@ from gateway.upstreams.http_errors import CONNECTION_LOST, TIMED_OUT, RequestFai
 from gateway.upstreams.proxy import BadProxy, Proxy, is_local, select_proxy
 from gateway.upstreams.watchdog import POLL_S, Watchdog, measure_progress, tcp_keepalive_options
 from mesh.limits import HANDSHAKE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
-from mesh.shell.net.connection_errors import root_cause
+from mesh.shell.net.causes import root_cause
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.sockets import has_peer_hung_up, reset_on_close
 from mesh.web.http import SEND_BYTES, Request, Response, extend_deadline

@@ -50,7 +50,7 @@ def as_tls_error(cause: BaseException) -> ssl.SSLError | None:
 
 
 def describe_cause(cause: BaseException) -> str:
-    """Describe the result of `mesh.shell.net.connection_errors.root_cause` to an operator."""
+    """Describe the result of `mesh.shell.net.causes.root_cause` to an operator."""
     match cause:
         case ssl.SSLCertVerificationError():
             return _describe_certificate_error(cause)

@@ -8,7 +8,7 @@ from http.client import HTTPSConnection
 
 import pytest
 
-from gateway.guest_page.sign_in import FAILURES_IN_A_BURST
+from gateway.guest_page.attempts import FAILURES_IN_A_BURST
 from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.guest_page import GuestPageClient, claim_key
 from mesh.payments.formats.access_code import access_link

@@ -42,7 +42,8 @@ from mesh.payments.service.status_text import format_duration, format_size
 from mesh.payments.storage.stores import find_lost_entries
 from mesh.shell.identity.enrolment import REQUEST_FILE
 from mesh.shell.identity.keys import CERTIFICATE_FILE, Identity
-from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage, require_not_lost, require_own_store
+from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage, require_not_lost
+from mesh.shell.storage.ownership import require_own_store
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.files import open_descriptor, sync_file
 from mesh.shell.system.output import Json

@@ -27,7 +27,8 @@ from mesh.replication.link_policy import Connection, LinkPolicy, Refused, create
 from mesh.replication.messages import Bye, Clock, encode_message
 from mesh.replication.overlay_events import Event, LinkInSync, LinkReady
 from mesh.shell.devices.host import Host
-from mesh.shell.net.connection_errors import ConnectionErrors, ErrorLog, describe_dial_error
+from mesh.shell.net.causes import describe_dial_error
+from mesh.shell.net.connection_errors import ConnectionErrors, ErrorLog
 from mesh.shell.net.duplicate_identity import DuplicateDetector
 from mesh.shell.net.inbound import (
     HandshakeLimiter,

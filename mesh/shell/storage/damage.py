@@ -1,4 +1,4 @@
-"""Detection and explanation of damaged, missing or foreign stores. Neither store is ever replaced automatically.
+"""Detection and explanation of damaged or missing stores. Neither store is ever replaced automatically.
 
 * own.db has this device's sales. A marker file created with it distinguishes a lost store from a first start.
 * replica.db has other devices' entries, which peers can resend. It may still be the only replica of a lost device's
@@ -13,10 +13,6 @@ from pathlib import Path
 from typing import Final
 
 from mesh.advice import Advice
-from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import parse_genesis
-from mesh.core.entry import LOG_ID_BYTES, entry_id
-from mesh.errors import PeerError, StorageError
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.files import write_new_file
@@ -81,30 +77,3 @@ def explain_replica_damage(path: Path) -> Iterator[None]:
             f"{error}. The file contains none of this device's own entries. "
             f"{Advice.REPLICA_DAMAGED.text(directory=path.parent)}"
         ) from error
-
-
-class ForeignStore(StorageError):
-    """own.db contains logs that another device signed."""
-
-
-def require_own_store(store: BatchStore, certificate: DeviceCertificate, root: VenueRoot) -> None:
-    """Raise :class:`ForeignStore` unless this device signed the logs in own.db. Corrupt logs are left to the loader."""
-    for log in store.logs():
-        if certificate.der in log.genesis or entry_id(log.genesis)[:LOG_ID_BYTES] != log.log_id:
-            continue
-        try:
-            author = parse_genesis(log.genesis, root).certificate
-        except PeerError as error:
-            raise _foreign_store(store, certificate, "a device of another mesh") from error
-        if author.log_key != certificate.log_key:
-            raise _foreign_store(store, certificate, f"{author.name} ({author.fingerprint})")
-
-
-def _foreign_store(store: BatchStore, certificate: DeviceCertificate, author: str) -> ForeignStore:
-    name = store.path.name
-    return ForeignStore(
-        f"{store.path} is the store of {author}, but this directory belongs to {certificate.name} "
-        f"({certificate.fingerprint}). Nothing was started or changed. Move {name} and any {name}-wal "
-        f"and {name}-shm elsewhere, and keep them. Then restore this device's own {name}. If there is no backup of it, "
-        f"delete {name}{MARKER_SUFFIX}: the device then starts with an empty store, and peers return its synced entries"
-    )

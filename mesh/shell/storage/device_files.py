@@ -9,12 +9,8 @@ from dataclasses import dataclass
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.bootstrap import seed_missing_replica
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
-from mesh.shell.storage.damage import (
-    explain_own_damage,
-    explain_replica_damage,
-    open_own_store,
-    require_own_store,
-)
+from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage, open_own_store
+from mesh.shell.storage.ownership import require_own_store
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.runtime import Runtime

@@ -10,25 +10,22 @@ from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.night.backlogs import backlogs_section
 from mesh.payments.views.night.bars import BarDescription, retired_ledger_problems, unsettled_problems
+from mesh.payments.views.night.card_refunds import card_refund_problems
 from mesh.payments.views.night.cases import cases_section
 from mesh.payments.views.night.completeness import measure_nights
+from mesh.payments.views.night.exceeded_caps import exceeded_cap_problems
 from mesh.payments.views.night.faults import LocalState, fault_problems
 from mesh.payments.views.night.giveaways import giveaways_section
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.inferred import inferred_nights
-from mesh.payments.views.night.irregularities import (
-    card_refund_problems,
-    exceeded_cap_problems,
-    list_conflict_problems,
-    reissue_override_problems,
-    ticket_problems,
-)
+from mesh.payments.views.night.list_conflicts import list_conflict_problems
 from mesh.payments.views.night.losses import outdated_till_problems
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.phase import NightTiming
 from mesh.payments.views.night.presence import presence_section
 from mesh.payments.views.night.presence_problems import STALE_CODES, presence_problems
+from mesh.payments.views.night.reissue_overrides import reissue_override_problems
 from mesh.payments.views.night.remedies import Remedies
 from mesh.payments.views.night.report import (
     BY_COURIER,
@@ -41,6 +38,7 @@ from mesh.payments.views.night.report import (
     Severity,
 )
 from mesh.payments.views.night.scope import NightChoice, scope_kind, select_night
+from mesh.payments.views.night.tickets import ticket_problems
 from mesh.payments.views.night.verdict import Verdict
 from mesh.payments.views.night.wording import Wording
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, cast
 
 import trio
 
-from mesh.payments.service.confirmations import acknowledge_ticket_lists
+from mesh.payments.service.tickets import acknowledge_ticket_lists
 from reader.register.tickets import build_load
 from reader.screen.ticket_scans import find_ticket
 from reader.tap.commands import NewOrder

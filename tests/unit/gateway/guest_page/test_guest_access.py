@@ -6,9 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.guest_page import site
+from gateway.guest_page.attempts import FAILURES_IN_A_BURST, SECONDS_PER_FAILURE, AttemptLimit, identify_client
 from gateway.guest_page.claim_store import ClaimStore
 from gateway.guest_page.settings import read_page_settings
-from gateway.guest_page.sign_in import FAILURES_IN_A_BURST, SECONDS_PER_FAILURE, AttemptLimit, identify_client
 from mesh.cli import main
 from mesh.errors import LocalError
 from mesh.office.payouts.guest_page import office_token

@@ -10,7 +10,7 @@ from mesh.payments.entries.card_refund import CardRefund, RefundState
 from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import open_device
 from mesh.payments.views.config.automerge_document import make_initial_change
-from mesh.payments.views.night.irregularities import card_refund_problems
+from mesh.payments.views.night.card_refunds import card_refund_problems
 from mesh.payments.views.night.wording import Wording
 from mesh.replication.events import BatchImported
 from reader.orders.saved_order import SavedOrder

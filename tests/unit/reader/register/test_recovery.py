@@ -19,7 +19,8 @@ from mesh.payments.running.device import open_device
 from mesh.payments.storage.high_water import HIGH_WATER_FILE
 from mesh.replication.events import BatchImported
 from mesh.shell.identity.keys import ROOT_FILE
-from mesh.shell.storage.damage import ForeignStore, StoreMissing
+from mesh.shell.storage.damage import StoreMissing
+from mesh.shell.storage.ownership import ForeignStore
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 from reader.program.journal import open_journal
 from reader.register.commands import Register

@@ -11,7 +11,7 @@ from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.adjusting import Doubt, TapSearch, Verdict
-from mesh.payments.views.night.irregularities import exceeded_cap_problems
+from mesh.payments.views.night.exceeded_caps import exceeded_cap_problems
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.caps import TillCap
 from mesh.payments.views.wristbands.movement_text import describe_movement
