@@ -180,38 +180,3 @@ class Links(Protocol):
     def on_contacts(self, link: int, contacts: tuple[Contact, ...]) -> None:
         """Note the addresses that a peer has shared."""
         ...
-
-
-@dataclass(frozen=True, slots=True)
-class UpstreamHealth:
-    """An upstream's JSON status. `remaining` counts entries for a settlement service and events for a backend."""
-
-    upstream: str
-    reached: bool
-    remaining: int
-    refused: tuple[str, ...]
-    """A settlement service's refused logs with their reasons, or the ids of a backend's dead letters."""
-    trouble: str
-    """The last error message; empty while the upstream is reachable."""
-    to_download: int | None = None
-    """The entries that are still to come from a settlement service. None if unknown, or if it serves none."""
-    omitted: int = 0
-    """The entries of other sites that the `metered` setting leaves out."""
-    standby: str | None = None
-    """On standby, the name of the device that carries the site's traffic, or "" while that is being decided."""
-
-    def __str__(self) -> str:
-        refused = f", {len(self.refused)} rejected" if self.refused else ""
-        state = "connected" if self.reached else "not connected" if self.standby is None else "on standby"
-        return f"{self.upstream} {state}, {self.remaining} pending{refused}"
-
-
-class Uplink(Protocol):
-    """A device's own connection to the ledger."""
-
-    @property
-    def reached(self) -> bool: ...
-
-    def remaining(self) -> int:
-        """Return how many local entries, other than telemetry, the service is not known to store."""
-        ...

@@ -26,7 +26,7 @@ from mesh.core.kinds import SELLING
 from mesh.errors import StorageError, TapmeshError
 from mesh.payments.entries.health import Fault, FaultCode, to_health_text
 from mesh.payments.running.device import Device
-from mesh.ports import UpstreamHealth
+from mesh.payments.running.upstreams import UpstreamHealth
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.runtime import first_error
 

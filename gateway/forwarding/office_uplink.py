@@ -17,7 +17,7 @@ from mesh.limits import ACK_BATCH_LOGS_MAX
 from mesh.payments.formats.acknowledgement_batch import verify_acknowledgement_batch
 from mesh.payments.running.device import Device
 from mesh.payments.running.key_distribution import distribute_missing_keys
-from mesh.ports import UpstreamHealth
+from mesh.payments.running.upstreams import UpstreamHealth
 
 _UNFINISHED: Final = "the sync has not finished"
 

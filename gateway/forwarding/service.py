@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import asdict, replace
+from dataclasses import replace
 from typing import Final
 
 import trio
@@ -134,7 +134,7 @@ async def report_status(program: Program, upstreams: UpstreamManager) -> None:
         published=published,
         links=len(program.network.links),
         refused=refused,
-        upstreams=[asdict(status) for status in statuses],
+        upstreams=[status.to_json() for status in statuses],
     )
 
 

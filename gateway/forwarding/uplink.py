@@ -31,7 +31,7 @@ from mesh.payments.formats.ledger_address import LEDGER_PORT
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.running.rules_version import announce_rules_version
-from mesh.ports import UpstreamHealth
+from mesh.payments.running.upstreams import UpstreamHealth
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.alerts import Alert
 

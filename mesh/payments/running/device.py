@@ -33,13 +33,13 @@ from mesh.payments.running.history import OwnHistory, note_missing_store
 from mesh.payments.running.prover import Prover, load_proofs
 from mesh.payments.running.sealed_keys import load_link_seed, load_wristband_mac_key
 from mesh.payments.running.timekeeper import Timekeeper
+from mesh.payments.running.upstreams import Uplink, UpstreamHealth
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.membership.chip_keys import ChipKeyring
 from mesh.payments.views.quota_text import quota_advice, quota_problem
 from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS
 from mesh.payments.views.wristbands.evidence import DoubleSpendProof
 from mesh.payments.views.wristbands.standing import Conflict, TapRef
-from mesh.ports import Uplink, UpstreamHealth
 from mesh.replication import events
 from mesh.replication.close_reasons import FAILURES, Cause, CloseReason
 from mesh.shell.devices.host import Host, open_host

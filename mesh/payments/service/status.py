@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import entry_points
 from pathlib import Path
@@ -94,7 +94,10 @@ class StatusReporter:
             "upstreams": await self._upstreams(),
             "own": own,
             "warnings": alerts_json([*alerts, *ledger_alerts]),
-            "faults": [fault._asdict() for fault in device.faults.current()],
+            "faults": [
+                {"code": fault.code, "amount": fault.amount, "detail": fault.detail}
+                for fault in device.faults.current()
+            ],
             "has_had_contact": device.neighbours.has_had_contact,
             **({} if fiscal is None else {"fiscal": fiscal}),
             **({} if ledger is None else {"settlement": ledger}),
@@ -103,7 +106,7 @@ class StatusReporter:
 
     async def _upstreams(self) -> list[Json]:
         found = () if self._device.upstreams is None else await self._device.upstreams()
-        return [asdict(health) | {"refused": list(health.refused[:STATUS_UNFINISHED_MAX])} for health in found]
+        return [health.to_json(refused_max=STATUS_UNFINISHED_MAX) for health in found]
 
     async def money_at_risk(self) -> MoneyAtRisk:
         """Sum the transactions that exist only on this device."""
@@ -222,8 +225,8 @@ def _peer(peer: PeerProgress, now_s: float) -> dict[str, Json]:
         "zone": peer.zone,
         "linked_s": round(now_s - peer.met_at, 3),
         "in_step": peer.in_step,
-        "they_lack": asdict(peer.they_lack),
-        "we_lack": asdict(peer.we_lack),
+        "they_lack": {"logs": peer.they_lack.logs, "entries": peer.they_lack.entries},
+        "we_lack": {"logs": peer.we_lack.logs, "entries": peer.we_lack.entries},
         "coming": {"entries": peer.coming.entries, "bytes": peer.coming.bytes},
     }
 
