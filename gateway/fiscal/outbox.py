@@ -59,6 +59,10 @@ SET system = excluded.system, record = excluded.record, rejection = excluded.rej
 Row: TypeAlias = tuple[Any, ...]
 
 
+class AgentAlreadyRunning(LocalError):
+    """Another process has locked the outbox."""
+
+
 class NotSetUp(LocalError):
     """`tapmesh fiscal setup` has not been run in this directory."""
 
@@ -256,7 +260,7 @@ def _storage_errors() -> Iterator[None]:
 
 @contextmanager
 def open_outbox(directory: Path) -> Iterator[FiscalOutbox]:
-    """Lock and open the outbox in the settlement service's `directory`, or raise `LocalError`."""
+    """Lock and open the outbox in the settlement service's `directory`, or raise :class:`AgentAlreadyRunning`."""
     fiscal_directory = directory / DIRECTORY
     if not fiscal_directory.exists():
         make_new_directory(fiscal_directory)
@@ -271,7 +275,7 @@ def open_outbox(directory: Path) -> Iterator[FiscalOutbox]:
                         db.execute(_SCHEMA + _UPGRADE_TO_2)
             yield FiscalOutbox(db)
     except StoreInUse as error:
-        raise LocalError(
+        raise AgentAlreadyRunning(
             f"another 'tapmesh fiscal' is using {fiscal_directory}. Only one may run, or sales would be sent "
             "twice. Stop the other first; nothing was changed"
         ) from error

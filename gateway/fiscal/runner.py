@@ -42,6 +42,10 @@ _WITHOUT_SYSTEM: Final = (
 )
 
 
+class UsedElsewhere(LocalError):
+    """Another machine's agent has sent sales to these systems."""
+
+
 @dataclass(frozen=True, slots=True)
 class AgentEvents:
     """Callbacks for the agent's log events."""
@@ -193,7 +197,7 @@ async def _take_over(
 ) -> None:
     """Resume systems that existed before this machine was set up.
 
-    `acks` is None without `--take-over`. In that case, raise `LocalError` if the API has records.
+    `acks` is None without `--take-over`. In that case, raise :class:`UsedElsewhere` if the API has records.
     """
     preexisting = outbox.read_set(PREEXISTING_SYSTEMS)
     if not preexisting:
@@ -207,7 +211,7 @@ async def _take_over(
             if acks is not None:
                 await agent.take_over(history)
             elif history.records:
-                raise LocalError(
+                raise UsedElsewhere(
                     f"another agent may have sent sales of {agent.register}. Concurrent agents would break the record "
                     "chains. Make sure that it has stopped permanently, then start this one with --take-over"
                 )

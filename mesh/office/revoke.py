@@ -55,6 +55,10 @@ class AmbiguousDeviceName(LocalError):
     """Several devices match the name; nothing was signed."""
 
 
+class CutoffExcludesPayouts(Refusal):
+    """The cutoff would invalidate bank payouts that the bank may have paid; nothing was signed."""
+
+
 @dataclass(frozen=True, slots=True)
 class DeviceRecord:
     """What the office knows of a device."""
@@ -183,9 +187,9 @@ async def _preview(
 
 
 def require_payouts_covered(preview: RevocationPreview) -> None:
-    """Raise `Refusal` if the cutoff would put released bank payouts in doubt."""
+    """Raise :class:`CutoffExcludesPayouts` if the cutoff would put released bank payouts in doubt."""
     if preview.doubted_runs:
-        raise Refusal(
+        raise CutoffExcludesPayouts(
             f"this cutoff excludes exported bank payouts (run {', '.join(map(short_id, preview.doubted_runs))}), "
             "which the bank may have paid; nothing was signed. Choose a later cutoff",
             option(", such as --cut held"),

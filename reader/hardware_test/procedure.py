@@ -29,6 +29,10 @@ _SUMMARIES: Final = {
 }
 
 
+class NotASample(LocalError):
+    """The wristband is in use, so it was not changed."""
+
+
 def run_hardware_test(device_path: str, path: Path | None, count: int, pulls: int, output: Output) -> Verdict:
     """Test `count` wristbands and write the report to `path`. Raises `LocalError` if the test cannot begin."""
     now = datetime.now(UTC)
@@ -113,7 +117,7 @@ class _SampleTest:
             self._sample.exchanges = []  # What follows may be a guest's record, so it stays out of the report.
             if not self._sample.run(is_fresh):
                 if not self._sample.run(is_from_test):
-                    raise LocalError(
+                    raise NotASample(
                         "this wristband belongs to an event, or has been configured by someone else. It was not "
                         "changed. Use a blank sample"
                     )

@@ -39,6 +39,10 @@ class StepFailed(LocalError):
     """The wristband or the NFC reader did not behave as required."""
 
 
+class NoWristband(LocalError):
+    """The operator did not present the wristband in time."""
+
+
 class Sample:
     """One wristband. Every other chip is invisible through this object, so a mix-up cannot touch a guest's."""
 
@@ -82,7 +86,7 @@ def wait_for(poll: Callable[[], DetectedChip | None], wait_s: float = WAIT_S) ->
     deadline_s = time.monotonic() + wait_s
     while (found := poll()) is None:
         if time.monotonic() > deadline_s:
-            raise LocalError("no wristband was presented in time")
+            raise NoWristband("no wristband was presented in time")
         time.sleep(POLL_S)
     return found
 

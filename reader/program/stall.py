@@ -63,16 +63,20 @@ network = false
 """
 
 
+class NoStall(LocalError):
+    """There is no stall in the directory; nothing was changed."""
+
+
 class StallInUse(LocalError):
     """Another process is running or creating this stall."""
 
 
 def is_stall(directory: Path) -> bool:
-    """Return True for a stall and False for a missing path. Raises `LocalError` for anything else."""
+    """Return True for a stall and False for a missing path. Raises :class:`NoStall` for anything else."""
     if (directory / OFFICE / AUTHORITY_DIRECTORY).exists() and (directory / CERTIFICATE_FILE).exists():
         return True
     if directory.exists() or directory.is_symlink():
-        raise LocalError(
+        raise NoStall(
             f"{directory} already exists and is not a stall; nothing was changed. A new stall needs a directory that "
             "does not exist yet"
         )
@@ -81,7 +85,7 @@ def is_stall(directory: Path) -> bool:
 
 def require_stall(directory: Path) -> None:
     if not is_stall(directory):
-        raise LocalError(f"there is no stall in {directory}: check the path. Nothing was changed")
+        raise NoStall(f"there is no stall in {directory}: check the path. Nothing was changed")
 
 
 def check_new_stall(directory: Path, name: str) -> None:

@@ -60,6 +60,10 @@ _SIGNS: Final[Mapping[Light, tuple[str, ...]]] = {
 _RESTORE_TERMINAL: Final = "\x1b[r\x1b[?1049l"
 
 
+class NoTerminal(LocalError):
+    """Standard input or output is not a terminal."""
+
+
 def large_digits(digits: str) -> list[str]:
     """An amount in five rows of blocks.
 
@@ -142,9 +146,9 @@ class TerminalView:
     """A viewer that draws `live` on standard output while :meth:`run` is running."""
 
     def __init__(self, live: LiveScreen) -> None:
-        """Raise `LocalError` if the process has no terminal."""
+        """Raise :class:`NoTerminal` if the process has no terminal."""
         if not (sys.stdout.isatty() and sys.stdin.isatty()):
-            raise LocalError("--view requires a terminal; nothing was started")
+            raise NoTerminal("--view requires a terminal; nothing was started")
         self._live = live
         self._console = Console(force_terminal=True)
         self._size = os.terminal_size((0, 0))

@@ -27,6 +27,10 @@ _SECOND_RESPONSE_S: Final = 0.3
 """IPv4 and IPv6 addresses arrive in separate responses, and only one kind may be reachable."""
 
 
+class NoNetworkInterface(LocalError):
+    """No network interface is usable for discovery."""
+
+
 @asynccontextmanager
 async def announce_office(
     welcome: bytes, hosts: Sequence[str], port: int, interface: str | None
@@ -57,14 +61,14 @@ async def announce_office(
 
 @asynccontextmanager
 async def discover_offices(interface: str | None) -> AsyncIterator[trio.MemoryReceiveChannel[list[Endpoint]]]:
-    """Yield a channel that delivers the addresses of each announced server. Raises `LocalError`."""
+    """Yield a channel that delivers the addresses of each announced server. Raises :class:`NoNetworkInterface`."""
     send, receive = trio.open_memory_channel[list[Endpoint]](JOIN_OFFICES_MAX)
     token = trio.lowlevel.current_trio_token()
     seen: set[str] = set()
     try:
         zeroconf = await trio.to_thread.run_sync(_open, _addresses(interface), interface)
     except MDNS_ERRORS as error:
-        raise LocalError(f"no network available to discover the office ({error}); nothing was sent") from error
+        raise NoNetworkInterface(f"no network available to discover the office ({error}); nothing was sent") from error
     try:
         async with trio.open_nursery() as nursery:
 

@@ -18,6 +18,14 @@ from mesh.shell.system.files import AlreadyExists, CannotRead, make_new_director
 REQUEST_FILE: Final = "request.cbor"
 
 
+class BadName(LocalError):
+    """The device name is invalid; nothing was created."""
+
+
+class AlreadyEnrolled(LocalError):
+    """The device has a certificate; it was not touched."""
+
+
 class VenueMismatch(LocalError):
     """The device and the enrolment response have different root certificates; nothing was changed."""
 
@@ -29,7 +37,7 @@ def make_device(directory: Path, name: str, *, token: TokenUri | None = None) ->
     """
     problem = check_device_name(name)
     if problem is not None:
-        raise LocalError(f"invalid device name {name!r}: {problem}")
+        raise BadName(f"invalid device name {name!r}: {problem}")
     key_uri = None if token is None else keys.name_token_key(token, f"tapmesh {name}")
     make_new_directory(directory)
     link = keys.create_key_file(directory / keys.LINK_KEY_FILE)
@@ -50,7 +58,7 @@ def read_request(path: Path) -> EnrolmentRequest:
 
 def require_no_certificate(directory: Path) -> None:
     if (directory / keys.CERTIFICATE_FILE).exists():
-        raise LocalError(
+        raise AlreadyEnrolled(
             f"the device in {directory} is already enrolled and was not changed; {Advice.ALREADY_ENROLLED.text()}"
         )
 

@@ -75,6 +75,10 @@ class PinRefused(TokenUnavailable):
     """The token rejected the PIN."""
 
 
+class PinMissing(LocalError):
+    """No PIN is configured."""
+
+
 class NoKeyInToken(TokenUnavailable):
     """The token holds no key of that id, or several."""
 
@@ -124,7 +128,7 @@ class TokenKey:
 
 
 def open_key(uri: TokenUri) -> TokenKey:
-    """Log in and open an existing key. Raises :class:`TokenUnavailable` or `LocalError`."""
+    """Log in and open an existing key. Raises :class:`TokenUnavailable` or :class:`PinMissing`."""
     pin = _read_pin(uri)
     private, point = _call_token(uri, lambda: _find_key(uri, pin))
     return TokenKey(uri, private, _public_key(uri, point))
@@ -295,7 +299,7 @@ def _read_pin(uri: TokenUri) -> str:
     else:
         pin = os.environ.get(PIN_VARIABLE, "")
     if not pin:
-        raise LocalError(
+        raise PinMissing(
             f"{uri.display_name} requires a PIN: store it in a file with mode 0600 and add pin-source=/path to the "
             f"URI, or set {PIN_VARIABLE}. Nothing was signed"
         )

@@ -27,6 +27,10 @@ INFO: Final = Metric(
 )
 
 
+class MetricsPortUnavailable(LocalError):
+    """The address of the metrics port cannot be bound."""
+
+
 @asynccontextmanager
 async def open_monitor(
     address: Endpoint | None, program: str, directory: Path, output: Output
@@ -49,7 +53,7 @@ async def open_monitor(
     try:
         listeners, port = await open_listeners(address.host, address.port, partial(_note, output))
     except OSError as error:
-        raise LocalError(
+        raise MetricsPortUnavailable(
             f"cannot serve metrics on {address} ({error.strerror or error}); nothing was started. Each program needs "
             "its own port: free this one, or choose another with --metrics"
         ) from error

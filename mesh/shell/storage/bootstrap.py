@@ -37,6 +37,10 @@ SAVED_BOOTSTRAP_FILE: Final = "venue.starter"
 _BATCH_FRAME_BYTES_MAX: Final = BATCH_BYTES_MAX + 64
 
 
+class BootstrapConflict(PeerError):
+    """A bundle and this device have different entries at one log position; nothing was stored."""
+
+
 def export_bootstrap(identity: Identity) -> tuple[bytes, ...]:
     """Return this device's control logs as encoded batches. The device must not be open.
 
@@ -175,7 +179,7 @@ def _select_new_entries(store: BatchStore, stored: StoredLog | None, batch: chai
         case _:
             return batch.tail(len(batch.entries))
     if any(local != bundled for local, bundled in zip(local_entries, batch.entries, strict=False)):
-        raise PeerError(
+        raise BootstrapConflict(
             f"this device and the bootstrap bundle have different entries at one position of log "
             f"{batch.log_id.hex()}: its author's key signed twice. Nothing was stored; sync the device so that it "
             f"records the fork proof."
