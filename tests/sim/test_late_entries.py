@@ -20,7 +20,7 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import draft_assignment, name_trader
 from mesh.office.traders.text import Overview
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
-from mesh.payments.views.adjusting import Verdict
+from mesh.payments.views.adjusting.unposted import Verdict
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.adjustments import adjustment_id

@@ -22,7 +22,7 @@ from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, Draft, ad
 from mesh.office.manager import manager_holdings
 from mesh.office.revoke import resolve_devices
 from mesh.payments.formatting.table import format_section, format_table, join_sections
-from mesh.payments.views.adjusting import Verdict
+from mesh.payments.views.adjusting.unposted import Verdict
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority

@@ -14,7 +14,7 @@ from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan, Draft, adjust, list_adjustments
 from mesh.office.traders.drafts import find_registers
-from mesh.payments.views.adjusting import Verdict
+from mesh.payments.views.adjusting.unposted import Verdict
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.gap_split import CountAs
 

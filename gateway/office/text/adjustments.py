@@ -11,7 +11,7 @@ from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.remedies import CorrectAmount, SettleMissingTaps, advise, option
-from mesh.payments.views.adjusting import Doubt
+from mesh.payments.views.adjusting.unposted import Doubt
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.system.output import Json

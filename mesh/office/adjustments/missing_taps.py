@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
-from functools import cache, partial
-from itertools import product
+from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.text import format_list
@@ -16,12 +15,14 @@ from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import entry_reader
 from mesh.office.sign_off import SignedOff, check_reason, sign_off
 from mesh.office.traders.gap_nights import assign_nights
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise, option
 from mesh.payments.running.device import Device
-from mesh.payments.views.adjusting import Doubt, TapSearch, UnpostedTaps, Verdict
+from mesh.payments.views.adjusting.search import TapSearch
+from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
@@ -60,6 +61,16 @@ _BAR_IS_PROVEN: Final = advise(
 )
 
 
+class _Choices(NamedTuple):
+    """What a manager may state about taps in doubt, besides the verdict. None leaves it to the search."""
+
+    bar: DeviceCertificate | None
+    count_as: CountAs | None
+
+
+_FindTaps: TypeAlias = Callable[[_Choices], list[UnpostedTaps]]
+
+
 def plan_missing_taps(
     holdings: Holdings,
     devices: Collection[DeviceCertificate] = (),
@@ -75,14 +86,23 @@ def plan_missing_taps(
     For one `wristband`, a verdict applies to all its taps, also to proven ones and those that are posted.
     """
     check_reason(note)
-    views, serials = holdings.views, {device.serial for device in devices}
-    unfinished = {one.tap.card for one in listed_top_ups(views).values()}
+    views = holdings.views
+    serials = {device.serial for device in devices}
+    unfinished = {top_up.tap.card for top_up in listed_top_ups(views).values()}
     cards = [find_wristband(wristband, views.cards.known_cards() | unfinished)] if wristband else None
     is_revision = cards is not None and verdict is not None
-    drafts, undecided, guessed = [], [], set()
-    search = partial(TapSearch, views, entry_reader(holdings), devices)
-    find = cache(lambda *choices: search(*choices).find(cards, with_posted=is_revision))
-    taps = _with_earlier_choices(views, find, bar, count_as) if is_revision else find(bar, count_as)
+    read_entry = entry_reader(holdings)
+
+    @cache
+    def find(choices: _Choices) -> list[UnpostedTaps]:
+        search = TapSearch(views, read_entry, given_up=devices, bar=choices.bar, count_as=choices.count_as)
+        return search.find(cards, with_posted=is_revision)
+
+    stated = _Choices(bar, count_as)
+    taps = _with_earlier_choices(views, find, stated) if is_revision else find(stated)
+    drafts: list[ManagerAdjustment] = []
+    undecided: list[UnpostedTaps] = []
+    guessed: set[bytes] = set()
     for found in assign_nights(holdings, taps, night, is_forced=cards is not None):
         if serials and found.device is not None and found.device.serial not in serials:
             continue
@@ -95,48 +115,78 @@ def plan_missing_taps(
         else:
             undecided.append(found)
     if night is not None:
-        select_night(find_nights(views), night)
-    prices = views.catalogue.current()
-    applies = {
-        _guess_note(guessed): bool(guessed),
-        _MAY_BE_REPLACEMENTS: any(one.may_be_replacement for one in drafts),
-        _ONLY_UNPOSTED: bool(night or bar or count_as) and not is_revision,
-        _BAR_IS_PROVEN: bar is not None and bool(drafts) and all(one.serial != bar.serial for one in drafts),
-        _NO_DEVICE: any(one.serial is None and (one.sales_minor or one.top_ups_minor) for one in drafts),
-        _INCLUDES_DEPOSITS: bool(prices and prices.deposits) and any(one.sales_minor > 0 for one in drafts),
-        _REPLACES: is_revision and any(one.number > 1 for one in drafts),
-    }
-    notes = [text for text, is_true in applies.items() if is_true]
-    for device in (one for one in views.devices.all() if any(draft.serial == one.serial for draft in drafts)):
-        if bars_in_night(views, device)[-1] != views.venue.bars().group_of(device.name):
-            text = f"{device.name} never confirmed its last move, so its taps count where it was. If it did move, "
-            notes.append(advise(text, CorrectAmount(), "."))
-    if cards and not drafts and (previous := previous_wristbands(views.cards, cards[0])):
-        notes.append(
-            f"For the taps of a previous wristband, give its number: {', '.join(map(wristband_number, previous))}."
-        )
+        select_night(find_nights(views), night)  # Refuses a night that does not exist.
+
+    notes = [_guess_note(guessed)] if guessed else []
+    notes.extend(_draft_notes(views, drafts, stated, night, is_revision=is_revision))
+    if cards and not drafts:
+        previous = ", ".join(map(wristband_number, previous_wristbands(views.cards, cards[0])))
+        if previous:
+            notes.append(f"For the taps of a previous wristband, give its number: {previous}.")
     return make_plan(views, (replace(draft, note=note) for draft in drafts), undecided, notes)
 
 
-def _with_earlier_choices(
-    views: DeviceViews, find: Callable[..., list[UnpostedTaps]], bar: DeviceCertificate | None, count_as: CountAs | None
-) -> Iterator[UnpostedTaps]:
-    """Yield `find(bar, count_as)`, where a choice that is None defaults to the earlier one for each gap.
+def _with_earlier_choices(views: DeviceViews, find: _FindTaps, stated: _Choices) -> Iterator[UnpostedTaps]:
+    """Yield one wristband's taps. For each gap, a choice that the manager does not state again stays as it was.
 
-    Entries do not state the choices, so take the first that reproduce them. A rejection has no amounts to tell
-    choices apart, so the entries that it superseded break the tie.
+    Otherwise a new verdict alone would move money between traders (spec/adjustments.md, "What the office drafts").
     """
-    for card, gap in dict.fromkeys((one.draft.card, one.draft.gap) for one in find(bar, count_as)):
-        earlier = [one.body for one in signed_adjustments(views.cards.account(card).claims) if one.body.gap == gap]
-        earlier.sort(key=lambda one: -one.number)
-        named = (device for device in views.devices.all() if any(one.serial == device.serial for one in earlier))
-        matches = {}
-        for choices in product((None, *named), (None, *CountAs)):
-            drafts = (one.under(verdict) for one in find(*choices) for verdict in Verdict)
-            possible = {(one.subject, one.serial, one.amounts) for one in drafts}
-            matches[choices] = [(one.subject, one.serial, one.amounts) in possible for one in earlier]
-        kept_bar, kept_count_as = max(matches, key=matches.__getitem__)
-        yield from (one for one in find(bar or kept_bar, count_as or kept_count_as) if one.draft.gap == gap)
+    gaps = dict.fromkeys((found.draft.card, found.draft.gap) for found in find(stated))
+    for card, gap in gaps:
+        ever_signed = signed_adjustments(views.cards.account(card).claims)
+        earlier = _infer_choices(views, find, [signed.body for signed in ever_signed if signed.body.gap == gap])
+        choices = _Choices(bar=stated.bar or earlier.bar, count_as=stated.count_as or earlier.count_as)
+        yield from (found for found in find(choices) if found.draft.gap == gap)
+
+
+def _infer_choices(views: DeviceViews, find: _FindTaps, adjustments: Collection[ManagerAdjustment]) -> _Choices:
+    """Return the choices that best explain a gap's adjustments, including the superseded ones.
+
+    An adjustment stores its device and amounts, but not the choices that led to them. So draft the gap again with every
+    combination of choices and every verdict, and see which combination reproduces the newest adjustment. If several do,
+    the next older adjustment decides, and so on. In a complete tie, making no choice wins.
+
+    For example, a gap's debit of 20.00 emptied the wristband at a device that is both a reader and a till, so by
+    default it is a cash payout. The manager counted it as sales, and later rejected it. Every `count_as` reproduces the
+    rejection, which has no amounts, but the default does not reproduce the sale. If the manager now accepts the gap,
+    it is therefore a sale again.
+    """
+    newest_first = sorted(adjustments, key=lambda body: -body.number)
+    serials = {body.serial for body in adjustments}
+    named = [device for device in views.devices.all() if device.serial in serials]
+    candidates = [_Choices(bar, count_as) for bar in (None, *named) for count_as in (None, *CountAs)]
+
+    def reproduced_by(choices: _Choices) -> list[bool]:
+        drafts = (found.under(verdict) for found in find(choices) for verdict in Verdict)
+        outcomes = {(draft.subject, draft.serial, draft.amounts) for draft in drafts}
+        return [(body.subject, body.serial, body.amounts) in outcomes for body in newest_first]
+
+    # Lists compare item by item, so one newer match outweighs all older ones. Of equals, `max` returns the first.
+    return max(candidates, key=reproduced_by)
+
+
+def _draft_notes(
+    views: DeviceViews, drafts: Sequence[ManagerAdjustment], stated: _Choices, night: int | None, *, is_revision: bool
+) -> Iterator[str]:
+    """Yield what the manager should know before signing these drafts."""
+    serials = {draft.serial for draft in drafts}
+    prices = views.catalogue.current()
+    if any(draft.may_be_replacement for draft in drafts):
+        yield _MAY_BE_REPLACEMENTS
+    if (night or stated.bar or stated.count_as) and not is_revision:
+        yield _ONLY_UNPOSTED
+    if drafts and stated.bar is not None and stated.bar.serial not in serials:
+        yield _BAR_IS_PROVEN
+    if any(draft.sales_minor or draft.top_ups_minor for draft in drafts if draft.serial is None):
+        yield _NO_DEVICE
+    if prices and prices.deposits and any(draft.sales_minor > 0 for draft in drafts):
+        yield _INCLUDES_DEPOSITS
+    if is_revision and any(draft.number > 1 for draft in drafts):
+        yield _REPLACES
+    for device in views.devices.all():
+        if device.serial in serials and bars_in_night(views, device)[-1] != views.venue.bars().group_of(device.name):
+            text = f"{device.name} never confirmed its last move, so its taps count where it was. If it did move, "
+            yield advise(text, CorrectAmount(), ".")
 
 
 def _guess_note(cards: Collection[bytes]) -> str:

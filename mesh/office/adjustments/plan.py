@@ -15,7 +15,7 @@ from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.currency import Currency
 from mesh.payments.remedies import Refusal
-from mesh.payments.views.adjusting import UnpostedTaps
+from mesh.payments.views.adjusting.unposted import UnpostedTaps
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.reports.labels import register_labels

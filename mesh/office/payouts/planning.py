@@ -24,7 +24,8 @@ from mesh.payments.entries.rules import RULES_BANK_PAYOUTS
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import EndEvent, Enrol, Publish, SettleMissingTaps, ShowNight, UseNewestRules, advise
-from mesh.payments.views.adjusting import Doubt, TapSearch
+from mesh.payments.views.adjusting.search import TapSearch
+from mesh.payments.views.adjusting.unposted import Doubt
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.missing_taps import ReadEntry

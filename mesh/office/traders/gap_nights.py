@@ -8,7 +8,7 @@ from functools import cache, partial
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.office.traders.book import TraderBook
-from mesh.payments.views.adjusting import Doubt, UnpostedTaps
+from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.workplaces import bars_in_night, with_bar
 

@@ -65,6 +65,16 @@ class HistoryGap:
         return self.extent.last_seq - self.extent.first_seq + 1
 
     @property
+    def begins_blank(self) -> bool:
+        """True if the gap includes the wristband's first write: its issue, or a reissue to it."""
+        return self.extent.first_seq == 1
+
+    @property
+    def is_estimate(self) -> bool:
+        """True if `change_minor` may differ from what the missing entries would post."""
+        return self.is_aborted or not self.is_change_exact
+
+    @property
     def is_cancelled(self) -> bool:
         """True if the gap is only an aborted write, so that no entry is missing."""
         return self.is_aborted and self.writes == 1

@@ -1,4 +1,4 @@
-"""Divide a gap between sales and till operations (docs/spec/adjustments.md).
+"""Divide a gap between sales and till operations (spec/adjustments.md, "What the office drafts").
 
 Records show amounts, but not operations. A credit may be a void or a top-up, and a debit that empties the wristband a
 sale or a cash payout. That makes no difference to the guest, but it does to traders.
@@ -29,8 +29,11 @@ class CountAs(StrEnum):
 
 class GapSplit(NamedTuple):
     sales_minor: int
+    """Sales less voids."""
     top_ups_minor: int
+    """Top-ups less cash payouts."""
     is_guess: bool = False
+    """True if an amount is ambiguous, and the manager has not chosen how it counts."""
     returns_minor: int = 0
     """Returned deposits, which the organiser bears."""
 
@@ -46,28 +49,55 @@ def split_gap(
 ) -> GapSplit:
     """Return the net amounts of a gap.
 
+    For example, a reader wrote last in a gap that has debits of 12.00, and a till is lost too. A credit of 5.00 fits a
+    sale, so it is guessed to be a void: sales are 7.00. A credit of 20.00 does not: sales are 12.00, and top-ups 20.00.
+
     Args:
         roles: Those of its last writer.
         other_roles: Those of the devices that may have made its earlier writes.
         voidable_minor: The amounts of the last writer's known sales to this wristband.
         credited_minor: What a manager has credited for lost top-ups.
     """
-    change_minor, possible = gap.change_minor, {*roles, *other_roles}
-    if Role.TILL not in possible:
-        return GapSplit(-change_minor, 0)
-    if Role.READER not in possible:
-        return GapSplit(0, change_minor)
-    credit_minor = gap.amounts.credited_minor
-    if credit_minor is None:
-        credit_minor = max(0, change_minor, credited_minor if gap.writes > 1 else 0)
-    debit_minor, is_till = credit_minor - change_minor, Role.TILL in roles
+    possible_roles = {*roles, *other_roles}
+    if Role.TILL not in possible_roles:
+        return GapSplit(sales_minor=-gap.change_minor, top_ups_minor=0)
+    if Role.READER not in possible_roles:
+        return GapSplit(sales_minor=0, top_ups_minor=gap.change_minor)
+
+    credit_minor = _credit_minor(gap, credited_minor)
+    debit_minor = credit_minor - gap.change_minor
+    is_till = Role.TILL in roles
     fits_a_sale = credit_minor in voidable_minor or credit_minor <= debit_minor
-    may_be_void = credit_minor > 0 and gap.extent.first_seq > 1 and (fits_a_sale or not is_till)
+    has_credit_after_issue = credit_minor > 0 and not gap.begins_blank
+    may_be_void = has_credit_after_issue and (fits_a_sale or not is_till)
     may_be_payout = is_till and debit_minor > 0 and gap.record.balance == 0
-    is_void = may_be_void and (fits_a_sale and not is_till if count_as is None else count_as is CountAs.SALES)
-    is_payout = may_be_payout and count_as not in {CountAs.SALES, CountAs.DEPOSITS}
-    sales_minor = (0 if is_payout else debit_minor) - (credit_minor if is_void else 0)
-    return GapSplit(sales_minor, sales_minor + change_minor, count_as is None and (may_be_void or may_be_payout))
+
+    if count_as is None:
+        is_void = may_be_void and fits_a_sale and not is_till
+        is_payout = may_be_payout
+        is_guess = may_be_void or may_be_payout
+    else:
+        is_void = may_be_void and count_as is CountAs.SALES
+        is_payout = may_be_payout and count_as not in {CountAs.SALES, CountAs.DEPOSITS}
+        is_guess = False
+
+    voided_minor = credit_minor if is_void else 0
+    paid_out_minor = debit_minor if is_payout else 0
+    sold_minor = debit_minor - paid_out_minor
+    paid_in_minor = credit_minor - voided_minor
+    return GapSplit(
+        sales_minor=sold_minor - voided_minor, top_ups_minor=paid_in_minor - paid_out_minor, is_guess=is_guess
+    )
+
+
+def _credit_minor(gap: HistoryGap, credited_by_manager_minor: int) -> int:
+    """Return the sum of a gap's credits, or an estimate if its records show only the net change."""
+    if gap.amounts.credited_minor is not None:
+        return gap.amounts.credited_minor
+    rise_minor = max(0, gap.change_minor)
+    if gap.writes > 1:  # Purchases may hide the top-up that the manager has credited.
+        return max(rise_minor, credited_by_manager_minor)
+    return rise_minor
 
 
 def split_returns(
@@ -79,17 +109,34 @@ def split_returns(
     has_lost_till: bool,
     count_as: CountAs | None,
 ) -> GapSplit:
-    """Revise the split of a bar's gap if its credit is for returned deposits, which have these prices."""
+    """Revise the split of a bar's gap if its credit is for returned deposits, which have these prices.
+
+    A void costs the trader, and a return the organiser. For example, a cup's deposit is 2.00, and the bar has sold to
+    this wristband for 4.00 and for 5.00. A credit of 5.00 remains a void. One of 4.00 is guessed to be two cups. One of
+    10.00 exceeds those sales, so it is returned deposits without any guess.
+    """
     credit_minor = gap.amounts.credited_minor or max(0, gap.change_minor)
+    if not credit_minor or gap.begins_blank or gap.is_disputed:
+        return split
     debit_minor = credit_minor - gap.change_minor
     may_be_void = credit_minor <= debit_minor + sum(voidable_minor)
-    if count_as is None:
-        is_void = credit_minor in {debit_minor, *voidable_minor} and all(credit_minor % one for one in deposits_minor)
-        is_other = is_void or (has_lost_till and split.top_ups_minor > 0)
-    elif count_as is CountAs.DEPOSITS:
-        is_other = False
-    else:
-        is_other = may_be_void if count_as is CountAs.SALES else split.top_ups_minor > 0
-    if is_other or not credit_minor or gap.extent.first_seq == 1 or gap.is_disputed:
+    may_be_top_up = split.top_ups_minor > 0
+
+    is_guess = split.is_guess
+    match count_as:
+        case None:
+            equals_a_sale = credit_minor in {debit_minor, *voidable_minor}
+            fits_deposits = any(credit_minor % price_minor == 0 for price_minor in deposits_minor)
+            is_void = equals_a_sale and not fits_deposits
+            is_top_up = has_lost_till and may_be_top_up
+            is_return = not (is_void or is_top_up)
+            is_guess = is_guess or may_be_void
+        case CountAs.DEPOSITS:
+            is_return = True
+        case CountAs.SALES:
+            is_return = not may_be_void
+        case CountAs.CASH | CountAs.TICKET:
+            is_return = not may_be_top_up
+    if not is_return:
         return split
-    return GapSplit(debit_minor, 0, split.is_guess or (count_as is None and may_be_void), credit_minor)
+    return GapSplit(sales_minor=debit_minor, top_ups_minor=0, is_guess=is_guess, returns_minor=credit_minor)

@@ -15,7 +15,7 @@ from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
-from mesh.payments.views.adjusting import Doubt, Verdict
+from mesh.payments.views.adjusting.unposted import Doubt, Verdict
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.gap_split import CountAs

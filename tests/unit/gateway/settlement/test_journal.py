@@ -19,7 +19,7 @@ from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.ticket import TicketList
 from mesh.payments.entries.till import TillAction
 from mesh.payments.service.night import open_holdings
-from mesh.payments.views.adjusting import Verdict
+from mesh.payments.views.adjusting.unposted import Verdict
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE

@@ -11,7 +11,8 @@ from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustmen
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.sighting import encode_sighting
 from mesh.payments.entries.wristband_record import record_hash
-from mesh.payments.views.adjusting import TapSearch, Verdict
+from mesh.payments.views.adjusting.search import TapSearch
+from mesh.payments.views.adjusting.unposted import Verdict
 from mesh.payments.views.payable import Hold, assess_payable
 from mesh.payments.views.register.day import business_days
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups

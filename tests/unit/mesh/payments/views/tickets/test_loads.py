@@ -24,7 +24,7 @@ from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.entries.supplement import SUPPLEMENT, TICKET_SUPPLEMENT, Supplement
 from mesh.payments.entries.ticket import CreditPart, TicketList, TicketLoad
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
-from mesh.payments.views.adjusting import Doubt, Verdict
+from mesh.payments.views.adjusting.unposted import Doubt, Verdict
 from mesh.payments.views.monitoring.urgent_updates import UpdateType
 from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from mesh.payments.views.payable import Hold, assess_payable

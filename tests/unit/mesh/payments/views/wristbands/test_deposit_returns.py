@@ -10,7 +10,8 @@ from mesh.core.chain import validate_batch
 from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
 from mesh.payments.formats.offline_limits import ConfiguredLimits
-from mesh.payments.views.adjusting import Doubt, TapSearch, Verdict
+from mesh.payments.views.adjusting.search import TapSearch
+from mesh.payments.views.adjusting.unposted import Doubt, Verdict
 from mesh.payments.views.night.exceeded_caps import exceeded_cap_problems
 from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.caps import TillCap

@@ -1,0 +1,242 @@
+"""Draft the adjustments that post one gap (spec/adjustments.md, "What the office drafts").
+
+An adjustment names one device, or none for the organiser. A gap whose amounts belong to two parties therefore takes
+two adjustments: sales at a reader and top-ups at a till, or sales at a bar and the organiser's deposits or tickets.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import SELLING, Operation, Role
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.adjusting.nights import TapNights
+from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
+from mesh.payments.views.adjusting.writers import GapWriters
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.unfinished_top_ups import listed_top_ups
+from mesh.payments.views.wristbands.gap_search import HistoryGap
+from mesh.payments.views.wristbands.gap_split import CountAs, GapSplit, split_gap, split_returns
+
+
+class GapDrafter:
+    """Turns gaps into drafts.
+
+    Args:
+        deposits_minor: The prices of the deposits that bars can return.
+        count_as: The manager's choice for amounts whose operation is in doubt.
+    """
+
+    def __init__(
+        self,
+        views: DeviceViews,
+        writers: GapWriters,
+        nights: TapNights,
+        *,
+        deposits_minor: Collection[int],
+        count_as: CountAs | None,
+    ) -> None:
+        self._views = views
+        self._rules = rules_of(views.money_rules())
+        self._writers = writers
+        self._nights = nights
+        self._deposits_minor = deposits_minor
+        self._count_as = count_as
+        listed = listed_top_ups(views).values()
+        self._torn_top_ups = {torn.tap.card: torn for torn in listed if not torn.is_refund}
+        self._torn_refunds = {(torn.tap.card, torn.serial) for torn in listed if torn.is_refund}
+
+    def draft_gap(self, gap: HistoryGap, credited_minor: int) -> Iterator[UnpostedTaps]:
+        """Yield one or two drafts. `credited_minor` is what a manager has already credited for lost top-ups."""
+        doubt = self._writers.find_doubt(gap)
+        device = self._writers.choose_device(gap, doubt)
+        split = self._split(gap, device, credited_minor)
+
+        has_uncredited_top_ups = split.top_ups_minor > max(0, credited_minor)
+        may_be_cashless = has_uncredited_top_ups and self._may_be_cashless(gap)
+        is_ticket = may_be_cashless and self._counts_as_ticket(gap)
+        is_credit_unknown = may_be_cashless and self._count_as not in {CountAs.CASH, CountAs.TICKET}
+        if doubt is None and is_credit_unknown:
+            doubt = Doubt.UNKNOWN_CREDIT
+
+        for part in self._draft_parts(gap, device, doubt, split, is_ticket=is_ticket):
+            draft = part.draft
+            if is_ticket and draft.top_ups_minor:
+                draft = replace(draft, serial=None)  # The ticket shop took that money, and no till did.
+            yield replace(
+                part,
+                draft=draft,
+                first_night=self._nights.of_gap(gap, device, may_reopen=self._rules.confirms_reopenings),
+                last_night=self._nights.after_gap(gap),
+                is_estimate=is_credit_unknown or gap.is_estimate,
+                is_split_guessed=split.is_guess,
+            )
+
+    def _may_be_cashless(self, gap: HistoryGap) -> bool:
+        """Return True if a credit in this gap may be a replacement or a ticket's. Records do not tell."""
+        is_possible = gap.begins_blank or self._views.tickets.is_used
+        return is_possible and self._rules.recognises_cashless_credits
+
+    def _counts_as_ticket(self, gap: HistoryGap) -> bool:
+        torn = self._torn_top_ups.get(gap.card)
+        if torn is None:
+            return self._count_as is CountAs.TICKET
+        # A torn top-up yields only to a gap with the same till, or with none if it is a ticket's
+        # (spec/money.md, "Adjustments").
+        return torn.is_ticket and self._count_as in {None, CountAs.TICKET}
+
+    def _split(self, gap: HistoryGap, device: DeviceCertificate | None, credited_minor: int) -> GapSplit:
+        """Divide a gap between sales, top-ups and returned deposits."""
+        voidable_minor = self._known_sales_minor(gap.card, device)
+        split = split_gap(
+            gap,
+            roles=_roles_of(device),
+            other_roles=self._writers.other_roles(gap),
+            voidable_minor=voidable_minor,
+            credited_minor=credited_minor,
+            count_as=None if self._count_as is CountAs.TICKET else self._count_as,
+        )
+        if device is None or not self._deposits_minor:
+            return split
+        if Role.TILL in device.roles and self._count_as is not CountAs.DEPOSITS:
+            # A till's credits are returned deposits only if the manager says so.
+            may_be_return = Role.READER in device.roles and not gap.begins_blank and split.top_ups_minor > 0
+            if may_be_return and self._count_as is None:
+                return split._replace(is_guess=True)
+            return split
+        if (gap.card, device.serial) in self._torn_refunds:  # Only a credit that names its bar replaces that refund.
+            return split
+        return split_returns(
+            gap,
+            split,
+            self._deposits_minor,
+            voidable_minor=voidable_minor,
+            has_lost_till=self._writers.has_lost(Role.TILL),
+            count_as=self._count_as,
+        )
+
+    def _known_sales_minor(self, card: bytes, device: DeviceCertificate | None) -> list[int]:
+        if device is None:
+            return []
+        cards = self._views.cards
+        sales = (txn for txn in cards.account(card).counted if txn.operation == Operation.SALE)
+        return [sale.amount_minor for sale in sales if self._views.trust.author(cards.log_id(sale)) == device.serial]
+
+    def _draft_parts(
+        self,
+        gap: HistoryGap,
+        device: DeviceCertificate | None,
+        doubt: Doubt | None,
+        split: GapSplit,
+        *,
+        is_ticket: bool,
+    ) -> list[UnpostedTaps]:
+        # Aborted writes moved no money, so their gap is closed without any amount.
+        if self._is_all_cancelled(gap):
+            return [UnpostedTaps(self._draft(gap, None), device=None, doubt=None, purchases_minor=0)]
+        if self._has_untrusted_abort(gap):
+            return [UnpostedTaps(self._draft(gap, None), device, Doubt.UNTRUSTED, purchases_minor=0)]
+
+        needs_till = split.top_ups_minor != 0 and Role.TILL not in _roles_of(device)
+        needs_reader = split.sales_minor != 0 and Role.READER not in _roles_of(device)
+        if needs_till or needs_reader:
+            doubt = doubt or Doubt.UNKNOWN_WRITER
+            sales = self._draft_for_role(gap, device, Role.READER, sales_minor=split.sales_minor)
+            top_ups = self._draft_for_role(gap, device, Role.TILL, top_ups_minor=split.top_ups_minor)
+            return [
+                UnpostedTaps(sales, device, doubt, purchases_minor=-split.sales_minor),
+                UnpostedTaps(top_ups, device, doubt, purchases_minor=0),
+            ]
+
+        if doubt is None and split.is_guess:
+            doubt = Doubt.UNKNOWN_OPERATION
+        first, second = self._draft_for_one_device(gap, device, split, is_ticket=is_ticket)
+        second = replace(second, subject=_second_subject(gap))
+        # If only purchases are accepted, they count as far as they lowered the balance. Of sales of 30.00 beside a
+        # top-up of 20.00, that is 10.00.
+        balance_fall_minor = second.wristband_minor - gap.change_minor
+        spent_minor = max(0, min(split.sales_minor, balance_fall_minor))
+        parts = [UnpostedTaps(first, device, doubt, purchases_minor=-spent_minor)]
+        # An empty second adjustment is needed only to cancel that of an earlier decision.
+        posted = {signed.body.subject for signed in self._views.cards.account(gap.card).adjustments}
+        if second.wristband_minor or second.subject in posted:
+            parts.append(UnpostedTaps(second, device, doubt, purchases_minor=0))
+        return parts
+
+    def _is_all_cancelled(self, gap: HistoryGap) -> bool:
+        """Return True if the gap has only aborted writes. Its record identifies only the last two of them."""
+        if not (gap.is_aborted and self._views.cards.is_parent_aborted(gap.record.parent)):
+            return False
+        return gap.writes == 2 or self._writers.have_all_closed()
+
+    def _has_untrusted_abort(self, gap: HistoryGap) -> bool:
+        """Return True if the gap is one write that its writer aborted. With a trusted abort, it is never drafted."""
+        aborting_keys = self._views.cards.aborting_keys(gap.record.hash)
+        return gap.writes == 1 and any(writer.log_key in aborting_keys for writer in gap.witness.writers)
+
+    def _draft_for_one_device(
+        self, gap: HistoryGap, device: DeviceCertificate | None, split: GapSplit, *, is_ticket: bool
+    ) -> tuple[ManagerAdjustment, ManagerAdjustment]:
+        """Return the first and second adjustment. The second is empty, unless the organiser has a part beside sales."""
+        if split.returns_minor:
+            returns = self._draft(gap, device, sales_minor=-split.returns_minor)
+            returns = replace(returns, serial=None)  # Deposits are the organiser's, so their return costs no trader.
+            if split.sales_minor:
+                return self._draft(gap, device, sales_minor=split.sales_minor), returns
+            return returns, self._draft(gap, device)
+        if is_ticket and split.sales_minor:
+            sales = self._draft(gap, device, sales_minor=split.sales_minor)
+            ticket_credit = self._draft(gap, device, top_ups_minor=split.top_ups_minor)
+            return sales, ticket_credit
+        whole = self._draft(gap, device, sales_minor=split.sales_minor, top_ups_minor=split.top_ups_minor)
+        return whole, self._draft(gap, device)
+
+    def _draft_for_role(
+        self,
+        gap: HistoryGap,
+        device: DeviceCertificate | None,
+        role: Role,
+        *,
+        sales_minor: int = 0,
+        top_ups_minor: int = 0,
+    ) -> ManagerAdjustment:
+        """Draft the part of a gap that needs a role. If `device` lacks it, another one made those earlier writes."""
+        if role in _roles_of(device):
+            return self._draft(gap, device, sales_minor=sales_minor, top_ups_minor=top_ups_minor)
+        other_device = self._writers.choose_other_device(role)
+        draft = self._draft(gap, other_device, sales_minor=sales_minor, top_ups_minor=top_ups_minor)
+        return replace(draft, subject=_second_subject(gap))
+
+    def _draft(
+        self, gap: HistoryGap, device: DeviceCertificate | None, *, sales_minor: int = 0, top_ups_minor: int = 0
+    ) -> ManagerAdjustment:
+        wristband_minor = top_ups_minor - sales_minor
+        if gap.is_disputed:
+            # The venue pays the bar for purchases that were not the guest's (spec/money.md, "Adjustments").
+            wristband_minor = max(0, wristband_minor)
+        return ManagerAdjustment(
+            reason=Reason.MISSING_TAPS,
+            subject=gap.record.hash,
+            card=gap.card,
+            wristband_minor=wristband_minor,
+            serial=None if device is None else device.serial,
+            sales_minor=sales_minor,
+            top_ups_minor=top_ups_minor,
+            night=self._nights.of_gap(gap, device),
+            gap=gap.extent,
+        )
+
+
+def _roles_of(device: DeviceCertificate | None) -> Collection[Role]:
+    """Return a device's roles. An unknown device may be both a reader and a till."""
+    return SELLING if device is None else device.roles
+
+
+def _second_subject(gap: HistoryGap) -> bytes:
+    """Return the subject of a gap's second adjustment. With the first one's, only one of them would count."""
+    return hashlib.sha256(gap.record.hash).digest()[:HASH_PREFIX_BYTES]

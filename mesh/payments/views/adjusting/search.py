@@ -1,0 +1,230 @@
+"""Find the taps that no account includes, and draft the adjustments that would post them. There are three kinds:
+
+* A *gap* is a series of writes that a wristband's records show, but whose entries are missing (:mod:`.gap_drafts`).
+* An *untrusted* tap has an entry that does not count. Its amount is in suspense (spec/money.md, "Postings").
+* An *unfinished* credit was interrupted, and the guest did not present the wristband again.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Operation, Role
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
+from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
+from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.adjusting.gap_drafts import GapDrafter
+from mesh.payments.views.adjusting.nights import TapNights
+from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
+from mesh.payments.views.adjusting.writers import GapWriters
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.missing_taps import ReadEntry, wristband_source
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, unfinished_top_ups
+from mesh.payments.views.workplaces import with_bar
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.adjustments import superseding
+from mesh.payments.views.wristbands.balance import direct_amounts
+from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
+from mesh.payments.views.wristbands.gap_split import CountAs
+from mesh.payments.views.wristbands.losses import suspense_transactions
+from mesh.payments.views.wristbands.overview import scan_wristbands
+from mesh.payments.views.wristbands.replacements import replacements
+from mesh.payments.views.wristbands.witnesses import WitnessedRecord
+
+
+class TapSearch:
+    """Finds unposted taps in a snapshot of the views.
+
+    Args:
+        given_up: Devices to treat as written off, besides those that are.
+        bar: The device to which the manager attributes the gaps whose writer is in doubt.
+        count_as: The manager's choice for amounts whose operation is in doubt.
+    """
+
+    def __init__(
+        self,
+        views: DeviceViews,
+        read_entry: ReadEntry,
+        given_up: Collection[DeviceCertificate] = (),
+        bar: DeviceCertificate | None = None,
+        count_as: CountAs | None = None,
+    ) -> None:
+        self._views = views
+        self._count_as = count_as
+        self._source = wristband_source(views, read_entry)
+        self._devices = {device.serial: device for device in views.devices.all()}
+        self._deposits_minor = _deposit_prices_minor(views)
+        nights = find_nights(views)
+        self._nights = TapNights(views, nights)
+        writers = GapWriters(views, nights, given_up, bar)
+        self._drafter = GapDrafter(views, writers, self._nights, deposits_minor=self._deposits_minor, count_as=count_as)
+
+    def find(self, cards: Iterable[bytes] | None = None, *, with_posted: bool = False) -> list[UnpostedTaps]:
+        """Search some wristbands, or all. `with_posted` includes earlier adjustments, so that they can be revised."""
+        unfinished = list(unfinished_top_ups(self._views, with_posted=with_posted))
+        if cards is None:
+            overview = scan_wristbands(self._views.tables, self._views.trust, {}, self._views.money_rules())
+            cards = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.all_cards()}
+            cards |= {top_up.tap.card for top_up in unfinished}
+        wanted = set(cards)
+        found = [taps for card in sorted(wanted) for taps in self._search(card, with_posted=with_posted)]
+        return found + [self._draft_unfinished(top_up) for top_up in unfinished if top_up.tap.card in wanted]
+
+    def _search(self, card: bytes, *, with_posted: bool) -> Iterator[UnpostedTaps]:
+        cards = self._views.cards
+        account = cards.account(card)
+        posted = {signed.body.subject for signed in account.adjustments}
+        # A manager's credits for lost top-ups explain the gaps' top-ups, oldest first, until they are used up.
+        credited_minor = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
+        gaps = search_history(cards, card, self._witnesses(card))
+        for gap in _without_balance_syncs(gaps, _chip_shortfall_minor(account)):
+            if gap.is_untrusted:
+                continue  # It has an entry, from which it is drafted below.
+            is_revised = with_posted and gap.record.hash in posted
+            if gap.is_filled and not is_revised:
+                continue
+            for found in self._drafter.draft_gap(gap, credited_minor):
+                credited_minor -= max(0, found.draft.top_ups_minor)
+                yield replace(found, draft=superseding(account, found.draft))
+        for txn in self._in_suspense(account):
+            if with_posted or txn.written not in posted:
+                yield self._draft_untrusted(card, account, txn)
+
+    def _witnesses(self, card: bytes) -> list[WitnessedRecord]:
+        """Add what revoked devices saw after their cutoff, if a trusted device signed it: no thief can forge that."""
+        cards = self._views.cards
+        witnesses = self._source.witnesses(card)
+        if not rules_of(cards.rules()).counts_all_sightings or card not in cards.cards():
+            return witnesses
+        seen = map(self._source.verify, cards.sightings.uncounted_records(card))
+        return witnesses + [witness for witness in seen if witness.log_key is not None]
+
+    def _in_suspense(self, account: WristbandAccount) -> tuple[Transaction, ...]:
+        aborted = set(filter(self._views.cards.is_aborted, account.uncounted))
+        return suspense_transactions(account, aborted)
+
+    def _draft_unfinished(self, top_up: UnfinishedTopUp) -> UnpostedTaps:
+        tap = top_up.tap
+        draft = ManagerAdjustment(
+            reason=Reason.MISSING_TAPS,
+            subject=tap.tap_id,
+            card=tap.card,
+            wristband_minor=tap.amount_minor,
+            serial=top_up.serial,
+            night=self._nights.of_unfinished(top_up),
+            gap=UNFINISHED_TOP_UP,
+        )
+        if top_up.is_refund:
+            draft = replace(draft, sales_minor=-tap.amount_minor)
+        else:
+            draft = replace(draft, top_ups_minor=tap.amount_minor)
+
+        # The organiser bears returned deposits. They are listed as refunds, of which only a till has other kinds.
+        is_till = Role.TILL in top_up.till.roles
+        is_deposit = tap.operation is Operation.REFUND and not is_till
+        may_be_deposit = tap.operation is Operation.REFUND and is_till and bool(self._deposits_minor)
+        if is_deposit or (may_be_deposit and self._count_as is CountAs.DEPOSITS):
+            draft = replace(draft, serial=None)
+
+        if draft.serial and top_up.money:
+            genesis = self._views.closes.geneses.get(top_up.money.log_id)
+            if genesis is not None:
+                draft = with_bar(self._views, top_up.till, draft, self._views.venue.bars().stated(genesis))
+        return UnpostedTaps(
+            draft=superseding(self._views.cards.account(tap.card), draft),
+            device=top_up.till,
+            doubt=Doubt.UNFINISHED,
+            purchases_minor=tap.amount_minor if tap.operation is Operation.VOID else 0,
+            is_split_guessed=may_be_deposit and self._count_as is None,
+        )
+
+    def _draft_untrusted(self, card: bytes, account: WristbandAccount, txn: Transaction) -> UnpostedTaps:
+        serial = self._views.trust.author(self._views.cards.log_id(txn))
+        draft = ManagerAdjustment(
+            reason=Reason.UNTRUSTED_TAP,
+            subject=txn.written,
+            card=card,
+            wristband_minor=txn.delta_minor,
+            serial=serial,
+            night=self._nights.of_tap(txn),
+        )
+        purchases_minor = _purchase_minor(txn)
+        if txn.operation in {Operation.REISSUE, MOVED_AWAY}:
+            # Accepting only purchases moves just enough from the old wristband to pay for what the new one has spent.
+            (replacement,) = replacements(self._views.cards, card, [txn])
+            spent_minor = min(txn.amount_minor, self._uncovered_minor(replacement))
+            purchases_minor = spent_minor if card == replacement else -spent_minor
+        device = None if serial is None else self._devices.get(serial)
+        return UnpostedTaps(superseding(account, draft), device, Doubt.UNTRUSTED, purchases_minor)
+
+    def _uncovered_minor(self, card: bytes) -> int:
+        """Return a wristband's overdraft if only the purchases among its untrusted taps count."""
+        account = self._views.cards.own_account(card)
+        adjustments = (signed.body for signed in account.adjustments)
+        decided_minor = sum(body.wristband_minor for body in adjustments if body.reason is Reason.UNTRUSTED_TAP)
+        purchases_minor = sum(map(_purchase_minor, self._in_suspense(account)))
+        balance_minor = account.balance_minor - decided_minor + purchases_minor
+        return max(0, -balance_minor)
+
+
+def _deposit_prices_minor(views: DeviceViews) -> set[int]:
+    if not rules_of(views.money_rules()).returns_deposits:
+        return set()
+    prices = views.catalogue.current()
+    if not prices:
+        return set()
+    return {deposit.price_minor for deposit in prices.deposits if deposit.price_minor}
+
+
+def _purchase_minor(txn: Transaction) -> int:
+    return txn.delta_minor if txn.operation in {Operation.SALE, Operation.VOID} else 0
+
+
+def _chip_shortfall_minor(account: WristbandAccount) -> int:
+    """Return what the account has gained without a tap, and no known balance sync has written to the chip."""
+    synced_minor = sum(txn.amount_minor for txn in account.counted if txn.operation == CORRECTED)
+    return sum(direct_amounts(account)) - synced_minor
+
+
+def _without_balance_syncs(gaps: Iterable[HistoryGap], shortfall_minor: int) -> Iterator[HistoryGap]:
+    """Yield the gaps without the writes that moved no money: cancelled taps, and credits that look like balance syncs.
+
+    A balance sync raises the chip to its account, so posting it as a top-up would credit the guest twice
+    (spec/adjustments.md, "What the office drafts"). `shortfall_minor` is what the chip lacked before these gaps.
+
+    For example, a manager has added 5.00 to the account, and a sale of 3.00 was cancelled after it had reached the
+    chip. A till's credit of 8.00 in a later gap is then left out. One of 5.00 or 10.00 is kept in full.
+    """
+    cancelled_debits_by_seq = Counter[int]()
+    for gap in gaps:
+        if gap.is_cancelled:
+            debit_minor = -gap.change_minor
+            shortfall_minor += debit_minor
+            cancelled_debits_by_seq[gap.extent.last_seq] += debit_minor
+            continue
+        # A cancelled write with the same counter is on another chip, so this one does not lack its amount.
+        on_copies_minor = cancelled_debits_by_seq[gap.extent.last_seq]
+        if _may_sync_balance(gap, shortfall_minor - on_copies_minor):
+            shortfall_minor = 0
+            yield _without_credit(gap)
+        else:
+            yield gap
+
+
+def _may_sync_balance(gap: HistoryGap, shortfall_minor: int) -> bool:
+    """Return True if a till credited exactly what the chip lacked of its account."""
+    is_at_till = any(Role.TILL in writer.roles for writer in gap.witness.writers)
+    return is_at_till and shortfall_minor > 0 and gap.amounts.credited_minor == shortfall_minor
+
+
+def _without_credit(gap: HistoryGap) -> HistoryGap:
+    return replace(
+        gap,
+        amounts=replace(gap.amounts, credited_minor=0),
+        change_minor=gap.change_minor - (gap.amounts.credited_minor or 0),
+        is_change_exact=False,  # A top-up of that amount looks the same, so a manager must decide.
+    )

@@ -1,0 +1,79 @@
+"""Taps that no account includes yet, and a manager's verdict on them.
+
+What the records prove is posted as drafted. Anything else has a :class:`Doubt`, and needs a :class:`Verdict`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+
+
+class Doubt(StrEnum):
+    IN_SERVICE = "in_service"
+    """The writer has not been given up, so its entries may still arrive."""
+    STOLEN_KEY = "stolen_key"
+    UNTRUSTED = "untrusted"
+    UNKNOWN_WRITER = "unknown_writer"
+    UNKNOWN_AMOUNT = "unknown_amount"
+    UNKNOWN_OPERATION = "unknown_operation"
+    UNKNOWN_CREDIT = "unknown_credit"
+    """A till's credit may be a ticket's or a replacement, for which it took no money."""
+    UNKNOWN_NIGHT = "unknown_night"
+    """The bar changed hands in the nights in question. This needs a night, not a verdict."""
+    UNFINISHED = "unfinished"
+
+
+class Verdict(StrEnum):
+    ACCEPT = "accept"
+    SALES_ONLY = "sales-only"
+    """Accepts purchases, their voids, and as much of a reissue as was spent. Rejects top-ups, refunds and payouts."""
+    REJECT = "reject"
+
+
+@dataclass(frozen=True, slots=True)
+class UnpostedTaps:
+    """A gap, a tap in suspense, or an unfinished top-up. `draft` believes the records."""
+
+    draft: ManagerAdjustment
+    device: DeviceCertificate | None
+    doubt: Doubt | None
+    purchases_minor: int
+    """The net change of the balance that counts under `Verdict.SALES_ONLY`; negative for spending."""
+    last_night: int = 0
+    """For a gap, the latest night in which it can have been made."""
+    is_estimate: bool = False
+    """True if even the change of the balance is uncertain, whichever doubt is named."""
+    is_split_guessed: bool = False
+    first_night: int = 0
+    """For a gap, the earliest night, if it was made after its device had closed."""
+
+    @property
+    def nights(self) -> range:
+        """The nights that are possible. The draft has the first that the device has not closed."""
+        first = min(self.first_night or self.draft.night, self.draft.night)
+        last = max(self.draft.night, self.last_night)
+        return range(first, last + 1)
+
+    def decide(self, verdict: Verdict | None) -> ManagerAdjustment | None:
+        """Return the adjustment to sign, if any. The verdict applies only in doubt."""
+        if self.doubt is None:
+            return self.draft
+        if verdict is None or self.doubt in {Doubt.IN_SERVICE, Doubt.UNKNOWN_NIGHT}:
+            return None
+        return self.under(verdict)
+
+    def under(self, verdict: Verdict) -> ManagerAdjustment:
+        """Return the draft with the amounts that a verdict accepts (spec/money.md, "Adjustments")."""
+        if verdict is Verdict.ACCEPT:
+            return self.draft
+        adjustment = replace(self.draft, wristband_minor=0, sales_minor=0, top_ups_minor=0)
+        if verdict is Verdict.SALES_ONLY:
+            if self.draft.wristband_minor:  # The draft of a disputed gap debits nothing, and no verdict changes that.
+                adjustment = replace(adjustment, wristband_minor=self.purchases_minor)
+            if self.draft.gap is not None:  # The bar's side of an untrusted tap is already posted.
+                adjustment = replace(adjustment, sales_minor=-self.purchases_minor)
+        return adjustment

@@ -1,0 +1,131 @@
+"""Decide which devices may have made a gap's writes, and whether its records can be believed.
+
+A record names only its own writer, so of a gap's writers only the last is known. Any device whose entries are missing
+may have made the earlier writes (spec/adjustments.md, "What the office drafts").
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import SELLING, Role
+from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.views.adjusting.unposted import Doubt
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.membership.returns import may_have_mac_key
+from mesh.payments.views.night.division import Night
+from mesh.payments.views.night.sign_off import lost_serials
+from mesh.payments.views.wristbands.gap_search import HistoryGap
+from mesh.payments.views.wristbands.witnesses import WriterProof
+
+
+class GapWriters:
+    """Attributes gaps to devices. See :class:`.TapSearch` for `given_up` and `bar`."""
+
+    def __init__(
+        self,
+        views: DeviceViews,
+        nights: Sequence[Night],
+        given_up: Collection[DeviceCertificate],
+        bar: DeviceCertificate | None,
+    ) -> None:
+        self._views = views
+        self._chosen_bar = bar
+        devices = {device.serial: device for device in views.devices.all()}
+
+        self._named = {device.serial for device in given_up}
+        lost = self._named | lost_serials(views, nights)
+        sign_offs = (signed.body for signed in views.closes.sign_offs())
+        self._given_up = lost | {body.serial for body in sign_offs if body.type is not SignOffType.CLOSED}
+
+        sellers = (device for device in devices.values() if device.roles & SELLING)
+        self._lost_keys = {device.log_key for device in sellers if device.serial in lost}
+        self._lost_devices = [device for device in devices.values() if device.log_key in self._lost_keys]
+
+        self._unclosed = {part.device.serial for night in nights for part in night.devices if not part.close}
+        tills = {device.serial for device in devices.values() if Role.TILL in device.roles}
+        self._may_lack_top_ups = not tills.isdisjoint(lost | self._unclosed)
+
+        stolen = (
+            devices.get(serial) for serial in views.trust.revocations.serials() if views.returns.is_missing(serial)
+        )
+        self._is_mac_key_stolen = any(may_have_mac_key(device, views.venue.document()) for device in stolen)
+
+    def has_lost(self, role: Role) -> bool:
+        """Return True if a device with this role is lost."""
+        return any(role in device.roles for device in self._lost_devices)
+
+    def have_all_closed(self) -> bool:
+        return not self._unclosed
+
+    def find_doubt(self, gap: HistoryGap) -> Doubt | None:
+        """Return the first reason why the records do not prove a gap, if there is one."""
+        writers = self._candidates(gap)
+        is_given_up = any(writer.serial in self._given_up for writer in writers)
+        if gap.witness.writers and not is_given_up:
+            return Doubt.IN_SERVICE
+
+        is_stolen = any(self._views.returns.is_missing(writer.serial) for writer in writers)
+        may_be_forged = self._is_mac_key_stolen and gap.witness.proof is not WriterProof.SIGNATURE
+        if is_stolen or may_be_forged or not gap.is_corroborated:
+            return Doubt.STOLEN_KEY
+
+        if gap.is_estimate:
+            return Doubt.UNKNOWN_AMOUNT
+
+        keys = {writer.log_key for writer in writers}
+        if len(keys) != 1 or gap.witness.proof is WriterProof.NONE:
+            return Doubt.UNKNOWN_WRITER
+        other_lost_keys = self._lost_keys - keys
+        if gap.writes > 1 and other_lost_keys:
+            return Doubt.UNKNOWN_WRITER
+        return None
+
+    def choose_device(self, gap: HistoryGap, doubt: Doubt | None) -> DeviceCertificate | None:
+        """Return the device whose takings get the gap, or None for the organiser. A proven writer keeps it."""
+        if doubt is not None and self._chosen_bar is not None and not self._extra_roles(gap):
+            return self._chosen_bar
+        return max(
+            self._candidates(gap),
+            key=lambda writer: (writer.serial in self._named, writer.serial in self._given_up),
+            default=None,
+        )
+
+    def choose_other_device(self, role: Role) -> DeviceCertificate | None:
+        """Like :meth:`choose_device`, for the part of a gap that needs a role which its last writer lacks."""
+        if self._chosen_bar is not None:
+            return self._chosen_bar
+        lost = {device.log_key: device for device in self._lost_devices if role in device.roles}
+        if len(lost) == 1:
+            return next(iter(lost.values()))
+        return None
+
+    def other_roles(self, gap: HistoryGap) -> set[Role]:
+        """Return the roles of the devices that may have made a gap's earlier writes."""
+        if gap.writes == 1 or self._chosen_bar is not None:
+            return self._extra_roles(gap)
+        roles = set[Role]()
+        if gap.change_minor > 0 or self._may_lack_top_ups:
+            roles.add(Role.TILL)
+        if self.has_lost(Role.READER) and gap.record.balance > 0:
+            roles.add(Role.READER)
+        return roles
+
+    def _extra_roles(self, gap: HistoryGap) -> set[Role]:
+        """Return the roles that the manager's bar adds to the last writer's. It then gets only their part.
+
+        Naming a till for a reader's gap thus moves the top-ups to that till, and leaves the sales with the reader.
+        """
+        if self._chosen_bar is None or gap.writes == 1:
+            return set()
+        if gap.is_aborted or not gap.witness.writers:
+            return set()
+        writer_roles = {role for writer in gap.witness.writers for role in writer.roles}
+        return set(self._chosen_bar.roles & SELLING) - writer_roles
+
+    def _candidates(self, gap: HistoryGap) -> Sequence[DeviceCertificate]:
+        if gap.is_aborted:
+            # A device that has aborted the last write still has its log, so another one made the earlier writes.
+            return self._lost_devices
+        return gap.witness.writers
