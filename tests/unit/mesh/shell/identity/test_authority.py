@@ -20,6 +20,7 @@ from mesh.payments.running.device import open_device
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.replication.events import BatchImported
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.identity.enrolment import AlreadyEnrolled, BadName, make_device, require_no_certificate
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.lock import StoreInUse, lock_directory
@@ -244,6 +245,14 @@ def test_bootstrap_bundle_with_a_damaged_batch_stores_nothing(office):
         with pytest.raises(PeerError):
             import_bootstrap(bar_a, [*batches[:-1], bytes(damaged)])
     assert import_bootstrap(bar_a, batches) == 4
+
+
+def test_caller_can_tell_a_bad_name_from_an_enrolled_device(office):
+    with pytest.raises(BadName):
+        make_device(office.directory / "unnamed", "")
+    enrolled = office.enrol("Bar A", "reader")
+    with pytest.raises(AlreadyEnrolled):
+        require_no_certificate(enrolled)
 
 
 def test_no_command_overwrites(office):
