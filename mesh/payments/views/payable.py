@@ -1,4 +1,4 @@
-"""How much of an account a bank payout may pay now, and why it is held back (docs/spec/money.md)."""
+"""How much of an account a bank payout may pay now, and why it is held back (spec/money.md, "What is payable")."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from typing import Final
 from mesh.core.kinds import Operation
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.bank_payout import BankPayout, PayoutMethod
-from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
 from mesh.payments.views.tickets.duplicates import held_duplicates
@@ -66,7 +65,15 @@ class Payable:
     def draft(self, run: bytes, claim: bytes, method: PayoutMethod, payee: bytes) -> BankPayout:
         """Return the body that pays `amount_minor`, which must not be 0."""
         earlier = tuple(payout.id for payout in self.payouts if not payout.is_reversed)
-        return BankPayout(run, claim, self.card, self.amount_minor, method, payee, earlier)
+        return BankPayout(
+            run=run,
+            claim=claim,
+            card=self.card,
+            amount_minor=self.amount_minor,
+            method=method,
+            payee=payee,
+            earlier=earlier,
+        )
 
 
 def assess_payable(views: DeviceViews, card: bytes, read_entry: ReadEntry) -> Payable:
@@ -79,41 +86,50 @@ def assess_payable(views: DeviceViews, card: bytes, read_entry: ReadEntry) -> Pa
 
 def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Payable:
     cards = views.cards
-    account, predecessors = cards.account(card), cards.predecessors(card)
-    replaced = assess_replaced(cards, card) if statement.owed_minor else None
+    account = cards.account(card)
+    guest_accounts = [account, *cards.predecessors(card)]
+    awaits_charge = statement.owed_minor > 0 and _has_undecided_charge(views, card)
     reasons = {
-        Hold.BLOCKED: _has_open_case(account) or (replaced is not None and replaced.needs_decision),
+        Hold.BLOCKED: _has_open_case(account) or awaits_charge,
         Hold.DOUBLE_REISSUE: bool(cards.duplicate_reissues(card)),
         Hold.MISSING_TAPS: statement.has_gaps,
         Hold.RESERVED: bool(views.approvals.open(card)),
         Hold.DUPLICATE_CREDIT: bool(held_duplicates(views.tickets, card)),
         Hold.EXCESS_RETURN: has_excess_return(views, card),
         Hold.RIVAL_PAYOUT: has_rivals(account.payouts),
-        Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(one.payouts) for one in (account, *predecessors)),
+        Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(member.payouts) for member in guest_accounts),
     }
     amount_minor = min(statement.owed_minor - statement.held_back_minor, AMOUNT_MINOR_MAX)
-    holds = tuple(hold for hold, applies in reasons.items() if applies)
     return Payable(
-        card, amount_minor, holds, account.payouts, bool(outgoing_reissues(account)), statement.held_back_minor
+        card=card,
+        amount_minor=amount_minor,
+        holds=tuple(hold for hold, applies in reasons.items() if applies),
+        payouts=account.payouts,
+        is_replaced=bool(outgoing_reissues(account)),
+        held_back_minor=statement.held_back_minor,
     )
 
 
 def release_holds(views: DeviceViews, payout: SignedPayout, read_entry: ReadEntry) -> tuple[Hold, ...]:
     """Return the reasons to cancel a pending payout instead of releasing it, given what has arrived since."""
-    cards, card = views.cards, payout.body.card
+    card = payout.body.card
+    account = views.cards.account(card)
     statement = wristband_statement(wristband_source(views, read_entry), card)
+    # Missing taps matter now only if they overdraw the account, and rivals only if they are this payout's.
     holds = set(_assess(views, card, statement).holds) - {Hold.MISSING_TAPS, Hold.RIVAL_PAYOUT}
-    available_minor = statement.available_minor - _passed_on_minor(cards.account(card))
-    if rivals_of(payout, cards.account(card).payouts):
+    # The pending payout is debited already. What remains must cover what is deducted for previous wristbands.
+    available_minor = statement.available_minor - _passed_on_minor(account)
+    deductions_minor = statement.paid_before_minor + statement.undecided_minor
+    if rivals_of(payout, account.payouts):
         holds.add(Hold.RIVAL_PAYOUT)
-    elif available_minor < statement.paid_before_minor + statement.undecided_minor:
+    elif available_minor < deductions_minor:
         holds.add(Hold.OVERDRAWN)
     return tuple(hold for hold in Hold if hold in holds)
 
 
 def _passed_on_minor(account: WristbandAccount) -> int:
     """Return the overdraft that was carried over to a replacement, which may have spent that money."""
-    return sum(max(0, one.amount_minor) for one in account.carried if one.reissue.operation == MOVED_AWAY)
+    return sum(max(0, carried.amount_minor) for carried in account.carried if carried.is_outgoing)
 
 
 def released_rivals(views: DeviceViews, payout: SignedPayout) -> list[SignedPayout]:
@@ -124,7 +140,12 @@ def released_rivals(views: DeviceViews, payout: SignedPayout) -> list[SignedPayo
 
 def _has_open_case(account: WristbandAccount) -> bool:
     """A resolved case may leave the wristband blocked, but it has settled how much the guest is owed."""
-    return any(find_resolution(account, conflict)[0] is None for conflict in blocking_conflicts(account))
+    return any(find_resolution(account, conflict).resolution is None for conflict in blocking_conflicts(account))
+
+
+def _has_undecided_charge(views: DeviceViews, card: bytes) -> bool:
+    replaced = assess_replaced(views.cards, card)
+    return replaced is not None and replaced.needs_decision
 
 
 def has_excess_return(views: DeviceViews, card: bytes) -> bool:
@@ -133,10 +154,13 @@ def has_excess_return(views: DeviceViews, card: bytes) -> bool:
     Such returns stay valid, because a lowered cap must not take money from guests. But they are not paid out, in cash
     or by bank, until a manager has raised the cap, or has revoked the reader and so chosen which of its taps count.
     """
-    cards, config = views.cards, views.venue.document()
+    config = views.venue.document()
+    if config is None:
+        return False
+    cards = views.cards
     taps = (txn for member in with_predecessors(cards, card) for txn in cards.account(member).counted)
     logs = {cards.ref(card, txn).log_id for txn in taps if txn.operation == Operation.DEPOSIT_RETURN}
-    return config is not None and any(
+    return any(
         TillCap.BAR_RETURNS in totals.over(config.caps)
         for log_id in logs
         if not views.trust.is_revoked(log_id)

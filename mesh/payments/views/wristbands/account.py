@@ -3,7 +3,7 @@
 Each transaction consumes one wristband record and writes the next, so the transactions form a tree. A *conflict*
 (double spend) is a fork in that tree: valid transactions that consumed the same record and wrote different ones. A
 conflict blocks the wristband until a manager unblocks it. The result depends only on the set of transactions, not on
-their order or on duplicates.
+their order or on duplicates (spec/money.md, "Valid taps").
 
 * The balance is credits minus debits over all branches, whatever the wristband itself shows.
 * Money is posted once per device and tap id, and once per written record. Among duplicates the smallest entry id wins.
@@ -62,6 +62,11 @@ class ConflictBranches:
     def at_risk_minor(self) -> int:
         """The debits of all branches except the smallest. Reports use :mod:`.views.wristbands.risk` instead."""
         return sum(self.totals_minor) - min(self.totals_minor)
+
+    @property
+    def reissues(self) -> list[Transaction]:
+        """The branches that moved the account to another wristband."""
+        return [first for first in self.facts if first.operation == MOVED_AWAY]
 
 
 class Reimbursement(NamedTuple):
@@ -125,6 +130,11 @@ class CarryOver(NamedTuple):
     other: bytes
     """The wristband at its other end."""
     amount_minor: int
+
+    @property
+    def is_outgoing(self) -> bool:
+        """True on the old wristband, and False on its replacement."""
+        return self.reissue.operation == MOVED_AWAY
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,8 +235,12 @@ def _valid_voids(voids: Sequence[Transaction], posted: Sequence[Transaction]) ->
     writes = {(txn.consumed, txn.written) for txn in posted}
     valid = []
     for void in voids:
-        sale, tap_id, write = (void.author, void.voided), (void.author, void.tap_id), (void.consumed, void.written)
-        if tap_id in tap_ids or write in writes or void.amount_minor > voidable.get(sale, -1):
+        sale = (void.author, void.voided)
+        tap_id = (void.author, void.tap_id)
+        write = (void.consumed, void.written)
+        is_duplicate = tap_id in tap_ids or write in writes
+        fits_sale = sale in voidable and void.amount_minor <= voidable[sale]
+        if is_duplicate or not fits_sale:
             continue
         voidable[sale] -= void.amount_minor
         tap_ids.add(tap_id)
@@ -268,7 +282,8 @@ def index_by_record_read(transactions: Iterable[Transaction]) -> Mapping[bytes, 
 
 def walk_branch(start: Transaction, children: Mapping[bytes, Sequence[Transaction]]) -> Iterator[Transaction]:
     """Yield `start` and its descendants, depth first. `children` maps a record to the transactions that consumed it."""
-    pending, visited = [start], {start.consumed}
+    pending = [start]
+    visited = {start.consumed}
     while pending:
         txn = pending.pop()
         yield txn

@@ -39,7 +39,7 @@ def apply_rules(
     read: ReadRecords,
     payouts: tuple[SignedPayout, ...] = (),
 ) -> WristbandAccount:
-    """Compute a wristband's account.
+    """Compute a wristband's account before carry-over (spec/money.md, "Order of evaluation").
 
     Args:
         rules: The event's rules version.
@@ -55,19 +55,25 @@ def apply_rules(
     def link(account: WristbandAccount) -> WristbandAccount:
         return link_history(account, read) if rules_of(rules).links_history else account
 
-    account, claims = link(compute_account(transactions, invalid_ids)), claims_under(rules, claims)
-    if claims and not account.conflicts and not link(compute_account(transactions)).conflicts:
-        claims = [claim for claim in claims if claim.decision]  # Only a manager can dispute a history without forks.
+    account = link(compute_account(transactions, invalid_ids))
+    claims = claims_under(rules, claims)
+    if claims and not account.conflicts:
+        with_invalid_taps = link(compute_account(transactions))
+        if not with_invalid_taps.conflicts:
+            # Only a manager can dispute a history without forks, so the tills' claims are dropped.
+            claims = [claim for claim in claims if claim.decision]
     if rules_of(rules).excludes_uncorroborated and account.conflicts:
         vouched = None
         if rules_of(rules).accepts_vouched_branches:
             vouched = partial(is_vouched_for, guest_records(account, claims), read)
-        if (remaining := exclude_uncorroborated(account, is_revoked, vouched)) is not account:
-            account = link(remaining)
+        corroborated = exclude_uncorroborated(account, is_revoked, vouched)
+        if corroborated is not account:
+            account = link(corroborated)
     if payouts:
         account = replace(account, balance_minor=account.balance_minor - paid_out_minor(payouts), payouts=payouts)
     if adjustments := list(signed_adjustments(claims)):
-        in_suspense = suspense_transactions(account, set(filter(aborts.has_tap, account.uncounted)))
+        aborted = set(filter(aborts.has_tap, account.uncounted))
+        in_suspense = suspense_transactions(account, aborted)
         account = apply_adjustments(account, adjustments, in_suspense, read, aborts.has_record, aborts.has_tap_id)
     account = replace(account, rules=rules)
     if claims:

@@ -32,7 +32,7 @@ from mesh.payments.views.wristbands.account import (
     index_by_record_read,
     walk_branch,
 )
-from mesh.payments.views.wristbands.case_status import Resolution, find_resolution
+from mesh.payments.views.wristbands.case_status import CaseStatus, Resolution, find_resolution
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.evidence import DoubleSpendProof, prove_double_spend
 from mesh.payments.views.wristbands.number import DIGITS, wristband_number
@@ -67,24 +67,29 @@ class CaseSource(Protocol):
 
     def disputed_wristbands(self) -> Iterable[bytes]:
         """Return at least the wristbands that have a double spend."""
+        ...
 
     def wristbands(self) -> Iterable[bytes]:
         """Return the ids of all known wristbands."""
+        ...
 
     def account(self, card: bytes) -> WristbandAccount: ...
 
     def has_gaps(self, card: bytes) -> bool:
         """Return True if entries of the wristband are missing (:mod:`.views.wristbands.missing_writes`)."""
+        ...
 
     def genesis(self, log: int) -> Genesis: ...
 
     def entries_at(self, log: int, seq: int, last_seq: int | None = None) -> Iterable[Entry]:
         """Return the stored entries at a position, or from there to `last_seq`. A forked log has several at each."""
+        ...
 
     def wristband_source(self) -> WristbandSource: ...
 
     def product_name(self, catalogue: bytes, product: int) -> str:
         """Return a product's name in the price list with this digest; empty if it is unknown."""
+        ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,11 +188,15 @@ class DoubleSpendCase:
     @property
     def is_use_after_reissue(self) -> bool:
         """True if there was no clone: the only wristband was used at a reader that did not know of its reissue."""
-        return sorted(branch.is_reissue for branch in self.branches) == [False, True]
+        return len(self.branches) == 2 and len(self._reissues) == 1
 
     @property
     def is_double_reissue(self) -> bool:
-        return sum(branch.is_reissue for branch in self.branches) > 1
+        return len(self._reissues) > 1
+
+    @property
+    def _reissues(self) -> list[Branch]:
+        return [branch for branch in self.branches if branch.is_reissue]
 
     @property
     def is_blocked(self) -> bool:
@@ -220,9 +229,12 @@ def cases_of(source: CaseSource, card: bytes) -> Iterator[DoubleSpendCase]:
 
 def assess_cases(source: CaseSource, card: bytes, account: WristbandAccount) -> list[tuple[ConflictBranches, Risk]]:
     """Return the cases of a wristband with their amounts, without reading the entries of their branches."""
-    if not (conflicts := (*account.conflicts, *_reissues_of_different_records(source, account))):
+    conflicts = (*account.conflicts, *_reissues_of_different_records(source, account))
+    if not conflicts:
         return []
-    risks = assess_wristband(account, conflicts, has_gaps=account.balance_minor < 0 and source.has_gaps(card))
+    # An overdraft with a gap is in suspense, and not lost (spec/money.md, "Postings").
+    is_overdrawn_with_gaps = account.balance_minor < 0 and source.has_gaps(card)
+    risks = assess_wristband(account, conflicts, has_gaps=is_overdrawn_with_gaps)
     return [(conflict, risks[conflict.consumed]) for conflict in conflicts]
 
 
@@ -230,22 +242,33 @@ def build_case(
     source: CaseSource, card: bytes, account: WristbandAccount, conflict: ConflictBranches, risk: Risk = _UNASSESSED
 ) -> DoubleSpendCase:
     """Read a case's taps. A case that a manager is only drafting has no `risk` yet."""
-    children, branches = index_by_record_read(account.history), []
+    children = index_by_record_read(account.history)
+    branches = []
     for first in conflict.facts:
         writes = list(walk_branch(first, children))
         taps = [write for write in writes if not write.is_stand_in] or [first]
         branches.append(Branch(tuple(read_tap(source, tap) for tap in taps), tuple(write.written for write in writes)))
     branches.sort(key=lambda branch: (branch.taps[0].time_ms or 0, branch.first_record))
-    return DoubleSpendCase(card, conflict, account, tuple(branches), *status_of(source, card, account, conflict), risk)
+    status = status_of(source, card, account, conflict)
+    return DoubleSpendCase(
+        card=card,
+        conflict=conflict,
+        account=account,
+        branches=tuple(branches),
+        resolution=status.resolution,
+        decision=status.decision,
+        risk=risk,
+    )
 
 
-def status_of(
-    source: CaseSource, card: bytes, account: WristbandAccount, conflict: ConflictBranches
-) -> tuple[Resolution | None, SignedDecision | None]:
+def status_of(source: CaseSource, card: bytes, account: WristbandAccount, conflict: ConflictBranches) -> CaseStatus:
     """Like :func:`find_resolution`, but a charge that has become too high reopens the case."""
-    resolution, decision = find_resolution(account, conflict)
-    replaced = resolution is Resolution.CHARGED and assess_replaced(source.wristband_source().cards, card, account)
-    return None if replaced and replaced.overcharged_minor else resolution, decision
+    status = find_resolution(account, conflict)
+    if status.resolution is Resolution.CHARGED:
+        replaced = assess_replaced(source.wristband_source().cards, card, account)
+        if replaced is not None and replaced.overcharged_minor:
+            return CaseStatus(None, status.decision)
+    return status
 
 
 def read_entry(

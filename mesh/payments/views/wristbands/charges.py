@@ -22,7 +22,8 @@ from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, ca
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.reissues import REVIEW_SUBJECT, charge_adjustments, latest_review, transferred_minor
-from mesh.payments.views.wristbands.replacements import ReplacedAccount, assess_replaced, with_successors
+from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
+from mesh.payments.views.wristbands.replacements import assess_replaced, with_successors
 from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, require_decision_rules
 from mesh.payments.views.wristbands.witnesses import Wristbands
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from struct import Struct
-from typing import Final
+from typing import Final, NamedTuple
 
 from mesh.core.tables import Table
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
@@ -25,6 +25,15 @@ from mesh.payments.views.wristbands.decisions import unblocking_decisions
 from mesh.payments.views.wristbands.payouts import paid_out_minor
 
 REVIEW_SUBJECT: Final = Struct(">QQ")
+
+
+class ChargeReview(NamedTuple):
+    """What the manager saw when signing a charge (spec/cases.md, "Charges")."""
+
+    accepted_minor: int
+    """The later, disputed or netted spending that the charge accepts as the guest's."""
+    shortfall_minor: int
+    """The overdraft without charges."""
 
 
 def record_after_reissue(replaced: bytes) -> bytes:
@@ -45,11 +54,13 @@ def find_predecessors(
     replaces: Mapping[bytes, Collection[bytes]] | Table[set[bytes]],
 ) -> Iterator[WristbandAccount]:
     """Yield the accounts whose money valid reissues have moved to this one, directly or not."""
-    pending, seen = [card], {card}
+    pending = [card]
+    seen = {card}
     while pending:
         newer = pending.pop()
         for old in sorted(set(replaces.get(newer) or ()) - seen):
-            moved_here, account = {txn.entry_id for txn in account_of(newer).counted}, account_of(old)
+            moved_here = {txn.entry_id for txn in account_of(newer).counted}
+            account = account_of(old)
             if any(reissue.entry_id in moved_here for reissue in outgoing_reissues(account)):
                 seen.add(old)
                 pending.append(old)
@@ -58,17 +69,30 @@ def find_predecessors(
 
 def paid_before_reissue_minor(predecessors: Iterable[WristbandAccount]) -> int:
     """Sum the money that was both paid out and moved on, by an office and a till that did not know of each other."""
-    return sum(max(0, min(disposed_minor(old) - transferred_minor(old), -old.balance_minor)) for old in predecessors)
+    return sum(office_overdraft_minor(old) for old in predecessors)
+
+
+def office_overdraft_minor(account: WristbandAccount) -> int:
+    """Return the part of an overdraft that the office's debits caused, and that no replacement has paid back."""
+    overdraft_minor = -account.balance_minor
+    unrecovered_minor = disposed_minor(account) - transferred_minor(account)
+    return max(0, min(overdraft_minor, unrecovered_minor))
 
 
 def disposed_minor(account: WristbandAccount, *, despite_cases: bool = False) -> int:
-    """Sum what the office paid out, expired or charged. Beside a double spend, only bank payouts count by default."""
-    bodies = [] if account.conflicts and not despite_cases else [signed.body for signed in account.adjustments]
+    """Sum the *office's debits*: what it paid out, expired or charged (spec/money.md, "Carry-over").
+
+    They include an overdraft that was carried over to this account. If the account has a double spend, its adjustments
+    count only with `despite_cases`.
+    """
     reasons = {Reason.PAID_BY_HAND, Reason.EXPIRY, Reason.OWN_PURCHASES, Reason.DUPLICATE_CREDIT}
-    reasons |= {Reason.CORRECTION} if rules_of(account.rules).charges_all_debits else set()
-    amounts = [one.wristband_minor for one in bodies if one.reason in reasons]
-    amounts += (one.amount_minor for one in account.carried if one.reissue.operation != MOVED_AWAY)
-    return paid_out_minor(account.payouts) - sum(min(0, amount_minor) for amount_minor in amounts)
+    if rules_of(account.rules).charges_all_debits:
+        reasons.add(Reason.CORRECTION)
+    changes = [carried.amount_minor for carried in account.carried if not carried.is_outgoing]
+    if despite_cases or not account.conflicts:
+        changes += [signed.body.wristband_minor for signed in account.adjustments if signed.body.reason in reasons]
+    debits_minor = sum(-change_minor for change_minor in changes if change_minor < 0)
+    return paid_out_minor(account.payouts) + debits_minor
 
 
 def charge_adjustments(account: WristbandAccount) -> list[ManagerAdjustment]:
@@ -77,19 +101,29 @@ def charge_adjustments(account: WristbandAccount) -> list[ManagerAdjustment]:
 
 def transferred_minor(account: WristbandAccount, new: bytes = b"") -> int:
     """Sum what has moved back to this account from the replacement `new`, or from all of them."""
-    charged = sum(one.wristband_minor for one in charge_adjustments(account) if one.subject.startswith(one.card + new))
-    outgoing = (one for one in account.carried if one.reissue.operation == MOVED_AWAY and one.other.startswith(new))
-    return max(0, charged + sum(one.amount_minor for one in outgoing))
+    # A transfer's subject is the old wristband's id followed by the new one's, so an empty `new` matches all of them.
+    charges = (charge for charge in charge_adjustments(account) if charge.subject.startswith(charge.card + new))
+    charged_minor = sum(charge.wristband_minor for charge in charges)
+    # Passing on an overdraft adds to this account, like a charge. Passing on a credit refunds a charge.
+    outgoing = (carried for carried in account.carried if carried.is_outgoing and carried.other.startswith(new))
+    carried_minor = sum(carried.amount_minor for carried in outgoing)
+    return max(0, charged_minor + carried_minor)
 
 
-def latest_review(account: WristbandAccount) -> tuple[int, int] | None:
-    """Return the later or disputed spending that the latest charge included, and the overdraft that its manager saw."""
-    reviews = [(one.number, one.subject) for one in charge_adjustments(account) if one.card not in one.subject]
-    return REVIEW_SUBJECT.unpack(max(reviews)[1]) if reviews else None
+def latest_review(account: WristbandAccount) -> ChargeReview | None:
+    """Return what the manager of the latest charge saw, or None if no charge has recorded that."""
+    # A review's subject has two amounts, where a transfer's has two wristband ids.
+    reviews = [charge for charge in charge_adjustments(account) if charge.card not in charge.subject]
+    if not reviews:
+        return None
+    latest = max(reviews, key=lambda review: (review.number, review.subject))
+    accepted_minor, shortfall_minor = REVIEW_SUBJECT.unpack(latest.subject)
+    return ChargeReview(accepted_minor=accepted_minor, shortfall_minor=shortfall_minor)
 
 
 def reviewed_minor(account: WristbandAccount) -> int | None:
-    return None if (review := latest_review(account)) is None else review[1]
+    review = latest_review(account)
+    return None if review is None else review.shortfall_minor
 
 
 def find_duplicate_reissues(
@@ -110,7 +144,8 @@ def find_duplicate_reissues(
         (old wristband id, conflict) pairs. A conflict's `consumed` is empty if the reissues consumed different records.
     """
     conflicts: dict[tuple[bytes, bytes], ConflictBranches] = {}
-    pending, seen = [card], {card}
+    pending = [card]
+    seen = {card}
     while pending:
         newer = pending.pop()
         moved_here = {txn.entry_id for txn in account_of(newer).counted}
@@ -135,9 +170,7 @@ def conflicting_reissues(
     reissues = outgoing_reissues(account)
     if len(reissues) < 2:
         return []
-    conflicts = [
-        branches for branches in account.conflicts if sum(txn.operation == MOVED_AWAY for txn in branches.facts) > 1
-    ]
+    conflicts = [branches for branches in account.conflicts if len(branches.reissues) > 1]
     virtual_records = {after[reissue.consumed] for reissue in reissues if reissue.consumed in after}
     independent = tuple(reissue for reissue in reissues if reissue.consumed not in virtual_records)
     if len({reissue.consumed for reissue in independent}) > 1:

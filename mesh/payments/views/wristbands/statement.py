@@ -116,19 +116,22 @@ def wristband_statement(source: WristbandSource, card: bytes, seen: Iterable[byt
 
 def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[WitnessedRecord]) -> AccountStatement:
     """Like :func:`wristband_statement`, for records that are already loaded and verified."""
-    account, balance = cards.account(card), compute_balance(cards, card, witnesses)
+    account = cards.account(card)
+    balance = compute_balance(cards, card, witnesses)
     # A reissue that named an undeducted write would make it count as known, should it prove to be the guest's.
     skips_disputed = rules_of(account.rules).reissues_from_deducted_records
     deducted = {gap.data for gap in balance.gaps if not (gap.is_disputed and skips_disputed)}
     newest = newest_record(deducted.union(written for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY))
-    available = balance.available_minor + _rejected_replacements_minor(cards, card)
+    available_minor = balance.available_minor + _rejected_replacements_minor(cards, card)
+    # A wristband whose first top-up was interrupted has no record, and is known once a manager has credited that.
+    is_known = bool(newest or credited_top_ups(account))
     return AccountStatement(
-        balance.posted_minor - balance.provisional_minor,
-        balance.provisional_minor,
-        tuple(MissingWrite(gap.data, gap.amounts, gap.is_untrusted) for gap in balance.unproven),
-        newest,
-        movable_minor=max(0, available) if newest or credited_top_ups(account) else 0,
-        available_minor=available,
+        balance_minor=balance.posted_minor - balance.provisional_minor,
+        provisional_minor=balance.provisional_minor,
+        missing=tuple(MissingWrite(gap.data, gap.amounts, gap.is_untrusted) for gap in balance.unproven),
+        newest=newest,
+        movable_minor=max(0, available_minor) if is_known else 0,
+        available_minor=available_minor,
         paid_before_minor=paid_before_reissue_minor(cards.predecessors(card)),
         unposted_minor=balance.proven_minor - balance.posted_minor,
         unconfirmed_minor=balance.unconfirmed_minor,

@@ -1,0 +1,102 @@
+"""Find the spending with a replaced wristband that the reissuing till did not know of (spec/money.md, "Charges")."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import NamedTuple
+
+from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.risk import SPENDING
+from mesh.payments.views.wristbands.witnesses import Wristbands
+
+
+class LatePurchase(NamedTuple):
+    """Spending that the reissuing till did not know of, less its voids. A filled gap has no `tap` and no time."""
+
+    tap: Transaction | None
+    time_ms: int | None
+    amount_minor: int
+    is_own: bool
+    """True if it is presumed to be the guest's. False if it came after the replacement, or is disputed."""
+    is_in_doubt: bool = False
+    """True if it may be a finder's, and nobody has decided whose it was. It can be presumed the guest's meanwhile."""
+    record: bytes = b""
+
+
+def find_late_purchases(
+    cards: Wristbands, card: bytes, account: WristbandAccount, reissue: Transaction, replaced_ms: int
+) -> Iterator[LatePurchase]:
+    """Yield the debits that do not lead up to the record which `reissue` consumed at the time `replaced_ms`."""
+    writers = {tap.written: tap for tap in (*account.uncounted, *account.history)}
+    known_to_till = _ancestry(reissue.consumed, writers)
+    decided = account.disputed.union(*(signed.body.own for signed in account.decisions if signed.body.kept))
+    gaps = {signed.body.subject for signed in account.adjustments if signed.body.reason is Reason.MISSING_TAPS}
+    starts_of_later_use = {reissue.consumed, *_gaps_after(reissue, gaps, cards, card, account)}
+
+    def is_in_doubt(record: bytes, *, is_own: bool) -> bool:
+        if not rules_of(cards.rules()).carries_over or record in decided:
+            return False
+        if not is_own:
+            return True
+        return not starts_of_later_use.isdisjoint(_ancestry(record, writers))
+
+    for record, amount_minor in sorted(_debits_by_record(account).items()):
+        if amount_minor <= 0 or record in known_to_till:
+            continue
+        tap = None
+        time_ms = None
+        if record not in gaps:
+            tap = writers[record]
+            time_ms = cards.time_ms(card, tap)
+        is_before_reissue = (time_ms or 0) < replaced_ms  # A gap has no time, and counts as earlier.
+        is_own = is_before_reissue and record not in account.disputed
+        yield LatePurchase(
+            tap=tap,
+            time_ms=time_ms,
+            amount_minor=amount_minor,
+            is_own=is_own,
+            is_in_doubt=is_in_doubt(record, is_own=is_own),
+            record=record,
+        )
+
+
+def _debits_by_record(account: WristbandAccount) -> dict[bytes, int]:
+    """Return what each purchase cost after its voids, with the missing and untrusted taps that adjustments post."""
+    spending = [tap for tap in account.counted if tap.operation in SPENDING]
+    sale_records = {(tap.author, tap.tap_id): tap.written for tap in spending}
+    debits = {tap.written: -tap.delta_minor for tap in spending if not tap.voided}
+    for tap in spending:
+        if tap.voided:
+            debits[sale_records[tap.author, tap.voided]] -= tap.amount_minor
+    for signed in account.adjustments:
+        if signed.body.posts_taps:
+            debits[signed.body.subject] = -signed.body.wristband_minor
+    return debits
+
+
+def _gaps_after(
+    reissue: Transaction, gaps: Collection[bytes], cards: Wristbands, card: bytes, account: WristbandAccount
+) -> list[bytes]:
+    """Return the gaps that follow the reissue's record. A gap breaks the chain of hashes, so the counters must tell."""
+    if not gaps:
+        return []
+    seqs = {tap.written: decode_record(written).seq for tap, written in cards.taps(card)}
+    seqs |= {signed.body.subject: signed.body.gap.last_seq for signed in account.adjustments if signed.body.gap}
+    if reissue.consumed not in seqs:
+        return []
+    return [gap for gap in gaps if seqs[gap] > seqs[reissue.consumed]]
+
+
+def _ancestry(record: bytes, writers: Mapping[bytes, Transaction]) -> set[bytes]:
+    """Return a record and those before it, as far back as their writers are known."""
+    records = {record}
+    while record in writers:
+        record = writers[record].consumed
+        if record in records:
+            break
+        records.add(record)
+    return records
