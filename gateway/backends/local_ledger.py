@@ -20,8 +20,8 @@ from gateway.backends.outbox import BackendOutbox, OutboxChange
 from gateway.backends.sale_event import AnyEvent
 from gateway.backends.sale_outbox import SaleChange, SaleOutbox
 from gateway.settlement.accounting.logs import LedgerLogs
-from gateway.settlement.accounting.posted_amounts import WristbandHistory, wristband_revision
 from gateway.settlement.accounting.rebuild import POSTING_GENERATION, TAP_GENERATION
+from gateway.settlement.accounting.revisions import WristbandHistory, wristband_revision
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import close, open_database, open_read_only, select, transaction

@@ -19,11 +19,11 @@ from gateway.settlement.accounting.posted_amounts import (
     LOSS,
     AdjustmentReason,
     PostedAmount,
-    WristbandHistory,
     independent_amount,
     posted_amounts,
 )
 from gateway.settlement.accounting.rebuild import TAP_GENERATION
+from gateway.settlement.accounting.revisions import WristbandHistory
 from gateway.settlement.storage.database import select
 from mesh.payments.entries.transaction import Transaction
 

@@ -19,9 +19,9 @@ from gateway.settlement.accounting.ledger import CONTRA_ACCOUNT, Account
 from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.missing_taps import find_missing_taps, gap_candidates
 from gateway.settlement.accounting.overview import LedgerOverview
-from gateway.settlement.accounting.posted_amounts import WristbandHistory
 from gateway.settlement.accounting.rebuild import has_current_stock
 from gateway.settlement.accounting.reissues import ReissueTracker
+from gateway.settlement.accounting.revisions import WristbandHistory
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.accounting.sales_journal import SalesJournalReader
 from gateway.settlement.accounting.stock import LedgerStock, ProductStock, read_movements
