@@ -25,6 +25,7 @@ _FILE_BYTES_MAX: Final = 8192
 class LedgerAddressCache:
     def __init__(self, directory: Path) -> None:
         self._path = directory / LEDGER_ADDRESSES_FILE
+        self._saving = trio.Lock()
         self.serials: dict[SettlementAddress, int] = {}
         """The service that was last verified at each address, or `UNVERIFIED`, oldest first."""
         with suppress(LocalError, ValueError, TypeError, RecursionError):
@@ -38,5 +39,11 @@ class LedgerAddressCache:
         is_new = self.serials.pop(address, None) != serial
         self.serials = dict([*self.serials.items(), (address, serial)][-LEDGER_ADDRESSES_MAX:])
         if is_new:
-            rows = [[str(known), str(one)] for known, one in self.serials.items()]
-            await trio.to_thread.run_sync(replace_advisory_file, self._path, json.dumps(rows).encode())
+            await self._save()
+
+    async def _save(self) -> None:
+        """Write the file. Only the next change writes it again, so no write may be cancelled or overtaken."""
+        with trio.CancelScope(shield=True):
+            async with self._saving:
+                rows = [[str(address), str(serial)] for address, serial in self.serials.items()]
+                await trio.to_thread.run_sync(replace_advisory_file, self._path, json.dumps(rows).encode())

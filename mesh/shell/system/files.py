@@ -118,7 +118,10 @@ def replace_file(
 
 
 def replace_advisory_file(path: Path, data: bytes) -> None:
-    """Replace a file whose loss is harmless: atomically, without a sync, and ignoring a full or failing disk."""
+    """Replace a file whose loss is harmless: atomically, without a sync, and ignoring a full or failing disk.
+
+    Writes of one path must not overlap, because they share a temporary file.
+    """
     partial = path.with_name(f".{path.name}.partial")
     with suppress(OSError):
         partial.write_bytes(data)

@@ -3,6 +3,7 @@
 import socket
 
 import pytest
+import trio
 
 from gateway.upstreams.address_cache import LEDGER_ADDRESSES_FILE, LEDGER_ADDRESSES_MAX, LedgerAddressCache
 from gateway.upstreams.discovery import with_interface_name
@@ -17,6 +18,31 @@ async def test_newest_addresses_survive_a_restart(tmp_path):
     await cache.add(addresses[-1], 7)
     expected = dict.fromkeys(addresses[-LEDGER_ADDRESSES_MAX:], 2**159) | {addresses[-1]: 7}
     assert LedgerAddressCache(tmp_path).serials == expected
+
+
+async def test_slow_write_does_not_replace_a_later_one(tmp_path, monkeypatch, autojump_clock):
+    """A ledger's IPv4 and IPv6 addresses are probed together."""
+    delays_s = iter([2, 1])
+
+    async def run_late(function, *arguments):
+        await trio.sleep(next(delays_s))
+        function(*arguments)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_late)
+    cache = LedgerAddressCache(tmp_path)
+    addresses = {SettlementAddress("192.0.2.1", 7443), SettlementAddress("fe80::1%eth0", 7443)}
+    async with trio.open_nursery() as nursery:
+        for address in addresses:
+            nursery.start_soon(cache.add, address, 7)
+    assert LedgerAddressCache(tmp_path).serials.keys() == addresses
+
+
+async def test_address_is_saved_although_its_caller_is_cancelled(tmp_path):
+    address = SettlementAddress("192.0.2.1", 7443)
+    with trio.CancelScope() as scope:
+        scope.cancel()
+        await LedgerAddressCache(tmp_path).add(address, 7)
+    assert LedgerAddressCache(tmp_path).serials == {address: 7}
 
 
 @pytest.mark.parametrize(
