@@ -41,6 +41,16 @@ class Application(Protocol):
         """The kinds of control entries that a checkpoint retains for :meth:`fold_control`."""
         ...
 
+    @property
+    def bulk_kinds(self) -> AbstractSet[int]:
+        """The kinds of control entries that take longer to fold the larger they are, and so hasten a checkpoint."""
+        ...
+
+    @property
+    def background_kinds(self) -> AbstractSet[int]:
+        """The kinds of control entries that can wait. A log with many of them is transferred after the others."""
+        ...
+
     def open_log(self, log_id: bytes, genesis: Genesis, /) -> object:
         """Register a log whose genesis a checkpoint covers."""
         ...

@@ -47,20 +47,29 @@ class LogFlag(IntFlag):
     """The nonce of this money log has the tag of the bar that its author worked for (docs/spec/bars.md)."""
 
 
-def flagged_nonce(flags: LogFlag, random_nonce: bytes, night: int | None = None, bar_tag: bytes = b"") -> bytes:
-    """Overwrite the beginning of a random nonce with `flags`, and with the author's night and bar if it knows them."""
+def flagged_prefix(flags: LogFlag, night: int | None = None, bar_tag: bytes = b"") -> bytes:
+    """Return the beginning of a nonce with `flags`, and with the author's night and bar if it knows them."""
     if night is None:
-        start = _PREFIX + bytes([flags])
-    else:
-        flags |= LogFlag.NUMBERS_NIGHTS | (LogFlag.STATES_BAR if bar_tag else 0)
-        start = _PREFIX + bytes([flags]) + night.to_bytes(_NIGHT_BYTES, "big") + bar_tag
-    return start + random_nonce[len(start) :]
+        return _PREFIX + bytes([flags])
+    flags |= LogFlag.NUMBERS_NIGHTS
+    if bar_tag:
+        flags |= LogFlag.STATES_BAR
+    return _PREFIX + bytes([flags]) + night.to_bytes(_NIGHT_BYTES, "big") + bar_tag
+
+
+def with_prefix(prefix: bytes, random_nonce: bytes) -> bytes:
+    """Overwrite the beginning of a random nonce."""
+    return prefix + random_nonce[len(prefix) :]
+
+
+def flagged_nonce(flags: LogFlag, random_nonce: bytes, night: int | None = None, bar_tag: bytes = b"") -> bytes:
+    return with_prefix(flagged_prefix(flags, night, bar_tag), random_nonce)
 
 
 def numbered_nonce(random_nonce: bytes, number: int) -> bytes:
     """Overwrite the beginning of a random nonce with a log's number, or with the highest that fits."""
     start = _PREFIX + bytes([LogFlag.NUMBERS_LOGS]) + min(number, 256**_NUMBER_BYTES - 1).to_bytes(_NUMBER_BYTES, "big")
-    return start + random_nonce[len(start) :]
+    return with_prefix(start, random_nonce)
 
 
 def has_flag(genesis: Genesis, flag: LogFlag) -> bool:

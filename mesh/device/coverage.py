@@ -18,8 +18,8 @@ from mesh.core.tables import Table
 from mesh.ports import Application
 from mesh.replication.frontier import Branch, Frontier
 
-_LIST_BYTES_PER_ENTRY: Final = 200
-"""This much of a ticket list takes about as long to fold as an ordinary entry."""
+_BULK_BYTES_PER_ENTRY: Final = 200
+"""This much of a bulk entry takes about as long to fold as an ordinary entry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,13 +52,14 @@ class Coverage:
     def __init__(self, application: Application) -> None:
         tables = application.tables
         self.retained_kinds = {Kind.FORK_PROOF, Kind.REVOCATION, *application.replayed_kinds}
+        self._bulk_kinds = application.bulk_kinds
         self.logs: Table[CoveredLog] = tables.open("covered logs", decode=_decode, encode=_encode)
         self._retained: Table[tuple[bytes, bytes]] = tables.open("retained entries", decode=tuple)
         self._sizes: dict[bytes, int] = {}
         """The charged bytes of each log that was resumed or has grown."""
         self._changed: set[bytes] = set()
         self.uncovered = 0
-        """The number of entries added since the last :meth:`update`. A ticket list counts as several."""
+        """The number of entries added since the last :meth:`update`. A bulk entry counts as several."""
 
     def resume(self, log_id: bytes, covered: CoveredLog) -> None:
         """Continue a log of the checkpoint. Call this before adding any of its batches."""
@@ -73,8 +74,8 @@ class Coverage:
             for (*_, kind, _), identifier, entry in zip(batch.fields, batch.ids, batch.entries, strict=True):
                 if kind in self.retained_kinds:
                     self._retained[identifier] = batch.log_id, entry
-                elif kind == Kind.TICKET_LIST:
-                    self.uncovered += len(entry) // _LIST_BYTES_PER_ENTRY
+                elif kind in self._bulk_kinds:
+                    self.uncovered += len(entry) // _BULK_BYTES_PER_ENTRY
 
     def size_bytes(self, log_id: bytes) -> int:
         return self._sizes.get(log_id, 0)

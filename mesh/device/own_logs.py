@@ -17,11 +17,10 @@ from mesh.core.chain import NONCE_BYTES, EntryBatch, KnownHead, encode_genesis, 
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, entry_id
 from mesh.core.kinds import Kind, Lane
 from mesh.core.lineage import Lineage
-from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, LogFlag, flagged_nonce, numbered_nonce
+from mesh.core.log_flags import ACKNOWLEDGEMENT_KINDS, numbered_nonce, with_prefix
 from mesh.ports import EntrySigner
 
 ACKNOWLEDGEMENTS: Final = "acknowledgements"
-_ACKNOWLEDGEMENT_FLAGS: Final = LogFlag.ACKNOWLEDGEMENTS | LogFlag.ACKNOWLEDGES_DECISIONS
 LogSlot: TypeAlias = Lane | Literal["acknowledgements"]
 """Names one of a process's open logs: the ordinary log of a lane, or the acknowledgement log."""
 
@@ -68,11 +67,9 @@ class OpenLogs:
         self.earlier = list(earlier)
         self.heads: dict[LogSlot, KnownHead] = {}
         """The last committed entry of each slot."""
-        self.night: int | None = None
-        """The night that each new genesis states."""
         self.lineage: Lineage | None = None
         """If set, it numbers each new log and chooses the heads that its genesis lists."""
-        self._money_flags, self._bar_tag = LogFlag(0), b""
+        self._nonce_prefixes: dict[LogSlot, bytes] = {}
         self._recovered = RecoveredLogs()
         self._geneses: dict[LogSlot, KnownHead] = {}
         self._certificate = certificate
@@ -80,24 +77,11 @@ class OpenLogs:
         self._prepared: dict[LogSlot, tuple[list[bytes], bytes]] = {}
         """By slot: the ids of the logs that a pre-signed genesis lists, and that genesis."""
 
-    def flag_money_logs(self, flags: LogFlag) -> None:
-        """Set flags in the genesis of each money log that is opened from now on."""
-        self._money_flags |= flags
-        self._prepared.pop(Lane.MONEY, None)
-
-    def enter_night(self, night: int) -> None:
-        """Record further money in this night. A money log never spans two nights."""
-        if night != self.night:
-            self.night = night
-            self.finish(Lane.MONEY)
-            self._prepared.clear()
-
-    def enter_bar(self, tag: bytes) -> None:
-        """Record further money for this bar. A money log never spans two bars."""
-        if tag != self._bar_tag:
-            self._bar_tag = tag
-            self.finish(Lane.MONEY)
-            self._prepared.clear()
+    def set_nonce_prefix(self, slot: LogSlot, prefix: bytes) -> None:
+        """Begin the nonce of the slot's further logs with the application's bytes, unless `lineage` numbers them."""
+        if prefix != self._nonce_prefixes.get(slot):
+            self._nonce_prefixes[slot] = prefix
+            self._prepared.pop(slot, None)
 
     def recover(self, recovered: RecoveredLogs) -> None:
         """List the logs that peers have returned in each money genesis, so that further money entries follow them."""
@@ -125,13 +109,12 @@ class OpenLogs:
             self._prepared[slot] = log_ids, self._sign_genesis(max(0, time_ms), body)
 
     def _genesis_body(self, random_nonce: bytes, slot: LogSlot, known: Sequence[KnownHead]) -> bytes:
-        lane, flags = (slot, LogFlag(0)) if isinstance(slot, Lane) else (Lane.CONTROL, _ACKNOWLEDGEMENT_FLAGS)
-        if self.lineage is not None:
+        lane = slot if isinstance(slot, Lane) else Lane.CONTROL
+        if self.lineage is None:
+            nonce = with_prefix(self._nonce_prefixes.get(slot, b""), random_nonce)
+        else:
             known = self.lineage.predecessors(lane)
             nonce = numbered_nonce(random_nonce, self.lineage.next_number)
-            return encode_genesis(self._certificate, nonce, lane, known)
-        flags |= LogFlag.READS_ACK_BATCHES | (self._money_flags if lane is Lane.MONEY else 0)
-        nonce = flagged_nonce(flags, random_nonce, self.night, self._bar_tag if lane is Lane.MONEY else b"")
         return encode_genesis(self._certificate, nonce, lane, known)
 
     def sign(

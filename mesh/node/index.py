@@ -23,6 +23,8 @@ class LogIndex:
     """An implementation of `mesh.ports.Application`. `version` counts its changes."""
 
     replayed_kinds: frozenset[int] = frozenset({KEY_GRANT_KIND})
+    bulk_kinds: frozenset[int] = frozenset()
+    background_kinds: frozenset[int] = frozenset()
 
     def __init__(self, tables: Tables) -> None:
         self.tables, self.changing = tables, threading.Lock()

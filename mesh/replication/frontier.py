@@ -93,8 +93,8 @@ class LogState:
     branches: dict[int, Branch]
     ruled_out: set[tuple[int, int]] = field(default_factory=set)
     """Pairs of (detached, attached) branch numbers that were already tested for a fork."""
-    acknowledgements: int = 0
-    """A lower bound for the number of RECEIPT entries in a control log."""
+    background_entries: int = 0
+    """A lower bound for the number of a control log's entries that have one of the application's background kinds."""
 
     def attached(self) -> Iterator[Branch]:
         return (branch for branch in self.branches.values() if branch.attached)

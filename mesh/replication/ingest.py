@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
@@ -36,14 +37,14 @@ from mesh.replication import events, placement
 from mesh.replication.admission import Admission
 from mesh.replication.events import Effect, Note
 from mesh.replication.frontier import Branch, Frontier, LogState, Segment, TooManyBranches
-from mesh.replication.priority import ACKNOWLEDGEMENT_LOG_ENTRIES, Priority, priority_of
+from mesh.replication.priority import BACKGROUND_LOG_ENTRIES, Priority, priority_of
 
 OWN_BRANCH: Final = 0
 """The branch of an own log that this device writes. Entries signed elsewhere with its key get other branches."""
 COMPARISONS_MAX: Final = 64
 """Batches that may wait for a store read at once. Further ones are dropped, and anti-entropy fetches them again."""
 STILL_GROWING: Final = "forked or was revoked, and is still growing"
-_SAMPLE_ENTRIES: Final = 2 * ACKNOWLEDGEMENT_LOG_ENTRIES
+_SAMPLE_ENTRIES: Final = 2 * BACKGROUND_LOG_ENTRIES
 VERIFY_AT_ONCE_ENTRIES_MAX: Final = 8
 """Batches up to this size are fully verified on arrival, which costs less than reading them back from the store."""
 
@@ -91,7 +92,7 @@ class _PendingProof:
 
 @dataclass(frozen=True, slots=True)
 class _PendingSample:
-    """A read of a restored control log's newest entries, which shows whether it carries acknowledgements."""
+    """A read of a restored control log's newest entries, which shows whether it is full of background entries."""
 
     log_id: bytes
 
@@ -102,7 +103,7 @@ _PendingRead: TypeAlias = _PendingPlacement | _PendingAttachment | _PendingProof
 class Ingester:
     """Updates the frontier and the trust state. The node drains `new_heads` to announce them."""
 
-    def __init__(self, frontier: Frontier, root: VenueRoot) -> None:
+    def __init__(self, frontier: Frontier, root: VenueRoot, background_kinds: AbstractSet[int]) -> None:
         self.own: set[bytes] = set()
         """Ids of this device's own logs."""
         self.untrusted_from: dict[bytes, int] = {}
@@ -111,6 +112,7 @@ class Ingester:
         self.new_heads: dict[bytes, Position] = {}
         self.frontier = frontier
         self._root = root
+        self._background_kinds = background_kinds
         self._proven: dict[bytes, int] = {}
         """The lowest seq with a published fork proof, by log."""
         self._proof_bytes: Counter[int] = Counter()
@@ -328,9 +330,12 @@ class Ingester:
             size = sum(map(len, batch.entries[trusted_count:]))
             self._untrusted_bytes[log.log_id] = self._untrusted_bytes.get(log.log_id, 0) + size
         if log.genesis.lane is Lane.CONTROL:
-            log.acknowledgements += [fields[5] for fields in batch.fields].count(Kind.RECEIPT)
+            log.background_entries += self._count_background([fields[5] for fields in batch.fields])
             self.read_control(batch, effects)
         self._record_head(log, branch)
+
+    def _count_background(self, kinds: Sequence[int]) -> int:
+        return sum(kinds.count(kind) for kind in self._background_kinds)
 
     def append_own(self, batch: EntryBatch, effects: list[Effect]) -> Branch:
         """Add durable entries that this device wrote. Nothing else advances `OWN_BRANCH` of an own log."""
@@ -374,7 +379,7 @@ class Ingester:
             case _PendingSample(log_id):
                 kinds = [decode_entry(entry).kind for entry in entries[0]]
                 log = self.frontier.logs[log_id]
-                log.acknowledgements = max(log.acknowledgements, kinds.count(Kind.RECEIPT))
+                log.background_entries = max(log.background_entries, self._count_background(kinds))
         self._connect_detached(self.frontier.logs[pending.log_id], effects)
 
     def _finish_placement(

@@ -29,6 +29,7 @@ f. Advance anti-entropy. It is only the fallback, so its frames queue behind the
 from __future__ import annotations
 
 import math
+from collections.abc import Set as AbstractSet
 from dataclasses import replace
 from typing import Final
 
@@ -69,12 +70,14 @@ class Node:
     """The replication state of one device. The same class runs on real sockets and in the simulator.
 
     Load stored state with the `restore` methods. Then pass every event to :meth:`handle`, carry out the returned
-    effects in order, and deliver a `Tick` at :meth:`deadline`.
+    effects in order, and deliver a `Tick` at :meth:`deadline`. `background_kinds` are the application's.
     """
 
-    def __init__(self, identity: DeviceCertificate, root: VenueRoot, zone: str) -> None:
+    def __init__(
+        self, identity: DeviceCertificate, root: VenueRoot, zone: str, background_kinds: AbstractSet[int] = frozenset()
+    ) -> None:
         self.frontier = Frontier()
-        self._ingester = Ingester(self.frontier, root)
+        self._ingester = Ingester(self.frontier, root, background_kinds)
         self._admission = self._ingester.admission
         self.quotas, self.revocations = self._admission.quotas, self._ingester.revocations
         self.untrusted_from = self._ingester.untrusted_from

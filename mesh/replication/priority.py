@@ -3,7 +3,7 @@
 1. Control logs: revocations, keys, the configuration and double-spend proofs.
 2. Money logs, most recently written first, because recent taps expose outdated copies of wristbands.
 3. Settlement acknowledgements and telemetry, in the same order. This includes control logs that are full of
-   acknowledgements, which earlier releases write.
+   the application's background kinds.
 4. Quarantined logs.
 
 Summaries do not name a log's lane, so the sender decides the order and the receiver follows it. *Live* transfers, which
@@ -25,8 +25,8 @@ from mesh.replication.frontier import Frontier, LogState
 
 LIVE_ENTRIES_MAX: Final = 64
 """A push, or a request that follows an announcement, is live up to this size."""
-ACKNOWLEDGEMENT_LOG_ENTRIES: Final = 32
-"""A control log with this many RECEIPT entries has the priority of acknowledgements."""
+BACKGROUND_LOG_ENTRIES: Final = 32
+"""A control log with this many entries of the application's background kinds has the background priority."""
 
 
 class Priority(IntEnum):
@@ -44,7 +44,7 @@ _BY_LANE: Final = {Lane.CONTROL: Priority.CONTROL, Lane.MONEY: Priority.MONEY, L
 def priority_of(frontier: Frontier, log: LogState) -> Priority:
     if log.log_id in frontier.quarantined:
         return Priority.QUARANTINE
-    if log.acknowledgements >= ACKNOWLEDGEMENT_LOG_ENTRIES:
+    if log.background_entries >= BACKGROUND_LOG_ENTRIES:
         return Priority.BACKGROUND
     return initial_priority(log.genesis)
 

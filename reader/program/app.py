@@ -99,7 +99,8 @@ async def serve(
         is_metered=program.options.metered,
     )
     device.heard = venue.on_batch_received
-    await device.with_pen(lambda writer: writer.flag_money_logs(LogFlag.RECORDS_PRINTS | LogFlag.RECORDS_GIVEAWAYS))
+    features = LogFlag.RECORDS_PRINTS | LogFlag.RECORDS_GIVEAWAYS
+    await device.with_pen(lambda writer: device.nonces.flag_money_logs(features))
     await resume_night(device)
     await announce_rules_version(device)
     await announce_lost_entries(device)

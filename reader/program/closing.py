@@ -76,7 +76,7 @@ async def enter_bar(device: Device, open_intents: Sequence[OpenIntent] = ()) -> 
         await device.open_lane(Lane.MONEY)
         await announce_closing(device, open_intents)  # Their guests have paid at the bar of that log.
     device.bar = bar
-    await device.with_pen(lambda writer: writer.enter_bar(bar_tag(bar)))
+    await device.with_pen(lambda writer: device.nonces.enter_bar(bar_tag(bar)))
     if is_move:  # The office learns of it now, because the first sale may never arrive.
         await device.open_lane(Lane.MONEY)
         if was_stopped:

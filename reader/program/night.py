@@ -55,7 +55,7 @@ _Display: TypeAlias = Callable[[RegisterReply], None]
 async def resume_night(device: Device) -> None:
     """Make a starting reader's new logs state the night that it was in."""
     number = reader_night(device.views, device.certificate).number
-    await device.with_pen(lambda writer: writer.enter_night(number))
+    await device.with_pen(lambda writer: device.nonces.enter_night(number))
 
 
 class NightKeeper:
@@ -200,7 +200,7 @@ class NightKeeper:
             writer.append_all(entries.drafts(writer.earlier_heads(), writer.head(Lane.MONEY)))
             writer.finish(Lane.MONEY)
             if step.enter is not None:
-                writer.enter_night(step.enter.night)
+                device.nonces.enter_night(step.enter.night)
             writer.prepare(Lane.MONEY)
 
         await device.with_pen(write)

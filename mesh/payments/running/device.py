@@ -25,6 +25,7 @@ from mesh.errors import LocalError
 from mesh.limits import QUOTA_STOP_SHARE
 from mesh.payments.device.closing import ReaderNight
 from mesh.payments.device.neighbours import Neighbours
+from mesh.payments.device.nonces import LogNonces
 from mesh.payments.device.proofs import SignedTap, find_signed_tap
 from mesh.payments.entries.fields import BODY, KIND, TIME_MS
 from mesh.payments.running import notices
@@ -119,6 +120,8 @@ class Device(Host):
             runtime=surroundings,
         )
         self.own_logs = own_logs  # Shared with the views.
+        self.nonces = LogNonces(self._logs.open)
+        """The night, bar and features that new logs state. Change them only within :meth:`with_pen`."""
         self.trust, self.cards, self.venue = self.views.trust, self.views.cards, self.views.venue
         self.devices, self.bundle_keys = self.views.devices, self.views.bundle_keys
         self.faults = Faults()

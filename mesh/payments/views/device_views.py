@@ -124,6 +124,8 @@ class DeviceViews:
         self.confirmations = ConfirmationsView(self.trust, tables)
         self.rules = RulesView()
         self.replayed_kinds = REPLAYED_KINDS
+        self.bulk_kinds = frozenset({Kind.TICKET_LIST})
+        self.background_kinds = BACKGROUND_KINDS
         self.on_conflicts: Callable[[Sequence[bytes]], None] = lambda wristbands: None
         """Observer of the results of :meth:`fold`, :meth:`contest` and :meth:`revoke`."""
         self.changing: AbstractContextManager[object] = nullcontext()
@@ -296,3 +298,5 @@ _CONTROL_FOLDS: Final = _REPLAYED_FOLDS | _TABLE_FOLDS
 
 REPLAYED_KINDS: Final = frozenset(_REPLAYED_FOLDS)
 """Rare entries whose views are not saved. A checkpoint retains these entries, and a restart applies them again."""
+BACKGROUND_KINDS: Final = frozenset({Kind.RECEIPT})
+"""Earlier releases fill their ordinary control logs with these acknowledgements."""

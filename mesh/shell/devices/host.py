@@ -71,7 +71,7 @@ class Host(ABC):
         self.identity, self.application, self.surroundings = identity, application, runtime
         self.own_logs: set[bytes] = set()
         """The ids of the logs in own.db."""
-        self.node = Node(identity.certificate, identity.root, zone)
+        self.node = Node(identity.certificate, identity.root, zone, application.background_kinds)
         self.precedence = TapPriority()
         """Pauses background work while a user is waiting."""
         self.replica = replica

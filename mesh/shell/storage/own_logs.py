@@ -13,7 +13,6 @@ from dataclasses import dataclass
 
 from mesh.core.chain import EntryBatch, KnownHead
 from mesh.core.kinds import Kind, Lane
-from mesh.core.log_flags import LogFlag
 from mesh.device.chunks import split_to_limits
 from mesh.device.own_logs import EntryDraft, OpenLogs, RecoveredLogs
 from mesh.device.writing import write_batches
@@ -114,18 +113,6 @@ class LogWriter:
     def prepare(self, lane: Lane) -> None:
         """Sign a lane's genesis without storing it, so that the first entry needs only its own signature."""
         self._logs.prepare(lane)
-
-    def flag_money_logs(self, flags: LogFlag) -> None:
-        """Set flags in the genesis of each money log that this process opens from now on."""
-        self._logs.open.flag_money_logs(flags)
-
-    def enter_night(self, night: int) -> None:
-        """Record further money in this night."""
-        self._logs.open.enter_night(night)
-
-    def enter_bar(self, tag: bytes) -> None:
-        """Record further money for the bar with this tag."""
-        self._logs.open.enter_bar(tag)
 
     def head(self, lane: Lane) -> KnownHead | None:
         """Return the head of this process's log in `lane`, or None if it has no such log yet."""

@@ -167,7 +167,7 @@ def _sign(process: SimProcess, step: Step | None) -> bool:
 
     def finish(batch: EntryBatch) -> None:
         process.logs.finish(Lane.MONEY)
-        process.logs.enter_night(reader_night(process.views, process.certificate).number)
+        process.nonces.enter_night(reader_night(process.views, process.certificate).number)
 
     entries = StepWriter(process.views, process.certificate, step, ())
     process.append_all(entries.drafts(process.logs.earlier, process.logs.heads.get(Lane.MONEY)), done=finish)

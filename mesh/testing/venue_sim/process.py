@@ -22,6 +22,7 @@ from mesh.device.outbox import LogTransfer, Outbox
 from mesh.device.own_logs import EntryDraft, LogSlot, OpenLogs
 from mesh.device.writing import deferred_write, heights, write_batches
 from mesh.payments.device.closing import reader_night
+from mesh.payments.device.nonces import LogNonces
 from mesh.payments.running.prover import load_proofs
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.standing import Conflict
@@ -103,7 +104,7 @@ class SimProcess:
         self.rng = rng
         self.own_logs: set[bytes] = set()
         self.application = self.views = DeviceViews(self.root, world.sharing, own_logs=self.own_logs)
-        self.node = Node(enrolled.certificate, self.root, zone)
+        self.node = Node(enrolled.certificate, self.root, zone, self.views.background_kinds)
         self.alive = True
         self.links: dict[int, _Link] = {}
         self.link_policy = LinkPolicy(self.certificate, self.node.revocations)
@@ -120,6 +121,7 @@ class SimProcess:
         """Called for each newly received batch."""
         self.signer = InMemorySigner(enrolled)
         self.logs = OpenLogs(enrolled.certificate.der, self.signer, [])
+        self.nonces = LogNonces(self.logs)
         self._appends: deque[_Append] = deque()
         self._appending = False
         self.claimed_durable: dict[bytes, int] = {}
@@ -142,7 +144,7 @@ class SimProcess:
         proofs = load_proofs(self.views, self.storage.own)
         self.logs.earlier.extend(loaded.own_heads)
         if self.certificate.roles & SELLING:
-            self.logs.enter_night(reader_night(self.views, self.certificate).number)
+            self.nonces.enter_night(reader_night(self.views, self.certificate).number)
         self.verifier.enqueue(self.storage.replica.unverified())
         for effect in loaded.effects:
             self._execute(effect)

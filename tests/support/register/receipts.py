@@ -47,7 +47,7 @@ class Bar:
             listening(self.printer) as address,
             trio.open_nursery() as nursery,
         ):
-            await self.device.with_pen(lambda writer: writer.flag_money_logs(flags))
+            await self.device.with_pen(lambda writer: self.device.nonces.flag_money_logs(flags))
             if self.device.venue.document() is None:
                 change = make_initial_change(await self.device.open_lane(Lane.CONTROL), config)
                 await self.device.append(Lane.CONTROL, Kind.VENUE_CHANGE, change)

@@ -9,6 +9,7 @@ from mesh.core.chain import EntryBatch, Genesis, parse_genesis, validate_batch
 from mesh.core.entry import Position
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Lane
+from mesh.payments.views.device_views import BACKGROUND_KINDS
 from mesh.replication.events import Effect
 from mesh.replication.fetch_scheduler import FetchScheduler
 from mesh.replication.frontier import Frontier
@@ -72,7 +73,7 @@ class IngestDriver:
 
     def __init__(self, *logs: LogWriter) -> None:
         self.frontier = Frontier()
-        self.ingester = Ingester(self.frontier, logs[0].device.venue.root)
+        self.ingester = Ingester(self.frontier, logs[0].device.venue.root, BACKGROUND_KINDS)
         for log in logs:
             self.frontier.open_log(log.log_id, genesis_of(log))
 

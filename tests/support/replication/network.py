@@ -29,6 +29,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import RevocationStatement
 from mesh.device.outbox import Outbox
 from mesh.limits import BATCH_ENTRIES_MAX, KEEPALIVE_S
+from mesh.payments.views.device_views import BACKGROUND_KINDS
 from mesh.ports import Chunk
 from mesh.replication import events
 from mesh.replication.anti_entropy import QUARANTINE_PAUSE_S
@@ -174,7 +175,7 @@ class MemoryHost:
     def __init__(self, world: World, device: EnrolledDevice, zone: str) -> None:
         self.world = world
         self.device = device
-        self.node = Node(device.certificate, device.venue.root, zone)
+        self.node = Node(device.certificate, device.venue.root, zone, BACKGROUND_KINDS)
         self.store = MemoryStore(world.random)
         self.cards = make_wristbands_view()
         self.ends: dict[int, End] = {}

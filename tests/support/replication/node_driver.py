@@ -16,6 +16,7 @@ from mesh.core.chain import EntryBatch, Genesis, encode_batch, parse_genesis, va
 from mesh.core.entry import Position
 from mesh.core.kinds import Lane
 from mesh.limits import HOPS_MAX
+from mesh.payments.views.device_views import BACKGROUND_KINDS
 from mesh.replication import events
 from mesh.replication.close_reasons import parse_bye
 from mesh.replication.frontier import Branch
@@ -57,7 +58,7 @@ class OneNode:
 
     def __init__(self, device: EnrolledDevice, zone: str = "north", *, now: float = 100.0) -> None:
         self.venue = device.venue
-        self.node = Node(device.certificate, device.venue.root, zone)
+        self.node = Node(device.certificate, device.venue.root, zone, BACKGROUND_KINDS)
         self.now = now
 
     @property

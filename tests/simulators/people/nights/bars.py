@@ -10,6 +10,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.quota import Usage
 from mesh.payments.device import closing
 from mesh.payments.device.history import find_recovered
+from mesh.payments.device.nonces import LogNonces
 from mesh.payments.entries.end import end_bodies
 from mesh.payments.entries.night import PREFIX_BYTES, CloseBody, serial_suffix
 from mesh.payments.views.night.division import DeviceNight
@@ -58,7 +59,7 @@ class Bar(Station):
             )
             self.append_all(writer.drafts(logs.earlier, self.head(Lane.MONEY)))
             self.finish(Lane.MONEY)
-        logs.enter_night(closing.reader_night(self.views, self.certificate).number)
+        self.nonces.enter_night(closing.reader_night(self.views, self.certificate).number)
         return None if step is None or step.close is None else Closed(step.close)
 
     def recover(self) -> None:
@@ -85,8 +86,9 @@ class Bar(Station):
     def head(self, lane: Lane) -> KnownHead | None:
         return self.process.logs.heads.get(lane)
 
-    def enter_bar(self, tag: bytes) -> None:
-        self.process.logs.enter_bar(tag)
+    @property
+    def nonces(self) -> LogNonces:
+        return self.process.nonces
 
     def finish(self, lane: Lane) -> None:
         self.process.logs.finish(lane)
@@ -114,7 +116,7 @@ class BarWithoutClose(Bar):
         return None
 
     def _announce_start(self) -> None:
-        self.process.logs.night = None
+        self.process.nonces = LogNonces(self.process.logs)  # Forget the night.
         super()._announce_start()
 
 

@@ -7,6 +7,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.own_logs import EntryDraft, OpenLogs
 from mesh.errors import LocalError
+from mesh.payments.device.nonces import LogNonces
 from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.fields import KIND
 from mesh.payments.views.device_views import DeviceViews
@@ -36,7 +37,9 @@ class FlakyKey(FileKey):
 
 
 def opened(key=None):
-    return OpenLogs(BAR.certificate.der, LogSigner(key or FlakyKey()), [])
+    logs = OpenLogs(BAR.certificate.der, LogSigner(key or FlakyKey()), [])
+    LogNonces(logs)
+    return logs
 
 
 def test_commit_has_one_batch_per_lane():

@@ -7,7 +7,7 @@ from mesh.core.log_flags import LogFlag
 from mesh.replication import events
 from mesh.replication.frontier import Branch, Frontier, LogSummary
 from mesh.replication.messages import Announce, FrontierPart, Want, encode_message
-from mesh.replication.priority import ACKNOWLEDGEMENT_LOG_ENTRIES, Priority, in_transfer_order, priority_of
+from mesh.replication.priority import BACKGROUND_LOG_ENTRIES, Priority, in_transfer_order, priority_of
 from tests.support.factory import NOON_MS, LogWriter, Venue
 from tests.support.replication.network import MemoryHost, World, runs_of
 from tests.support.replication.node_driver import KIND, OneNode, SentMessage, at, genesis_of, holding, run_of, written
@@ -32,7 +32,7 @@ def daily(lane, day, entries=2):
 
 CONTROL = [log_of(OFFICE, Lane.CONTROL, 0), log_of(GATEWAY, Lane.CONTROL, 2), *daily(Lane.CONTROL, 0)]
 MONEY = [daily(Lane.MONEY, day, 10) for day in (2, 1, 0)]
-RELEASED_RECEIPTS = log_of(GATEWAY, Lane.CONTROL, 0, 3 * ACKNOWLEDGEMENT_LOG_ENTRIES, Kind.RECEIPT)
+RELEASED_RECEIPTS = log_of(GATEWAY, Lane.CONTROL, 0, 3 * BACKGROUND_LOG_ENTRIES, Kind.RECEIPT)
 BATCHES = log_of(GATEWAY, Lane.CONTROL, 1, 10, Kind.ACK_BATCH, flags=LogFlag.ACKNOWLEDGEMENTS)
 CLASSES = [CONTROL, *MONEY, [BATCHES, RELEASED_RECEIPTS, *daily(Lane.TELEMETRY, 2)]]
 CLASS_OF = {log.log_id: number for number, logs in enumerate(CLASSES) for log in logs}

@@ -7,6 +7,7 @@ from mesh.core.chain import KnownHead, parse_genesis
 from mesh.core.entry import LOG_ID_BYTES, entry_id
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.device.own_logs import EntryDraft, OpenLogs
+from mesh.payments.device.nonces import LogNonces
 from mesh.payments.device.upgrades import UpgradeTracker
 from mesh.replication.frontier import LogState
 from mesh.shell.identity.keys import FileKey
@@ -25,6 +26,7 @@ def upgraded(device, *earlier):
     """Return a log that this version opens after the `earlier` ones."""
     heads = [KnownHead(log.log_id, log.head_seq, log.head_id) for log in earlier]
     logs = OpenLogs(device.certificate.der, LogSigner(FileKey(bytes(device.log_key))), heads)
+    LogNonces(logs)
     (batch,) = logs.sign([EntryDraft(Lane.MONEY, Kind.GENESIS, b"")], 0, Random(1).randbytes).values()
     log = LogWriter(device)
     log.log_id, log.entries, log.ids = batch.log_id, list(batch.entries), list(batch.ids)
