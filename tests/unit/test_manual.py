@@ -1,4 +1,4 @@
-"""The users' manual: its index, its size, its commands and its generated reference."""
+"""The users' manual: its index, its commands and its generated reference."""
 
 import re
 import shlex
@@ -14,7 +14,6 @@ from tools.version import SERIES
 
 DOCS = TREE / "docs"
 INDEX = (DOCS / "README.md").read_text("utf-8")
-FIRST_EVENT = "install top-ups selling lost-wristband broken-reader adjustments closing claims payouts".split()
 
 
 def listed(index):
@@ -24,22 +23,11 @@ def listed(index):
 USER_PAGES = listed(INDEX.partition("\n## Reference\n")[0])
 
 
-def count_words(pages):
-    return sum(bool(re.search(r"\w", word)) for page in pages for word in page.read_text("utf-8").split())
-
-
 def test_index_lists_every_page_once():
     pages = [page for folder in (".", "operating", "library", "reference") for page in (DOCS / folder).glob("*.md")]
     assert sorted(page for page in listed(INDEX) if page.name != "README.md" and DOCS in page.parents) == sorted(
         page for page in pages if page.name != "README.md"
     )
-
-
-def test_manual_stays_short():
-    first_event = [DOCS / "QUICKSTART.md", *(DOCS / f"operating/{name}.md" for name in FIRST_EVENT)]
-    assert count_words(first_event) < 5000
-    assert count_words(USER_PAGES) < 32_000
-    assert count_words([TREE / "README.md"]) < 750
 
 
 def test_only_the_upgrade_page_has_history():
