@@ -6,9 +6,13 @@ own supplies them while it runs, as `tapmesh` does with :mod:`mesh.commands.advi
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from enum import Enum, unique
+from typing import TypeAlias
+
+Wording: TypeAlias = str | Callable[..., str]
+"""A template, or a function that takes the placeholders' values and returns a message (:mod:`mesh.messages`)."""
 
 
 @unique
@@ -32,19 +36,24 @@ class Advice(Enum):
     NO_KEYS = "create its keys first"
     ALREADY_ENROLLED = "choose another directory"
     NO_AUTHORITY = "Restore the directory from a backup"
+    AUTHORITY_RESTORED = "Use the original or, if it was not used after it was copied, confirm the move"
+    NAME_TAKEN = "Choose another name"
     BAD_BOOTSTRAP = "export it again"
     SIGNING_INTERRUPTED = "then repeat the interrupted write"
 
     def text(self, **values: object) -> str:
         """Return the running program's advice, with its placeholders filled in."""
-        return next((table[self] for table in _TABLES), self.value).format_map(values)
+        wording = next((table[self] for table in _TABLES), self.value)
+        if isinstance(wording, str):
+            return wording.format_map(values)
+        return wording(**values)
 
 
-_TABLES: list[Mapping[Advice, str]] = []
+_TABLES: list[Mapping[Advice, Wording]] = []
 
 
 @contextmanager
-def use_advice(table: Mapping[Advice, str]) -> Iterator[None]:
+def use_advice(table: Mapping[Advice, Wording]) -> Iterator[None]:
     """Give the advice in `table`, in every thread, for the duration of the block."""
     _TABLES.append(table)
     try:

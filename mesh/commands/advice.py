@@ -1,10 +1,29 @@
 """The payment programs' remedies for failures in shared code."""
 
+from collections.abc import Mapping
+from pathlib import Path
 from typing import Final
 
-from mesh.advice import Advice
+from mesh.advice import Advice, Wording
+from mesh.payments.remedies import ConfirmMove, Publish, Retire, advise
 
-PAYMENT_ADVICE: Final = {
+
+def _advise_catching_up(directory: Path) -> str:
+    return advise(
+        Publish().phrase("Sync with a running device: '{}'", "Sync with a device first", venue=directory),
+        ". If the original was not used after it was copied",
+        ConfirmMove().phrase(": '{}'", ", confirm the move", venue=directory),
+    )
+
+
+def _advise_another_name() -> str:
+    return advise(
+        "Names must be unique, because they identify devices on receipts. Choose another name or, if that device is ",
+        Retire().phrase("permanently gone, free its name with '{}'.", "permanently gone, retire it."),
+    )
+
+
+PAYMENT_ADVICE: Final[Mapping[Advice, Wording]] = {
     Advice.PORT_IN_USE: "Choose another --listen",
     Advice.NO_NETWORK: "sales continue offline",
     Advice.FOREIGN_PEER: "It belongs to another program or venue, or to last year's",
@@ -31,6 +50,8 @@ PAYMENT_ADVICE: Final = {
     Advice.NO_KEYS: "run 'tapmesh device request' first",
     Advice.ALREADY_ENROLLED: "'tapmesh device load' imports newer bootstrap bundles",
     Advice.NO_AUTHORITY: "Set --venue to the event directory created by 'tapmesh venue init'",
+    Advice.AUTHORITY_RESTORED: _advise_catching_up,
+    Advice.NAME_TAKEN: _advise_another_name,
     Advice.BAD_BOOTSTRAP: "ask the office for a new file",
     Advice.SIGNING_INTERRUPTED: "any interrupted tap is then recovered",
 }

@@ -12,6 +12,8 @@ import trio
 
 from gateway.office.cli import CERTIFICATE_FILE, serve_office
 from gateway.office.office import Office
+from mesh.advice import use_advice
+from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.office.join_server import JoinServerOptions
 from mesh.shell.net.network import Endpoint, NetworkSettings
 from tests.support.deadline import DEADLINE_S
@@ -141,7 +143,7 @@ def running_office(venue, peers=(), *, shared=False, tls=None):
             handles.extend((address, trio.lowlevel.current_trio_token(), nursery.cancel_scope))
             started.set()
 
-    with closing(Office(venue, network, joining)) as office:
+    with use_advice(PAYMENT_ADVICE), closing(Office(venue, network, joining)) as office:
         thread = threading.Thread(target=trio.run, args=(serve, office), daemon=True)
         thread.start()
         assert started.wait(DEADLINE_S)

@@ -41,7 +41,7 @@ from mesh.core.kinds import SELLING, Role
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.payments.remedies import ConfirmMove, Publish, Refusal, Retire
+from mesh.messages import sentences
 from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin, record_location
 from mesh.shell.system.files import AlreadyExists, CannotRead, make_new_directory, read_file, write_new_file
@@ -56,11 +56,23 @@ RELEASED_DIRECTORY: Final = "released"
 REVOKED_DIRECTORY: Final = "revoked"
 
 
-class NameTaken(Refusal):
+class NameTaken(LocalError):
     """A certificate was issued for this name, or one easily confused with it; nothing was signed."""
 
 
-class AuthorityRestored(Refusal):
+class KeyTaken(LocalError):
+    """A certificate was issued for a key of this request; nothing was signed."""
+
+
+class NoAuthority(LocalError):
+    """The directory has no root key."""
+
+
+class AuthorityBusy(LocalError):
+    """Another program is signing with this authority; nothing was signed, and a later attempt may succeed."""
+
+
+class AuthorityRestored(LocalError):
     """The authority was restored or copied, so its registry may be stale; nothing was signed."""
 
 
@@ -130,13 +142,11 @@ class Authority:
     def require_up_to_date(self) -> None:
         if self.is_restored:
             venue = self.directory.parent
-            raise AuthorityRestored(
+            cause = (
                 f"{venue} was restored from a backup or moved. Later enrolments and used join codes are unknown "
-                "here, so a name could be issued twice or a used code accepted again. Nothing was changed. ",
-                Publish().phrase("Sync with a running device: '{}'", "Sync with a device first", venue=venue),
-                ". If the original was not used after it was copied",
-                ConfirmMove().phrase(": '{}'", ", confirm the move", venue=venue),
+                "here, so a name could be issued twice or a used code accepted again. Nothing was changed."
             )
+            raise AuthorityRestored(sentences(cause, Advice.AUTHORITY_RESTORED.text(directory=venue)))
 
     def sign_request(
         self, request: EnrolmentRequest, roles: frozenset[Role], quota: SignedQuota | None = None
@@ -170,7 +180,7 @@ class Authority:
         """Lock the registry, so that two concurrent commands cannot both find a name free."""
         with try_locking(self.directory) as is_ours:
             if not is_ours:
-                raise LocalError(f"another program is using {self.directory}: try again when it has finished")
+                raise AuthorityBusy(f"another program is using {self.directory}: try again when it has finished")
             yield
 
 
@@ -199,17 +209,14 @@ def check_not_issued(
     """Reject a request that reuses any issued key or the name of an active device."""
     for certificate in issued:
         if {request.link_key, request.log_key} & {certificate.link_key, certificate.log_key}:
-            raise LocalError(
+            raise KeyTaken(
                 f"{certificate.name!r} ({certificate.fingerprint}) is already enrolled with a key in this request. To "
                 "enrol the same hardware again, generate new keys in a new directory."
             )
     for certificate in active:
         if same_device_name(request.name, certificate.name):
-            raise NameTaken(
-                f"{certificate.name!r} ({certificate.fingerprint}) is already enrolled under that name. Names must "
-                "be unique, because they identify devices on receipts. Choose another name or, if that device is ",
-                Retire().phrase("permanently gone, free its name with '{}'.", "permanently gone, retire it."),
-            )
+            cause = f"{certificate.name!r} ({certificate.fingerprint}) is already enrolled under that name."
+            raise NameTaken(sentences(cause, Advice.NAME_TAKEN.text()))
 
 
 def create_authority(
@@ -235,9 +242,9 @@ def _read_issued(path: Path, root: VenueRoot) -> DeviceCertificate:
 
 
 def open_authority(directory: Path) -> Authority:
-    """Open `DIR/authority`, or raise `LocalError`, `CannotRead`, `KeyFileExposed`, or a `PeerError`."""
+    """Open `DIR/authority`, or raise `NoAuthority`, `CannotRead`, `KeyFileExposed`, or a `PeerError`."""
     if not (directory / ROOT_KEY_FILE).exists():
-        raise LocalError(f"{directory} has no root key. {Advice.NO_AUTHORITY.text()}")
+        raise NoAuthority(f"{directory} has no root key. {Advice.NO_AUTHORITY.text()}")
     root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the root certificate"))
     key = load_private_key(directory / ROOT_KEY_FILE)
     if key.public_key().public_bytes_raw() != root.public_key:

@@ -18,7 +18,6 @@ from tests.support.paths import TREE
 from tests.support.payment_words import PAYMENT_WORDS
 
 UNREACHABLE = {
-    "mesh.payments.remedies": "Authority.enrol raises its own errors in place of those with the office's remedies",
     "mesh.shell.identity.pkcs11": "a member's keys are files",
 }
 
@@ -62,7 +61,8 @@ def test_no_literal_that_the_library_can_load_mentions_payments():
 
 def test_payment_programs_have_their_own_advice_for_every_situation():
     assert PAYMENT_ADVICE.keys() == set(Advice)
-    with_values = {key for key, text in PAYMENT_ADVICE.items() if any(part[1] for part in Formatter().parse(text))}
+    templates = {key: wording for key, wording in PAYMENT_ADVICE.items() if isinstance(wording, str)}
+    with_values = {key for key, text in templates.items() if any(part[1] for part in Formatter().parse(text))}
     assert with_values == {Advice.OWN_STORE_DAMAGED, Advice.REPLICA_DAMAGED, Advice.PERMISSIONS}
 
 

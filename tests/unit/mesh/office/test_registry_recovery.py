@@ -7,7 +7,9 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from mesh.advice import use_advice
 from mesh.cli import main
+from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.core.codec import decode_array
 from mesh.core.kinds import Lane, Role
 from mesh.limits import FRAME_BYTES_MAX
@@ -82,7 +84,7 @@ async def test_restored_office_reissues_no_name_or_code(event):
     event.back_up()
     await event.enrol("Bar A")
     for name in ("Bar A", "Bar C"):
-        with pytest.raises(AuthorityRestored, match="venue publish"):
+        with use_advice(PAYMENT_ADVICE), pytest.raises(AuthorityRestored, match="venue publish"):
             event.invite(name)
     with pytest.raises(AuthorityRestored):
         await event.enrol("Bar A", event.office)

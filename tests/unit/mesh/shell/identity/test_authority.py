@@ -19,11 +19,19 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import open_device
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.replication.events import BatchImported
-from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
+from mesh.shell.identity.authority import (
+    AUTHORITY_DIRECTORY,
+    MANAGER_DIRECTORY,
+    AuthorityBusy,
+    KeyTaken,
+    NoAuthority,
+    create_authority,
+    open_authority,
+)
 from mesh.shell.identity.enrolment import AlreadyEnrolled, BadName, make_device, require_no_certificate
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
-from mesh.shell.system.lock import StoreInUse, lock_directory
+from mesh.shell.system.lock import StoreInUse, lock_directory, try_locking
 from tests.support.devices.enrolment import enrol
 from tests.support.rules import make_config
 
@@ -432,3 +440,16 @@ async def test_rules_are_upgraded_once_every_reader_supports_them(old_venue, tmp
         assert (await office_venue.edit_document(old_venue, ConfigEdit())).rules == supported
     with pytest.raises(office_venue.HasRules, match="already uses these rules"):
         await office_venue.upgrade_rules(old_venue)
+
+
+def test_caller_can_tell_which_refusal_is_worth_another_attempt(tmp_path):
+    with pytest.raises(NoAuthority):
+        open_authority(tmp_path / "authority")
+    authority = create_authority(tmp_path / "authority", "Lake")
+    request = make_device(tmp_path / "bar", "Bar")
+    roles = frozenset({Role.READER})
+    with try_locking(authority.directory), pytest.raises(AuthorityBusy):
+        authority.sign_request(request, roles)
+    assert authority.sign_request(request, roles).name == "Bar"
+    with pytest.raises(KeyTaken):
+        authority.sign_request(request, roles)
