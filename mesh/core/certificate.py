@@ -331,7 +331,7 @@ def _quota(extensions: x509.Extensions) -> SignedQuota | None:
         if extension.oid == QUOTA_OID:
             match decode(extension.value.public_bytes(), bytes_max=CERTIFICATE_BYTES_MAX):
                 case [int(logs), int() | None as size_bytes] if logs > 0 and (size_bytes is None or size_bytes > 0):
-                    return SignedQuota(logs, size_bytes)
+                    return SignedQuota(logs=logs, size_bytes=size_bytes)
                 case _:
                     raise BadCertificate("a quota is [logs, bytes or null], with positive numbers")
     return None

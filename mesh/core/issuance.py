@@ -97,7 +97,8 @@ def _builder(
         .not_valid_after(NOT_AFTER)
     )
     if quota is not None:
-        builder = builder.add_extension(x509.UnrecognizedExtension(QUOTA_OID, encode([*quota])), critical=False)
+        encoded_quota = encode([quota.logs, quota.size_bytes])
+        builder = builder.add_extension(x509.UnrecognizedExtension(QUOTA_OID, encoded_quota), critical=False)
     return builder
 
 

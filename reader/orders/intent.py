@@ -273,8 +273,15 @@ class Intent:
         if (credit := self.credit) is None:
             return None
         amount_minor, written = CASH_DIRECTIONS[self.operation] * self.amount_minor, self.written[:RECORD_BYTES]
-        record = record_hash(written)[:HASH_PREFIX_BYTES], decode_record(written).seq
-        return TicketLoad(*credit, amount_minor, self.card, self.tap_id, *record)
+        return TicketLoad(
+            ticket=credit.ticket,
+            start_minor=credit.start_minor,
+            amount_minor=amount_minor,
+            card=self.card,
+            tap_id=self.tap_id,
+            written=record_hash(written)[:HASH_PREFIX_BYTES],
+            write_seq=decode_record(written).seq,
+        )
 
     def abort_body(self) -> bytes:
         return AbortBody(self.tap_id, record_hash(self.written)).encode()
@@ -353,7 +360,7 @@ def decode_intent(data: bytes) -> Intent:
             bytes(document),
             *optional,
         ] if version == INTENT_VERSION:
-            details = _decode_optional_fields(
+            about, order, supplement, adjustment = _decode_optional_fields(
                 Operation(operation) if 0 <= operation <= max(Operation) else None, optional
             )
         case _:
@@ -364,7 +371,20 @@ def decode_intent(data: bytes) -> Intent:
         raise StorageError("an unfinished tap in this device's store has fields of the wrong size")
     if not 0 <= operation <= max(Operation) or not 0 <= amount <= AMOUNT_MINOR_MAX or slot not in {0, 1}:
         raise StorageError("an unfinished tap in this device's store has fields out of range")
-    return Intent(tap_id, card, Operation(operation), amount, witness, written, slot, document, *details)
+    return Intent(
+        tap_id=tap_id,
+        card=card,
+        operation=Operation(operation),
+        amount_minor=amount,
+        witness=witness,
+        written=written,
+        slot=slot,
+        document=document,
+        about=about,
+        order=order,
+        supplement=supplement,
+        adjustment=adjustment,
+    )
 
 
 def _decode_optional_fields(

@@ -88,7 +88,7 @@ class PayoutRelease:
     payouts: tuple[PayoutRef, ...]
 
     def encode(self) -> bytes:
-        payouts = [[card, payout_id] for card, payout_id in self.payouts]
+        payouts = [[payout.card, payout.id] for payout in self.payouts]
         return encode([self.run, self.created_ms, self.terms, self.digest, self.count, payouts])
 
 

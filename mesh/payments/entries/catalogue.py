@@ -15,7 +15,7 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import asdict, astuple, dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
@@ -36,7 +36,6 @@ from mesh.payments.entries.fields import UINT32_MAX, is_digest_list, is_int_in
 VAT_RATE_SCALE: Final = 10_000
 """VAT rates are in hundredths of a percent: 2000 is 20 %."""
 DAY_MINUTES: Final = 24 * 60
-_V1_FIELDS = 5
 
 
 class BadCatalogue(PeerError):
@@ -94,9 +93,7 @@ class Catalogue:
 
     def encode(self) -> bytes:
         version = 1 if all(product.is_simple for product in self.products) else 2
-        products: list[Value] = [
-            _product_value(product)[: _V1_FIELDS if version == 1 else None] for product in self.products
-        ]
+        products: list[Value] = [_product_value(product, version) for product in self.products]
         return encode([version, sorted(self.replaces), products])
 
     @property
@@ -144,7 +141,7 @@ def decode_catalogue(body: bytes) -> Catalogue:
         raise BadCatalogue("two products of a price list have one number")
     if not {product.deposit for product in parsed} <= {0, *(product.number for product in parsed)}:
         raise BadCatalogue("a product has a deposit that is not in the price list")
-    return Catalogue(parsed, tuple(replaces), hashlib.sha256(body).digest())
+    return Catalogue(products=parsed, replaces=tuple(replaces), digest=hashlib.sha256(body).digest())
 
 
 def _parse_product_v1(value: Value) -> Product:
@@ -158,7 +155,7 @@ def _parse_product_v1(value: Value) -> Product:
             and name.isprintable()
             and (not category or category.isprintable())
         ):
-            return Product(number, name, category, price, rate)
+            return Product(number=number, name=name, category=category, price_minor=price, rate=rate)
         case _:
             raise BadCatalogue("a product is [number, name, category, price, rate]")
 
@@ -201,9 +198,12 @@ def _parse_timed_price(value: Value) -> tuple[int, int, int]:
             raise BadCatalogue("a price by the hour is [from, until, price], in minutes since midnight")
 
 
-def _product_value(product: Product) -> list[Value]:
-    hours: list[Value] = [list(hour) for hour in product.hours]
-    return [*astuple(replace(product, hours=(), bars=()))[:-2], hours, list(product.bars)]
+def _product_value(product: Product, version: int) -> list[Value]:
+    simple: list[Value] = [product.number, product.name, product.category, product.price_minor, product.rate]
+    if version == 1:
+        return simple
+    hours: list[Value] = [[start, end, price] for start, end, price in product.hours]
+    return [*simple, product.away_rate, product.deposit, product.staff_minor, hours, list(product.bars)]
 
 
 def _show(catalogue: Catalogue) -> dict[str, DisplayValue]:

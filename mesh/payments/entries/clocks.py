@@ -37,7 +37,7 @@ class ClockOffset(NamedTuple):
 
 
 def encode_clocks(offsets: Iterable[ClockOffset]) -> bytes:
-    return encode(list(offsets))
+    return encode([[offset.party, offset.offset_s, offset.age_s] for offset in offsets])
 
 
 def decode_clocks(body: bytes) -> tuple[ClockOffset, ...]:

@@ -79,8 +79,10 @@ class Heartbeat:
     """None if the author has no upstream."""
 
     def encode(self) -> bytes:
+        links = [(link.peer, link.lag_entries) for link in self.links]
         contacts = [(int(contact.type), contact.party, contact.age_s) for contact in self.contacts]
-        return encode([self.next_s, self.skew_s, self.zone, self.links, contacts, self.uplink])
+        uplink = None if self.uplink is None else (self.uplink.down_s, self.uplink.unforwarded_entries)
+        return encode([self.next_s, self.skew_s, self.zone, links, contacts, uplink])
 
 
 def decode_heartbeat(body: bytes) -> Heartbeat:

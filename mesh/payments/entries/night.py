@@ -87,7 +87,7 @@ class NightEndBody:
     roster: tuple[RosterRow, ...]
 
     def encode(self) -> bytes:
-        return encode([self.night, [list(row) for row in self.roster]])
+        return encode([self.night, [[row.device, row.last_log, row.is_closed] for row in self.roster]])
 
 
 def decode_night_end(body: bytes) -> NightEndBody:
@@ -102,7 +102,7 @@ def decode_night_end(body: bytes) -> NightEndBody:
 def _parse_row(value: Value) -> RosterRow:
     match value:
         case [bytes(device), bytes(log), bool(closed)] if len(device) == PREFIX_BYTES and len(log) in {0, PREFIX_BYTES}:
-            return RosterRow(device, log, closed)
+            return RosterRow(device=device, last_log=log, is_closed=closed)
         case _:
             raise BadNightEntry("a device of a NIGHT_END must be [serial suffix(8), log prefix(0 or 8), is_closed]")
 

@@ -15,10 +15,8 @@ from __future__ import annotations
 
 import hashlib
 from dataclasses import dataclass
-from dataclasses import fields as dataclass_fields
 from enum import IntEnum
 from functools import lru_cache
-from operator import attrgetter
 from typing import Final, TypeGuard
 
 from mesh.core.certificate import DeviceCertificate
@@ -90,8 +88,18 @@ class OrderLine:
     net_minor: int | None
 
 
-_line_values: Final = attrgetter(*(field.name for field in dataclass_fields(OrderLine)))
-"""Like `dataclasses.astuple`, without its slow deep copy: a tap waits for this."""
+def _line_value(line: OrderLine) -> Value:
+    return [
+        line.kind,
+        line.product,
+        line.quantity,
+        line.unit_minor,
+        line.discount_minor,
+        line.reason,
+        line.rate,
+        line.gross_minor,
+        line.net_minor,
+    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +114,7 @@ class Order:
     lines: tuple[OrderLine, ...]
 
     def as_value(self) -> Value:
-        lines: list[Value] = [list(_line_values(line)) for line in self.lines]
+        lines: list[Value] = [_line_value(line) for line in self.lines]
         return [self.catalogue, self.cashier, self.place, self.begun_ms, lines]
 
 
@@ -202,7 +210,17 @@ def _parse_line_fields(*fields: Value) -> OrderLine:
             and _is_amount(gross)
             and (net is None or _is_amount(net))
         ):
-            return OrderLine(LineKind(kind), product, quantity, unit, discount, reason, rate, gross, net)
+            return OrderLine(
+                kind=LineKind(kind),
+                product=product,
+                quantity=quantity,
+                unit_minor=unit,
+                discount_minor=discount,
+                reason=reason,
+                rate=rate,
+                gross_minor=gross,
+                net_minor=net,
+            )
         case _:
             raise BadSale(_BAD_LINE)
 

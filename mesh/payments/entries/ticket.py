@@ -59,7 +59,7 @@ class CreditPart(NamedTuple):
     start_minor: int
 
     def encode(self) -> bytes:
-        return _ROW.pack(*self)
+        return _ROW.pack(self.ticket, self.start_minor)
 
 
 class TicketLoad(NamedTuple):
@@ -82,7 +82,9 @@ class TicketLoad(NamedTuple):
         return range(self.start_minor, self.start_minor + self.amount_minor)
 
     def encode(self) -> bytes:
-        return encode([*self])
+        return encode(
+            [self.ticket, self.start_minor, self.amount_minor, self.card, self.tap_id, self.written, self.write_seq]
+        )
 
 
 def is_credit_part(reference: bytes) -> bool:
@@ -90,7 +92,8 @@ def is_credit_part(reference: bytes) -> bool:
 
 
 def decode_credit_part(reference: bytes) -> CreditPart:
-    return CreditPart(*_ROW.unpack(reference))
+    ticket, start_minor = _ROW.unpack(reference)
+    return CreditPart(ticket=ticket, start_minor=start_minor)
 
 
 def decode_ticket_list(body: bytes) -> TicketList:
@@ -102,7 +105,7 @@ def decode_ticket_list(body: bytes) -> TicketList:
             amounts, codes = dict[bytes, int](_ROW.iter_unpack(rows)), dict[bytes, bytes](_CODE.iter_unpack(pairs))
             are_unique = (len(amounts) * _ROW.size, len(codes) * _CODE.size) == (len(rows), len(pairs))
             if are_unique and (rows or pairs) and max(amounts.values(), default=0) <= AMOUNT_MINOR_MAX:
-                return TicketList(number, is_withdrawal, amounts, codes)
+                return TicketList(number=number, is_withdrawal=is_withdrawal, amounts=amounts, codes=codes)
     raise PeerError("a TICKET_LIST body must be [number, is_withdrawal, rows, codes], with no ticket repeated")
 
 
@@ -119,7 +122,15 @@ def decode_ticket_load(body: bytes) -> TicketLoad:
             and is_bytes_of(written, HASH_PREFIX_BYTES)
             and is_int_in(write_seq, 0, UINT32_MAX)
         ):
-            return TicketLoad(ticket, start, amount, card, tap_id, written, write_seq)
+            return TicketLoad(
+                ticket=ticket,
+                start_minor=start,
+                amount_minor=amount,
+                card=card,
+                tap_id=tap_id,
+                written=written,
+                write_seq=write_seq,
+            )
         case _:
             raise PeerError("a TICKET_LOAD body must be [ticket, start, amount, card, tap_id, written, write_seq]")
 

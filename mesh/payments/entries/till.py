@@ -11,7 +11,7 @@ of all receipts ever issued, and the sum of their absolute amounts, which never 
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
@@ -54,6 +54,16 @@ class ClosingTotals:
     total_minor: int
     absolute_minor: int
 
+    def as_value(self) -> list[Value]:
+        return [
+            self.z,
+            self.first_receipt,
+            self.last_receipt,
+            self.expected_minor,
+            self.total_minor,
+            self.absolute_minor,
+        ]
+
 
 @dataclass(frozen=True, slots=True)
 class TillBody:
@@ -64,7 +74,7 @@ class TillBody:
     closing: ClosingTotals | None = None
 
     def encode(self) -> bytes:
-        closing: list[Value] = [] if self.closing is None else list(astuple(self.closing))
+        closing: list[Value] = [] if self.closing is None else self.closing.as_value()
         return encode([1, int(self.what), self.cashier, self.amount_minor, self.note, closing])
 
 
@@ -78,7 +88,13 @@ def decode_till(body: bytes) -> TillBody:
             and len(note) <= TILL_NOTE_CHARS_MAX
             and bool(closing) is (action == TillAction.CLOSE)
         ):
-            return TillBody(TillAction(action), cashier, amount, note, _parse_closing(closing) if closing else None)
+            return TillBody(
+                what=TillAction(action),
+                cashier=cashier,
+                amount_minor=amount,
+                note=note,
+                closing=_parse_closing(closing) if closing else None,
+            )
         case _:
             raise BadTill("a TILL body must be [1, action, cashier, amount_minor, note, closing]")
 
@@ -93,7 +109,14 @@ def _parse_closing(value: list[Value]) -> ClosingTotals:
             and is_int_in(total, -TOTAL_MINOR_MAX, TOTAL_MINOR_MAX)
             and is_int_in(absolute, 0, TOTAL_MINOR_MAX)
         ):
-            return ClosingTotals(z, first, last, expected, total, absolute)
+            return ClosingTotals(
+                z=z,
+                first_receipt=first,
+                last_receipt=last,
+                expected_minor=expected,
+                total_minor=total,
+                absolute_minor=absolute,
+            )
         case _:
             raise BadTill("a closing must have six totals, each within its range")
 

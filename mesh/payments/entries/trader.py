@@ -13,7 +13,8 @@ These entries reach every device and cannot be erased, so the trader's business 
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass
 from datetime import date
 from functools import partial
 from typing import Final, NamedTuple, TypeGuard
@@ -61,7 +62,8 @@ class Assignment:
 
     def encode(self) -> bytes:
         serials: list[Value] = [encode_serial(serial) for serial in sorted(self.serials)]
-        return encode([self.revision, self.trader, *astuple(self.commission), self.nights[0], self.nights[-1], serials])
+        commission = self.commission.rate, self.commission.vat_rate, self.commission.is_on_net
+        return encode([self.revision, self.trader, *commission, self.nights[0], self.nights[-1], serials])
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +83,7 @@ class Payment:
 
 
 class Amounts(NamedTuple):
-    """The totals of a statement, in minor units. Their order is that of the entry."""
+    """The totals of a statement, in minor units."""
 
     sales: int = 0
     """Less refunds, by all payment methods, with VAT, and without deposits and tips."""
@@ -101,7 +103,38 @@ class Amounts(NamedTuple):
 
     def stored(self) -> tuple[int, ...]:
         """Return the totals as entries and files have them. Earlier releases know no corrections."""
-        return tuple(self) if self.corrections else self[:-1]
+        totals = (
+            self.sales,
+            self.sales_vat,
+            self.tips,
+            self.deposits_charged,
+            self.deposits_returned,
+            self.owed,
+            self.top_ups,
+            self.payouts,
+            self.commission,
+            self.commission_vat,
+            self.paid,
+        )
+        return (*totals, self.corrections) if self.corrections else totals
+
+    @classmethod
+    def from_stored(cls, totals: Sequence[int]) -> Amounts:
+        """Invert :meth:`stored`."""
+        return cls(
+            sales=totals[0],
+            sales_vat=totals[1],
+            tips=totals[2],
+            deposits_charged=totals[3],
+            deposits_returned=totals[4],
+            owed=totals[5],
+            top_ups=totals[6],
+            payouts=totals[7],
+            commission=totals[8],
+            commission_vat=totals[9],
+            paid=totals[10],
+            corrections=totals[11] if len(totals) > 11 else 0,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,8 +175,14 @@ def decode_assignment(body: bytes) -> Assignment:
         ):
             serials = [int.from_bytes(serial, "big") for serial in encoded if is_encoded_serial(serial)]
             if len(serials) == len(encoded) and serials == sorted(set(serials)):
-                commission = Commission(rate, vat_rate, is_on_net)
-                return Assignment(revision, trader, commission, range(first, last + 1), frozenset(serials))
+                commission = Commission(rate=rate, vat_rate=vat_rate, is_on_net=is_on_net)
+                return Assignment(
+                    revision=revision,
+                    trader=trader,
+                    commission=commission,
+                    nights=range(first, last + 1),
+                    serials=frozenset(serials),
+                )
             raise BadTraderEntry("the serials of a TRADER body must be distinct and ascending")
         case _:
             raise BadTraderEntry(
@@ -157,7 +196,9 @@ def decode_payment(body: bytes) -> Payment:
         case [trader, day, amount, repeat, bool(is_cancelled)] if (
             _is_name(trader) and _is_day(day) and _is_amount(amount) and amount and is_int_in(repeat, 0, UINT32_MAX)
         ):
-            return Payment(trader, _date_of(day), amount, repeat, is_cancelled)
+            return Payment(
+                trader=trader, day=_date_of(day), amount_minor=amount, repeat=repeat, is_cancelled=is_cancelled
+            )
         case _:
             raise BadTraderEntry("a TRADER_PAYMENT body must be [name, day, amount_minor, repeat, is_cancelled]")
 
@@ -174,10 +215,19 @@ def decode_issued_statement(body: bytes, kind: Kind = Kind.TRADER_STATEMENT) -> 
             and is_int_in(known, 0, UINT32_MAX)
             and is_bytes_of(digest, DIGEST_BYTES)
             and len(amounts := [value for value in values if _is_amount(value)]) == len(values)
-            and len(amounts) == len(Amounts._fields) - (kind is Kind.TRADER_STATEMENT)
+            and len(amounts) == (11 if kind is Kind.TRADER_STATEMENT else 12)
             and (kind is Kind.TRADER_STATEMENT or amounts[-1])
         ):
-            return IssuedStatement(number, trader, night, _date_of(day), previous, digest, Amounts(*amounts), known)
+            return IssuedStatement(
+                number=number,
+                trader=trader,
+                night=night,
+                day=_date_of(day),
+                previous=previous,
+                digest=digest,
+                amounts=Amounts.from_stored(amounts),
+                known_entries=known,
+            )
         case _:
             raise BadTraderEntry(
                 "a TRADER_STATEMENT body must be [number, name, night, day, previous, digest, totals, known entries]"

@@ -95,10 +95,10 @@ def decode_record(data: bytes) -> WristbandRecord:
     """Parse exactly 42 bytes, or raise :class:`BadWristbandRecord`."""
     if len(data) != RECORD_BYTES:
         raise BadWristbandRecord(f"a wristband record must have {RECORD_BYTES} bytes, not {len(data)}")
-    version, *fields = _LAYOUT.unpack(data)
+    version, card, event, seq, balance, offline_spent, allowance_seq, period, reader, parent = _LAYOUT.unpack(data)
     if version not in {RECORD_VERSION, PACKED_VERSION}:
         raise BadWristbandRecord(f"unknown wristband record version {version}")
-    record = WristbandRecord(*(*fields, version))
+    record = WristbandRecord(card, event, seq, balance, offline_spent, allowance_seq, period, reader, parent, version)
     if max(record.balance, record.offline_spent) > AMOUNT_MINOR_MAX:
         raise BadWristbandRecord("the wristband record's amounts are out of range")
     if version == PACKED_VERSION and not fits_packed(data):

@@ -12,11 +12,11 @@ all ancestors of its head. A forked log gets one per head. Formats and field nam
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.codec import encode
+from mesh.core.codec import Value, encode
 from mesh.core.entry import ID_BYTES, LOG_ID_BYTES, SIGNATURE_BYTES
 from mesh.core.signing import Domain, SignStatement
 from mesh.errors import PeerError
@@ -44,7 +44,7 @@ class BadReceipt(PeerError):
 
 @dataclass(frozen=True, slots=True)
 class Acknowledgement:
-    """The service's report on the chain of `log_id` from its genesis to `head_id`. Fields are in wire order."""
+    """The service's report on the chain of `log_id` from its genesis to `head_id`."""
 
     log_id: bytes
     head_seq: int
@@ -81,7 +81,20 @@ class VerifiedAcknowledgement:
 def sign_acknowledgement(sign: SignStatement, receipt: Acknowledgement) -> bytes:
     """Return the signed encoding. `sign` must use the log key of `receipt.certificate`."""
     _validate(receipt)
-    return sign_service_statement(sign, Domain.RECEIPT, (ACKNOWLEDGEMENT_VERSION, *astuple(receipt)))
+    fields: list[Value] = [
+        ACKNOWLEDGEMENT_VERSION,
+        receipt.log_id,
+        receipt.head_seq,
+        receipt.head_id,
+        receipt.count,
+        receipt.sum_minor,
+        receipt.verified_up_to,
+        receipt.set_aside_count,
+        receipt.set_aside,
+        receipt.store_epoch,
+        receipt.certificate,
+    ]
+    return sign_service_statement(sign, Domain.RECEIPT, fields)
 
 
 def decode_acknowledgement(data: bytes) -> Acknowledgement:
@@ -112,7 +125,16 @@ def decode_acknowledgement(data: bytes) -> Acknowledgement:
     if len(ids) != len(quarantined):
         raise BadReceipt("quarantined entry ids must be byte strings")
     ack = Acknowledgement(
-        log_id, head_seq, head_id, count, sum_minor, verified_up_to, set_aside_count, ids, epoch, certificate
+        log_id=log_id,
+        head_seq=head_seq,
+        head_id=head_id,
+        count=count,
+        sum_minor=sum_minor,
+        verified_up_to=verified_up_to,
+        set_aside_count=set_aside_count,
+        set_aside=ids,
+        store_epoch=epoch,
+        certificate=certificate,
     )
     _validate(ack)
     return ack

@@ -63,7 +63,7 @@ class VerifiedAcknowledgementBatch:
 
 def sign_acknowledgement_batch(sign: SignStatement, batch: AcknowledgementBatch) -> bytes:
     """Return the signed encoding. `sign` must use the log key of `batch.certificate`."""
-    rows: list[Value] = [list(head) for head in batch.heads]
+    rows: list[Value] = [[head.log_id, head.head_seq, head.sum_minor] for head in batch.heads]
     fields: list[Value] = [ACK_BATCH_VERSION, rows, batch.store_epoch, batch.certificate]
     _parse(fields)
     return sign_service_statement(sign, Domain.ACK_BATCH, fields)
@@ -103,12 +103,12 @@ def _parse(fields: list[Value]) -> AcknowledgementBatch:
     heads = tuple(map(_parse_head, rows))
     if any(first.log_id >= second.log_id for first, second in pairwise(heads)):
         raise BadAcknowledgementBatch("the logs of an acknowledgement batch must be distinct and in ascending order")
-    return AcknowledgementBatch(heads, epoch, certificate)
+    return AcknowledgementBatch(heads=heads, store_epoch=epoch, certificate=certificate)
 
 
 def _parse_head(row: Value) -> AcknowledgedHead:
     # A device that catches up parses half a million rows, and class patterns would double the time.
-    if type(row) is list and len(row) == len(AcknowledgedHead._fields):
+    if type(row) is list and len(row) == 3:
         log_id, seq, total = row
         if (
             (type(log_id) is bytes and len(log_id) == LOG_ID_BYTES)

@@ -139,10 +139,11 @@ class Bars:
         for bar in self.records:
             methods: list[Value] = [int(method) for method in sorted(bar.methods)]
             yield bar_prefix + folded_name(bar.name), encode([bar.name, methods, bar.is_removed])
-        for one in self.placements:
-            yield f"{register_prefix}{bar_tag(one.bar).hex()}:{folded_name(one.register)}", encode(list(one))
+        for placement in self.placements:
+            key = f"{register_prefix}{bar_tag(placement.bar).hex()}:{folded_name(placement.register)}"
+            yield key, encode([placement.revision, placement.register, placement.bar])
         for trader in self.traders:
-            yield trader_prefix + folded_name(trader.name), encode(list(trader))
+            yield trader_prefix + folded_name(trader.name), encode([trader.name, trader.address, trader.vat_number])
 
 
 NO_BARS: Final = Bars()
@@ -168,9 +169,9 @@ def decode_bars(values: Iterable[object]) -> Bars:
                 case [name, list(methods), bool(is_removed)] if _is_name(name):
                     records.append(Bar(name, frozenset(one for one in OPTIONAL_METHODS if one in methods), is_removed))
                 case [revision, name, bar] if is_int_in(revision, 1, UINT32_MAX) and _is_name(name) and _is_name(bar):
-                    placements.append(Placement(revision, name, bar))
+                    placements.append(Placement(revision=revision, register=name, bar=bar))
                 case [name, str(address), str(number)] if _is_name(name) and all(map(_is_detail, (address, number))):
-                    traders.append(TraderDetails(name, address, number))
+                    traders.append(TraderDetails(name=name, address=address, vat_number=number))
     return Bars(tuple(records), tuple(placements), tuple(traders))
 
 
