@@ -6,7 +6,7 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.approval import Approval, decode_release
 
@@ -26,7 +26,12 @@ def _validate(body: bytes, author: DeviceCertificate) -> str | None:
 
 
 def _show(approval: Approval) -> dict[str, DisplayValue]:
-    return show_fields(approval, omit=("tap", "attempt", "is_reissue"))
+    return {
+        "card": approval.card.hex(),
+        "record": approval.record.hex(),
+        "device": approval.device.hex(),
+        "amount_minor": approval.amount_minor,
+    }
 
 
 APPROVAL_RELEASE: Final = EntryDefinition(

@@ -22,7 +22,7 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TIME_MS_MAX
-from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import DIGEST_BYTES, UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
@@ -211,15 +211,39 @@ def payout_wristbands(body: PayoutBody) -> list[bytes]:
 
 
 def _show_payout(payout: BankPayout) -> dict[str, DisplayValue]:
-    return show_fields(payout, method=payout.method.name.lower())
+    return {
+        "run": payout.run.hex(),
+        "claim": payout.claim.hex(),
+        "card": payout.card.hex(),
+        "amount_minor": payout.amount_minor,
+        "method": payout.method.name.lower(),
+        "payee": payout.payee.hex(),
+        "earlier": [payout_id.hex() for payout_id in payout.earlier],
+    }
 
 
 def _show_release(release: PayoutRelease) -> dict[str, DisplayValue]:
-    return show_fields(release, payouts=[{"card": ref.card.hex(), "payout": ref.id.hex()} for ref in release.payouts])
+    return {
+        "run": release.run.hex(),
+        "created_ms": release.created_ms,
+        "terms": release.terms.hex(),
+        "digest": release.digest.hex(),
+        "count": release.count,
+        "payouts": [{"card": ref.card.hex(), "payout": ref.id.hex()} for ref in release.payouts],
+    }
 
 
-def _show_reversal(reversal: PayoutReversal | PayoutCorrection) -> dict[str, DisplayValue]:
-    return show_fields(reversal, reason="paid" if reversal.reason is None else reversal.reason.name.lower())
+def _show_reversal(reversal: PayoutReversal) -> dict[str, DisplayValue]:
+    return {"card": reversal.card.hex(), "payout": reversal.payout.hex(), "reason": reversal.reason.name.lower()}
+
+
+def _show_correction(correction: PayoutCorrection) -> dict[str, DisplayValue]:
+    return {
+        "card": correction.card.hex(),
+        "payout": correction.payout.hex(),
+        "number": correction.number,
+        "reason": "paid" if correction.reason is None else correction.reason.name.lower(),
+    }
 
 
 BANK_PAYOUT: Final = EntryDefinition(Kind.BANK_PAYOUT, Lane.CONTROL, decode_bank_payout, _show_payout, MANAGERS)
@@ -230,5 +254,5 @@ PAYOUT_REVERSAL: Final = EntryDefinition(
     Kind.PAYOUT_REVERSAL, Lane.CONTROL, decode_payout_reversal, _show_reversal, MANAGERS
 )
 PAYOUT_CORRECTION: Final = EntryDefinition(
-    Kind.PAYOUT_CORRECTION, Lane.CONTROL, decode_payout_correction, _show_reversal, MANAGERS
+    Kind.PAYOUT_CORRECTION, Lane.CONTROL, decode_payout_correction, _show_correction, MANAGERS
 )

@@ -18,7 +18,7 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
-from mesh.payments.entries.definition import EntryDefinition
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
 
@@ -62,4 +62,14 @@ def decode_card_refund(body: bytes) -> CardRefund:
             raise PeerError("a CARD_REFUND body must be [void(16), state, amount_minor, cashier, reference]")
 
 
-CARD_REFUND: Final = EntryDefinition(Kind.CARD_REFUND, Lane.MONEY, decode_card_refund, writers=SELLING)
+def _show(refund: CardRefund) -> dict[str, DisplayValue]:
+    return {
+        "void": refund.void.hex(),
+        "state": refund.state.name,
+        "amount_minor": refund.amount_minor,
+        "cashier": refund.cashier,
+        "reference": refund.reference.hex(),
+    }
+
+
+CARD_REFUND: Final = EntryDefinition(Kind.CARD_REFUND, Lane.MONEY, decode_card_refund, _show, SELLING)

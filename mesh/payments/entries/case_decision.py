@@ -20,7 +20,7 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX
-from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
@@ -119,7 +119,20 @@ def _parse_decision(fields: Sequence[Any]) -> CaseDecision:
 
 
 def _show(decision: CaseDecision) -> dict[str, DisplayValue]:
-    return show_fields(decision, omit=() if decision.own else ("own",), action=decision.action.name.lower())
+    shown: dict[str, DisplayValue] = {
+        "card": decision.card.hex(),
+        "spent_twice": decision.consumed.hex(),
+        "number": decision.number,
+        "action": decision.action.name.lower(),
+        "kept": decision.kept.hex(),
+        "revived_taps": decision.revived_taps,
+        "amount_minor": decision.amount_minor,
+        "cap_minor": decision.cap_minor,
+        "seen": sorted(map(bytes.hex, decision.seen)),
+    }
+    if decision.own:
+        shown["own"] = sorted(map(bytes.hex, decision.own))
+    return shown
 
 
 CASE_DECISION: Final = EntryDefinition(Kind.CASE_DECISION, Lane.CONTROL, decode_case_decision, _show, MANAGERS)

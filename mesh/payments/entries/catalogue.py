@@ -15,7 +15,7 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.codec import Value, decode_array, encode
@@ -206,8 +206,23 @@ def _product_value(product: Product, version: int) -> list[Value]:
     return [*simple, product.away_rate, product.deposit, product.staff_minor, hours, list(product.bars)]
 
 
+def _show_product(product: Product) -> dict[str, DisplayValue]:
+    return {
+        "number": product.number,
+        "name": product.name,
+        "category": product.category,
+        "price_minor": product.price_minor,
+        "rate": product.rate,
+        "away_rate": product.away_rate,
+        "deposit": product.deposit,
+        "staff_minor": product.staff_minor,
+        "hours": product.hours,
+        "bars": product.bars,
+    }
+
+
 def _show(catalogue: Catalogue) -> dict[str, DisplayValue]:
-    products: list[DisplayValue] = [asdict(product) for product in catalogue.products]
+    products: list[DisplayValue] = [_show_product(product) for product in catalogue.products]
     return {"replaces": [digest.hex() for digest in catalogue.replaces], "products": products}
 
 

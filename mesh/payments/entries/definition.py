@@ -6,26 +6,24 @@ entry is still stored and replicated, but has no effect.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, fields, is_dataclass
-from datetime import date
-from enum import IntEnum
-from typing import Any, Final, Generic, TypeAlias, TypeVar, cast
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, Generic, TypeAlias, TypeVar
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import Genesis
+from mesh.core.chain import Genesis, KnownHead
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import PeerError
 
 DisplayValue: TypeAlias = "str | int | bool | None | Sequence[DisplayValue] | Mapping[str, DisplayValue]"
-"""A JSON-compatible value. Bytes are shown in hexadecimal, and keys end in their unit, as in `time_ms`."""
+"""A JSON-compatible value. Bytes are shown in hexadecimal, and keys end in their unit, as in `time_ms`.
+
+Serial numbers are strings, because many JSON parsers would round an integer of that size.
+"""
 Body = TypeVar("Body")
 
 MANAGERS: Final = frozenset({Role.MANAGER})
 TILLS: Final = frozenset({Role.TILL})
-
-_RELEASED_KEYS: Final = {"log_id": "log", "tap_id": "tap", "record_hash": "record", "consumed": "spent_twice"}
-"""The JSON keys that differ from their field's name."""
 
 
 class InvalidEntry(PeerError):
@@ -34,33 +32,6 @@ class InvalidEntry(PeerError):
     The ledger stores the message as a quarantine reason, which audits compare. Error messages must therefore not change
     in this module, or for ABORT, BORNE, CATALOGUE, CHECK_REQUEST, FORK_PROOF, REVOCATION, SALE, STOCK and VENUE_CHANGE.
     """
-
-
-def show_fields(record: Any, *, omit: Collection[str] = (), **replaced: DisplayValue) -> dict[str, DisplayValue]:
-    """Display the fields of a dataclass or named tuple in order. Keyword arguments replace values or append keys."""
-    names = [field.name for field in fields(record)] if is_dataclass(record) else record._fields
-    values = {_RELEASED_KEYS.get(name, name): getattr(record, name) for name in names if name not in omit}
-    if "serial" in values:  # Many JSON parsers would round an integer of this size.
-        values["serial"] = str(values["serial"])
-    return {key: _show_value(value) for key, value in (values | replaced).items()}
-
-
-def _show_value(value: Any) -> DisplayValue:
-    match value:
-        case bytes():
-            return value.hex()
-        case IntEnum():
-            return value.name
-        case date():
-            return value.isoformat()
-        case _ if is_dataclass(value) or hasattr(value, "_fields"):
-            return show_fields(value)
-        case tuple() | list():
-            return [_show_value(item) for item in value]
-        case frozenset():
-            return _show_value(sorted(value))
-        case _:
-            return cast("DisplayValue", value)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,8 +47,8 @@ class EntryDefinition(Generic[Body]):
     lane: Lane | None
     """The lane (priority class) in which the kind is valid; None for any."""
     decode: Callable[[bytes], Body] | WithRoot[Body]
-    show: Callable[[Body], dict[str, DisplayValue]] = show_fields
-    """Its keys are the released JSON of `log show`, so renaming or reordering a body's fields needs care."""
+    show: Callable[[Body], dict[str, DisplayValue]]
+    """Its keys and their order are the released JSON of `log show`."""
     writers: frozenset[Role] = frozenset(Role)
     """The certificate in the log's genesis must have at least one of these roles."""
     validate: Callable[[bytes, DeviceCertificate], str | None] = lambda body, author: None
@@ -116,3 +87,7 @@ def show_device(certificate: DeviceCertificate) -> dict[str, DisplayValue]:
         "serial": str(certificate.serial),
         "fingerprint": certificate.fingerprint,
     }
+
+
+def show_head(head: KnownHead) -> dict[str, DisplayValue]:
+    return {"log": head.log_id.hex(), "seq": head.seq, "id": head.id.hex()}

@@ -13,7 +13,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.payments.entries.definition import MANAGERS, EntryDefinition
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 
@@ -37,6 +37,8 @@ def decode_device_return(body: bytes) -> DeviceReturn:
             raise PeerError("a DEVICE_RETURN body must be [serial, number, is_back]")
 
 
-DEVICE_RETURN: Final[EntryDefinition[DeviceReturn]] = EntryDefinition(
-    Kind.DEVICE_RETURN, Lane.CONTROL, decode_device_return, writers=MANAGERS
-)
+def _show(device_return: DeviceReturn) -> dict[str, DisplayValue]:
+    return {"serial": str(device_return.serial), "number": device_return.number, "is_back": device_return.is_back}
+
+
+DEVICE_RETURN: Final = EntryDefinition(Kind.DEVICE_RETURN, Lane.CONTROL, decode_device_return, _show, MANAGERS)

@@ -18,7 +18,7 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane, Operation
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, UNFINISHED_PER_END_MAX
-from mesh.payments.entries.definition import EntryDefinition
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_head
 from mesh.payments.entries.fields import is_int_in
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
@@ -78,4 +78,20 @@ def _parse_unfinished_tap(value: Value) -> UnfinishedTap:
             raise BadEnd("an unfinished tap must be [tap_id(16), operation, amount, card(8)]")
 
 
-END: Final = EntryDefinition(Kind.END, Lane.CONTROL, decode_end, writers=SELLING)
+def _show_tap(tap: UnfinishedTap) -> dict[str, DisplayValue]:
+    return {
+        "tap": tap.tap_id.hex(),
+        "operation": tap.operation.name,
+        "amount_minor": tap.amount_minor,
+        "card": tap.card.hex(),
+    }
+
+
+def _show(end: EndBody) -> dict[str, DisplayValue]:
+    return {
+        "money": None if end.money is None else show_head(end.money),
+        "unfinished": [_show_tap(tap) for tap in end.unfinished],
+    }
+
+
+END: Final = EntryDefinition(Kind.END, Lane.CONTROL, decode_end, _show, SELLING)

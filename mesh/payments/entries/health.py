@@ -26,7 +26,7 @@ from mesh.limits import (
     HEALTH_TEXT_BYTES_MAX,
     TIME_MS_MAX,
 )
-from mesh.payments.entries.definition import EntryDefinition
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 
@@ -102,4 +102,12 @@ def _parse_fault(value: Value) -> Fault:
             raise PeerError("a fault must be [code, amount, detail]")
 
 
-HEALTH: Final = EntryDefinition(Kind.HEALTH, Lane.TELEMETRY, decode_health)
+def _show(health: Health) -> dict[str, DisplayValue]:
+    return {
+        "revision": health.revision,
+        "directory": health.directory,
+        "faults": [{"code": fault.code, "amount": fault.amount, "detail": fault.detail} for fault in health.faults],
+    }
+
+
+HEALTH: Final = EntryDefinition(Kind.HEALTH, Lane.TELEMETRY, decode_health, _show)

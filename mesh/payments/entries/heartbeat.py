@@ -140,8 +140,11 @@ def _parse_uplink(value: Value) -> UplinkState | None:
             raise PeerError("an uplink must be [seconds down or null, unforwarded entries] or null")
 
 
+def _show_uplink(uplink: UplinkState) -> dict[str, DisplayValue]:
+    return {"down_s": uplink.down_s, "unforwarded_entries": uplink.unforwarded_entries}
+
+
 def _show(heartbeat: Heartbeat) -> dict[str, DisplayValue]:
-    uplink = heartbeat.uplink
     return {
         "next_s": heartbeat.next_s,
         "skew_s": heartbeat.skew_s,
@@ -151,7 +154,7 @@ def _show(heartbeat: Heartbeat) -> dict[str, DisplayValue]:
             {"type": contact.type.name.lower(), "id": contact.party.hex(), "age_s": contact.age_s}
             for contact in heartbeat.contacts
         ],
-        "uplink": None if uplink is None else uplink._asdict(),
+        "uplink": None if heartbeat.uplink is None else _show_uplink(heartbeat.uplink),
     }
 
 

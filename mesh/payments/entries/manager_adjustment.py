@@ -20,7 +20,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, NIGHTS_MAX
-from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.night import REASON_CHARS_MAX
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
@@ -193,12 +193,21 @@ def _check_parties(one: ManagerAdjustment) -> None:
 
 
 def _show(adjustment: ManagerAdjustment) -> dict[str, DisplayValue]:
-    return show_fields(
-        adjustment,
-        reason=adjustment.reason.name.lower(),
-        serial="" if adjustment.serial is None else str(adjustment.serial),
-        gap=[] if adjustment.gap is None else [adjustment.gap.first_seq, adjustment.gap.last_seq],
-    )
+    return {
+        "reason": adjustment.reason.name.lower(),
+        "subject": adjustment.subject.hex(),
+        "number": adjustment.number,
+        "card": adjustment.card.hex(),
+        "wristband_minor": adjustment.wristband_minor,
+        "serial": "" if adjustment.serial is None else str(adjustment.serial),
+        "sales_minor": adjustment.sales_minor,
+        "top_ups_minor": adjustment.top_ups_minor,
+        "trader": adjustment.trader,
+        "trader_minor": adjustment.trader_minor,
+        "night": adjustment.night,
+        "gap": [] if adjustment.gap is None else [adjustment.gap.first_seq, adjustment.gap.last_seq],
+        "note": adjustment.note,
+    }
 
 
 MANAGER_ADJUSTMENT: Final = EntryDefinition(

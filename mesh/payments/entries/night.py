@@ -19,7 +19,7 @@ from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, KNOWN_HEADS_MAX
-from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_head
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 PREFIX_BYTES: Final = 8
@@ -134,15 +134,26 @@ def decode_write_off(body: bytes) -> WriteOffBody:
 
 
 def _show_close(close: CloseBody) -> dict[str, DisplayValue]:
-    return show_fields(close, seen=sorted(item.hex() for item in close.seen_logs()))
+    return {
+        "is_final": close.is_final,
+        "money": [show_head(head) for head in close.money],
+        "was_selling": close.was_selling,
+        "seen": sorted(item.hex() for item in close.seen_logs()),
+    }
 
 
 def _show_night_end(end: NightEndBody) -> dict[str, DisplayValue]:
-    return {"night": end.night, "devices": [show_fields(row) for row in end.roster]}
+    return {
+        "night": end.night,
+        "devices": [
+            {"device": row.device.hex(), "last_log": row.last_log.hex(), "is_closed": row.is_closed}
+            for row in end.roster
+        ],
+    }
 
 
 def _show_write_off(write_off: WriteOffBody) -> dict[str, DisplayValue]:
-    return show_fields(write_off, night=write_off.night or None)
+    return {"serial": str(write_off.serial), "night": write_off.night or None, "reason": write_off.reason}
 
 
 CLOSE: Final = EntryDefinition(Kind.CLOSE, Lane.CONTROL, decode_close, _show_close, SELLING)

@@ -22,7 +22,7 @@ from mesh.core.entry import LOG_ID_BYTES
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.limits import ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX, KNOWN_HEADS_MAX, NIGHTS_MAX
-from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_int_in
 from mesh.payments.entries.night import NIGHT_ENDERS, REASON_CHARS_MAX, BadNightEntry
 
@@ -161,11 +161,21 @@ def _show_mark(mark: NightMark) -> dict[str, DisplayValue]:
 
 def _show_sign_off(sign_off: SignOff) -> dict[str, DisplayValue]:
     heads: list[DisplayValue] = [{"log": log_id.hex(), "seq": seq} for log_id, seq in sign_off.heads.items()]
-    return show_fields(sign_off, type=sign_off.type.name.lower(), heads=heads)
+    return {
+        "type": sign_off.type.name.lower(),
+        "serial": str(sign_off.serial),
+        "night": sign_off.night,
+        "heads": heads,
+        "reason": sign_off.reason,
+    }
+
+
+def _show_first_night(first: FirstNight) -> dict[str, DisplayValue]:
+    return {"serial": str(first.serial), "night": first.night}
 
 
 NIGHT_MARK: Final = EntryDefinition(
     Kind.NIGHT_MARK, Lane.CONTROL, decode_night_mark, _show_mark, SELLING | NIGHT_ENDERS, _check_writer
 )
 SIGN_OFF: Final = EntryDefinition(Kind.SIGN_OFF, Lane.CONTROL, decode_sign_off, _show_sign_off, MANAGERS)
-FIRST_NIGHT: Final = EntryDefinition(Kind.FIRST_NIGHT, Lane.CONTROL, decode_first_night, writers=MANAGERS)
+FIRST_NIGHT: Final = EntryDefinition(Kind.FIRST_NIGHT, Lane.CONTROL, decode_first_night, _show_first_night, MANAGERS)

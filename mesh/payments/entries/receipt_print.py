@@ -16,7 +16,7 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
-from mesh.payments.entries.definition import EntryDefinition
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.sale import NONCE_BYTES, NUMBER_MAX
 
@@ -59,4 +59,8 @@ def decode_print(body: bytes) -> PrintBody:
             raise BadPrint("a PRINT body must be [1, sale(16), receipt, copy, cashier]")
 
 
-PRINT: Final = EntryDefinition(Kind.PRINT, Lane.MONEY, decode_print, writers=SELLING)
+def _show(printed: PrintBody) -> dict[str, DisplayValue]:
+    return {"sale": printed.sale.hex(), "receipt": printed.receipt, "copy": printed.copy, "cashier": printed.cashier}
+
+
+PRINT: Final = EntryDefinition(Kind.PRINT, Lane.MONEY, decode_print, _show, SELLING)

@@ -16,7 +16,7 @@ from typing import Final
 from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX
-from mesh.payments.entries.definition import TILLS, EntryDefinition
+from mesh.payments.entries.definition import TILLS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_int_in
 from mesh.payments.entries.tap_body import TAP_ID_BYTES, BadTapBody
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
@@ -47,4 +47,13 @@ def decode_reimbursement(body: bytes) -> ReimbursementBody:
             raise BadTapBody("what the venue bears is [card(8), consumed(16), tap_id(16), amount_minor]")
 
 
-BORNE: Final = EntryDefinition(Kind.BORNE, Lane.MONEY, decode_reimbursement, writers=TILLS)
+def _show(reimbursement: ReimbursementBody) -> dict[str, DisplayValue]:
+    return {
+        "card": reimbursement.card.hex(),
+        "spent_twice": reimbursement.consumed.hex(),
+        "tap": reimbursement.tap_id.hex(),
+        "amount_minor": reimbursement.amount_minor,
+    }
+
+
+BORNE: Final = EntryDefinition(Kind.BORNE, Lane.MONEY, decode_reimbursement, _show, TILLS)

@@ -24,7 +24,7 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, SALE_LINES_MAX, SALE_TENDERS_MAX, TIME_MS_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
@@ -238,7 +238,35 @@ def _is_amount(value: Value) -> TypeGuard[int]:
 
 
 def _show(sale: SaleBody) -> dict[str, DisplayValue]:
-    return {"number": sale.number, **show_fields(sale.order), **show_fields(sale, omit=("number", "nonce", "order"))}
+    return {
+        "number": sale.number,
+        "catalogue": sale.order.catalogue.hex(),
+        "cashier": sale.order.cashier,
+        "place": sale.order.place,
+        "begun_ms": sale.order.begun_ms,
+        "lines": [_show_line(line) for line in sale.order.lines],
+        "tenders": [_show_tender(tender) for tender in sale.tenders],
+        "about": sale.about.hex(),
+        "reason": sale.reason,
+    }
+
+
+def _show_line(line: OrderLine) -> dict[str, DisplayValue]:
+    return {
+        "kind": line.kind.name,
+        "product": line.product,
+        "quantity": line.quantity,
+        "unit_minor": line.unit_minor,
+        "discount_minor": line.discount_minor,
+        "reason": line.reason,
+        "rate": line.rate,
+        "gross_minor": line.gross_minor,
+        "net_minor": line.net_minor,
+    }
+
+
+def _show_tender(tender: Tender) -> dict[str, DisplayValue]:
+    return {"kind": tender.kind.name, "amount_minor": tender.amount_minor, "reference": tender.reference.hex()}
 
 
 def _validate(body: bytes, author: DeviceCertificate) -> str | None:

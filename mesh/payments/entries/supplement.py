@@ -20,7 +20,7 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TOTAL_MINOR_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.ticket import CreditPart, decode_credit_part, is_credit_part
@@ -80,7 +80,13 @@ def _is_allowed(method: int, reference: bytes, kind: int | None) -> bool:
 
 
 def _show(supplement: Supplement) -> dict[str, DisplayValue]:
-    return show_fields(supplement, omit=("supervisor",))
+    return {
+        "cashier": supplement.cashier,
+        "method": supplement.method.name,
+        "reference": supplement.reference.hex(),
+        "rounding_minor": supplement.rounding_minor,
+        "excess_minor": supplement.excess_minor,
+    }
 
 
 SUPPLEMENT: Final = EntryDefinition(

@@ -24,7 +24,7 @@ from mesh.payments.entries.catalogue import CATALOGUE
 from mesh.payments.entries.clocks import CLOCKS
 from mesh.payments.entries.confirmation import CONFIRMATION
 from mesh.payments.entries.courier_pickup import CARRIED
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_fields
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, InvalidEntry, show_device, show_head
 from mesh.payments.entries.device_return import DEVICE_RETURN
 from mesh.payments.entries.end import END
 from mesh.payments.entries.giveaway import GIVEAWAY
@@ -118,5 +118,5 @@ def body_fields(entry: Entry, root: VenueRoot) -> dict[str, DisplayValue]:
 
 
 def _genesis_fields(genesis: Genesis) -> dict[str, DisplayValue]:
-    heads: list[DisplayValue] = [show_fields(head) for head in genesis.known_heads]
+    heads: list[DisplayValue] = [show_head(head) for head in genesis.known_heads]
     return {**show_device(genesis.certificate), "lane": genesis.lane.name, "known_heads": heads}

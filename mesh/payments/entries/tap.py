@@ -7,7 +7,7 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.definition import DisplayValue, EntryDefinition
-from mesh.payments.entries.tap_body import TapBody, decode_abort, decode_tap
+from mesh.payments.entries.tap_body import AbortBody, TapBody, decode_abort, decode_tap
 from mesh.payments.entries.tap_validation import TapRejection, author_of, read_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
 
@@ -40,5 +40,9 @@ def _validate(body: bytes, author: DeviceCertificate) -> str | None:
     return f"invalid tap: {result.value}" if isinstance(result, TapRejection) else None
 
 
+def _show_abort(abort: AbortBody) -> dict[str, DisplayValue]:
+    return {"tap": abort.tap_id.hex(), "written_hash": abort.written_hash.hex()}
+
+
 TAP: Final = EntryDefinition(Kind.TAP, Lane.MONEY, decode_tap, _show, validate=_validate)
-ABORT: Final = EntryDefinition(Kind.ABORT, Lane.MONEY, decode_abort)
+ABORT: Final = EntryDefinition(Kind.ABORT, Lane.MONEY, decode_abort, _show_abort)

@@ -163,7 +163,15 @@ def _show_list(listed: TicketList) -> dict[str, DisplayValue]:
 
 
 def _show_load(load: TicketLoad) -> dict[str, DisplayValue]:
-    return {name: value.hex() if isinstance(value, bytes) else value for name, value in load._asdict().items()}
+    return {
+        "ticket": load.ticket.hex(),
+        "start_minor": load.start_minor,
+        "amount_minor": load.amount_minor,
+        "card": load.card.hex(),
+        "tap_id": load.tap_id.hex(),
+        "written": load.written.hex(),
+        "write_seq": load.write_seq,
+    }
 
 
 def _show_ack(ack: TicketAck) -> dict[str, DisplayValue]:

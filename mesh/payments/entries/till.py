@@ -19,7 +19,7 @@ from mesh.core.codec import Value, decode_array, encode
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, TILL_NOTE_CHARS_MAX, TOTAL_MINOR_MAX
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 NOT_COUNTED: Final = "not counted"
@@ -122,7 +122,22 @@ def _parse_closing(value: list[Value]) -> ClosingTotals:
 
 
 def _show(till: TillBody) -> dict[str, DisplayValue]:
-    return show_fields(till, omit=("closing",)) | ({} if till.closing is None else show_fields(till.closing))
+    shown: dict[str, DisplayValue] = {
+        "what": till.what.name,
+        "cashier": till.cashier,
+        "amount_minor": till.amount_minor,
+        "note": till.note,
+    }
+    if till.closing is not None:
+        shown |= {
+            "z": till.closing.z,
+            "first_receipt": till.closing.first_receipt,
+            "last_receipt": till.closing.last_receipt,
+            "expected_minor": till.closing.expected_minor,
+            "total_minor": till.closing.total_minor,
+            "absolute_minor": till.closing.absolute_minor,
+        }
+    return shown
 
 
 TILL: Final = EntryDefinition(Kind.TILL, Lane.MONEY, decode_till, _show, SELLING)

@@ -17,7 +17,7 @@ from mesh.core.codec import decode_array, encode
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_SEQ_MAX
-from mesh.payments.entries.definition import MANAGERS, EntryDefinition
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.entries.wristband_record import KEY_ID_BYTES, WRISTBAND_ID_BYTES
 
@@ -51,4 +51,14 @@ def decode_top_up_credit(body: bytes) -> TopUpCredit:
             raise PeerError("a TOP_UP_CREDIT body must be [card, till, amount_minor, count, number]")
 
 
-TOP_UP_CREDIT: Final = EntryDefinition(Kind.TOP_UP_CREDIT, Lane.CONTROL, decode_top_up_credit, writers=MANAGERS)
+def _show(credit: TopUpCredit) -> dict[str, DisplayValue]:
+    return {
+        "card": credit.card.hex(),
+        "till": credit.till.hex(),
+        "amount_minor": credit.amount_minor,
+        "count": credit.count,
+        "number": credit.number,
+    }
+
+
+TOP_UP_CREDIT: Final = EntryDefinition(Kind.TOP_UP_CREDIT, Lane.CONTROL, decode_top_up_credit, _show, MANAGERS)

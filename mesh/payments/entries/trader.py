@@ -25,7 +25,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import encode_serial, is_encoded_serial
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, NIGHTS_MAX, TRADER_AMOUNT_MINOR_MAX, TRADER_BARS_MAX
-from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition, show_fields
+from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import DIGEST_BYTES, UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.sale import RATE_MAX
 
@@ -268,12 +268,41 @@ def _show_assignment(assignment: Assignment) -> dict[str, DisplayValue]:
 
 
 def _show_statement(issued: IssuedStatement) -> dict[str, DisplayValue]:
-    amounts = {f"{name}_minor": amount for name, amount in issued.amounts._asdict().items()}
-    return show_fields(issued, omit=("amounts",), **amounts)
+    return {
+        "number": issued.number,
+        "trader": issued.trader,
+        "night": issued.night,
+        "day": issued.day.isoformat(),
+        "previous": issued.previous,
+        "digest": issued.digest.hex(),
+        "known_entries": issued.known_entries,
+        "sales_minor": issued.amounts.sales,
+        "sales_vat_minor": issued.amounts.sales_vat,
+        "tips_minor": issued.amounts.tips,
+        "deposits_charged_minor": issued.amounts.deposits_charged,
+        "deposits_returned_minor": issued.amounts.deposits_returned,
+        "owed_minor": issued.amounts.owed,
+        "top_ups_minor": issued.amounts.top_ups,
+        "payouts_minor": issued.amounts.payouts,
+        "commission_minor": issued.amounts.commission,
+        "commission_vat_minor": issued.amounts.commission_vat,
+        "paid_minor": issued.amounts.paid,
+        "corrections_minor": issued.amounts.corrections,
+    }
+
+
+def _show_payment(payment: Payment) -> dict[str, DisplayValue]:
+    return {
+        "trader": payment.trader,
+        "day": payment.day.isoformat(),
+        "amount_minor": payment.amount_minor,
+        "repeat": payment.repeat,
+        "is_cancelled": payment.is_cancelled,
+    }
 
 
 TRADER: Final = EntryDefinition(Kind.TRADER, Lane.CONTROL, decode_assignment, _show_assignment, MANAGERS)
-TRADER_PAYMENT: Final = EntryDefinition(Kind.TRADER_PAYMENT, Lane.CONTROL, decode_payment, writers=MANAGERS)
+TRADER_PAYMENT: Final = EntryDefinition(Kind.TRADER_PAYMENT, Lane.CONTROL, decode_payment, _show_payment, MANAGERS)
 TRADER_STATEMENT: Final = EntryDefinition(
     Kind.TRADER_STATEMENT, Lane.CONTROL, decode_issued_statement, _show_statement, MANAGERS
 )

@@ -10,7 +10,7 @@ from typing import Final
 from mesh.core.fork import ForkProof, check_fork_proof
 from mesh.core.kinds import Kind, Lane
 from mesh.core.revocation import RevocationStatement, parse_revocation
-from mesh.payments.entries.definition import DisplayValue, EntryDefinition, WithRoot, show_fields
+from mesh.payments.entries.definition import DisplayValue, EntryDefinition, WithRoot
 
 
 def _show_fork_proof(proof: ForkProof) -> dict[str, DisplayValue]:
@@ -21,8 +21,10 @@ FORK_PROOF: Final = EntryDefinition(Kind.FORK_PROOF, Lane.CONTROL, WithRoot(chec
 
 
 def _show_revocation(statement: RevocationStatement) -> dict[str, DisplayValue]:
-    cut = [{"log": log_id.hex(), **show_fields(head)} for log_id, head in statement.cut.items()]
-    return show_fields(statement, omit=("body", "is_chained"), cut=cut)
+    cut: list[DisplayValue] = [
+        {"log": log_id.hex(), "seq": head.seq, "id": head.id.hex()} for log_id, head in statement.cut.items()
+    ]
+    return {"serial": str(statement.serial), "number": statement.number, "cut": cut}
 
 
 REVOCATION: Final = EntryDefinition(Kind.REVOCATION, Lane.CONTROL, WithRoot(parse_revocation), _show_revocation)
