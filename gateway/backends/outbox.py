@@ -96,9 +96,7 @@ class BackendOutbox(Outbox[OutboxChange]):
         return {wristband for (wristband,) in matches}
 
     def _write(self, amounts: Iterable[PostedAmount]) -> None:
-        rows = []
-        for change, posted in enumerate(amounts, self.newest + 1):
-            rows.append((change, *posted._replace(revision=posted.revision + TAP_GENERATION - FIRST_GENERATION)))
+        rows = [_encode_change(number, posted) for number, posted in enumerate(amounts, self.newest + 1)]
         self._db.executemany(_WRITE, rows)
         self.newest += len(rows)
 
@@ -107,10 +105,37 @@ class BackendOutbox(Outbox[OutboxChange]):
         return list(_decode_changes(select(self._db, query, (change, limit))))
 
 
+def _encode_change(number: int, posted: PostedAmount) -> tuple[bytes | int, ...]:
+    return (
+        number,
+        posted.id,
+        posted.revision + TAP_GENERATION - FIRST_GENERATION,
+        posted.wristband,
+        posted.operation,
+        posted.account,
+        posted.holder,
+        posted.debit_minor,
+        posted.reason,
+        posted.log,
+        posted.seq,
+        posted.entry_id,
+    )
+
+
 def _decode_changes(rows: Iterable[tuple[Any, ...]]) -> Iterator[OutboxChange]:
     for number, name, revision, wristband, operation, account, holder, debit_minor, reason, *position, entry in rows:
-        accounts = (Account(account), Account(holder))
+        log, seq, entry_id = position
         posted = PostedAmount(
-            name, revision, wristband, operation, *accounts, debit_minor, AdjustmentReason(reason), *position
+            id=name,
+            revision=revision,
+            wristband=wristband,
+            operation=operation,
+            account=Account(account),
+            holder=Account(holder),
+            debit_minor=debit_minor,
+            reason=AdjustmentReason(reason),
+            log=log,
+            seq=seq,
+            entry_id=entry_id,
         )
         yield OutboxChange(number, posted, entry)

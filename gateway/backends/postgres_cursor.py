@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import json
 import secrets
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from gateway.backends.postgres_tables import EventTable
@@ -54,6 +54,19 @@ class _Checkpoint:
     received: str
     has_venue: bool = False
     """True if this batch and all earlier ones were written with `venue_id`."""
+
+    def encode(self) -> str:
+        fields = {
+            "sender": self.sender,
+            "batch": self.batch,
+            "table_file": self.table_file,
+            "server_start": self.server_start,
+            "tap": self.tap,
+            "revision": self.revision,
+            "received": self.received,
+            "has_venue": self.has_venue,
+        }
+        return json.dumps(fields)
 
 
 def _decode(checkpoint: str) -> _Checkpoint | None:
@@ -95,8 +108,17 @@ class RemoteCursor:
         """Store and return the checkpoint of the batch just written, with `key` as its sample row."""
         sender = secrets.token_hex(16) if self._last is None else self._last.sender
         batch = secrets.token_hex(8)
-        state = _Checkpoint(sender, batch, self._table_file, self._server_start, key, *self._row(key), has_venue)
-        checkpoint = json.dumps(asdict(state))
+        revision, received = self._row(key)
+        checkpoint = _Checkpoint(
+            sender=sender,
+            batch=batch,
+            table_file=self._table_file,
+            server_start=self._server_start,
+            tap=key,
+            revision=revision,
+            received=received,
+            has_venue=has_venue,
+        ).encode()
         if self._has_table:
             self._connection.execute(_WRITE, (sender, checkpoint, self._expected))
         return checkpoint

@@ -6,8 +6,8 @@ dated as late as any reading of the clock allows, using the uptime, which cannot
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Final, NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, NamedTuple
 
 import apsw
 
@@ -56,14 +56,21 @@ def cursor_before(snapshots: Iterable[tuple[int, Clocks]], since_s: float, now: 
 
 def record_snapshot(db: apsw.Connection, address: str, cursor: int) -> None:
     """Record a backend's cursor, unless that was done within the interval."""
-    now, newest = read_clocks(), select(db, f"{_SELECT} DESC LIMIT 1", (address,))
-    if not newest or now.since(Clocks(*newest[0][1:])) >= SNAPSHOT_INTERVAL_S:
-        db.execute("INSERT INTO cursor_snapshot VALUES (NULL, ?, ?, ?, ?, ?)", (address, cursor, *now))
+    now = read_clocks()
+    newest = select(db, f"{_SELECT} DESC LIMIT 1", (address,))
+    if not newest or now.since(_decode_clocks(newest[0][1:])) >= SNAPSHOT_INTERVAL_S:
+        row = address, cursor, now.unix_s, now.boot_id, now.uptime_s
+        db.execute("INSERT INTO cursor_snapshot VALUES (NULL, ?, ?, ?, ?, ?)", row)
 
 
 def find_cursor(db: apsw.Connection, address: str, since_s: float) -> int:
-    snapshots = ((cursor, Clocks(*clocks)) for cursor, *clocks in select(db, _SELECT, (address,)))
+    snapshots = ((cursor, _decode_clocks(clocks)) for cursor, *clocks in select(db, _SELECT, (address,)))
     return cursor_before(snapshots, since_s, read_clocks())
+
+
+def _decode_clocks(columns: Sequence[Any]) -> Clocks:
+    unix_s, boot_id, uptime_s = columns
+    return Clocks(unix_s=unix_s, boot_id=boot_id, uptime_s=uptime_s)
 
 
 def rewind(db: apsw.Connection, address: str, cursor: int) -> None:

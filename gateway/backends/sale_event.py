@@ -64,7 +64,14 @@ class SaleContext(NamedTuple):
     @classmethod
     def decode(cls, data: bytes) -> SaleContext:
         fields: list[Any] = decode_array(data, bytes_max=len(data))
-        return cls._make([*fields[:-1], tuple(fields[-1])])
+        rounding_minor, cashier, cashier_name, has_catalogue, wristbands = fields
+        return cls(
+            rounding_minor=rounding_minor,
+            cashier=cashier,
+            cashier_name=cashier_name,
+            has_catalogue=has_catalogue,
+            wristbands=tuple(wristbands),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,8 +118,9 @@ def sale_revision(evidence: Evidence, entry_id: bytes, context: SaleContext) -> 
 
     The high bits are the evidence. The low bits are a hash, for devices that know equally much but different things.
     """
+    counts = evidence.repeats, evidence.tills, evidence.references
     rank = 0
-    for count, bits in zip(evidence, _EVIDENCE_BITS, strict=True):
+    for count, bits in zip(counts, _EVIDENCE_BITS, strict=True):
         rank = rank << bits | min(count, 2**bits - 1)
     return rank << _HASH_BITS | int.from_bytes(sha256(entry_id + context.encode()).digest()) % 2**_HASH_BITS
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import astuple, dataclass, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 from urllib.parse import quote
@@ -200,9 +200,9 @@ class FiscalOutbox:
             self._db.execute("DELETE FROM sale WHERE rejection != ''")
 
     def sales(self) -> list[ProcessedSale]:
-        """Return all processed sales in processing order. A version 1 database lacks the last two columns."""
+        """Return all processed sales in processing order."""
         rows = self._select("SELECT * FROM sale ORDER BY rowid")
-        return [ProcessedSale(nonce, int(serial, 16), *rest) for nonce, serial, *rest in rows]
+        return [_decode_sale(row) for row in rows]
 
     def requests(self) -> list[Row]:
         """Return all requests with their responses, oldest first."""
@@ -224,7 +224,7 @@ class FiscalOutbox:
         self._db.execute("UPDATE system SET chain = ? WHERE id = ?", (encode_chain(chain), chain.system))
 
     def _write_sales(self, sales: Sequence[ProcessedSale]) -> None:
-        rows = [(sale.nonce, f"{sale.serial:x}", *astuple(sale)[2:]) for sale in sales]
+        rows = [_encode_sale(sale) for sale in sales]
         self._db.executemany(_SAVE_SALE, rows)
 
     def _select(self, query: str, values: tuple[apsw.SQLiteValue, ...] = ()) -> list[Row]:
@@ -296,3 +296,35 @@ def _connect(path: Path, flags: int) -> apsw.Connection:
         db = apsw.Connection(f"file:{quote(str(path))}?psow=0", flags=flags | apsw.SQLITE_OPEN_URI)
         db.set_busy_timeout(_BUSY_MS)
         return db
+
+
+def _encode_sale(sale: ProcessedSale) -> tuple[bytes | str | int, ...]:
+    return (
+        sale.nonce,
+        f"{sale.serial:x}",
+        sale.log_id,
+        sale.seq,
+        sale.receipt,
+        sale.system,
+        sale.record,
+        sale.at_ms,
+        sale.rejection,
+        sale.copy,
+    )
+
+
+def _decode_sale(row: Sequence[Any]) -> ProcessedSale:
+    nonce, serial, log_id, seq, receipt, system, record, at_ms, *added = row
+    rejection, copy = added or ("", 0)  # A version 1 database lacks these columns.
+    return ProcessedSale(
+        nonce=nonce,
+        serial=int(serial, 16),
+        log_id=log_id,
+        seq=seq,
+        receipt=receipt,
+        system=system,
+        record=record,
+        at_ms=at_ms,
+        rejection=rejection,
+        copy=copy,
+    )

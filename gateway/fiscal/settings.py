@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields, replace
+from dataclasses import dataclass, replace
 from enum import Enum
 
 from gateway.fiscal.formats import Base64Alphabet
@@ -66,7 +66,7 @@ class Settings:
 
     def with_value(self, name: str, value: str) -> Settings:
         """Return a copy with one setting changed, or raise :class:`BadFiscalSetting`."""
-        known = {field.name: getattr(self, field.name) for field in fields(self)}
+        known = {key: getattr(self, key) for key in self.as_strings()}
         if name not in known:
             raise BadFiscalSetting(f"unknown setting {name!r}: choose from {', '.join(known)}")
         kind = type(known[name])
@@ -81,7 +81,20 @@ class Settings:
 
     def as_strings(self) -> dict[str, str]:
         """Return the settings in the form that :func:`read_settings` parses."""
-        return {name: str(value.value if isinstance(value, Enum) else value) for name, value in asdict(self).items()}
+        return {
+            "replay_hash": self.replay_hash.value,
+            "replay_base64": self.replay_base64.value,
+            "replay_record": self.replay_record.value,
+            "resolved_id": self.resolved_id.value,
+            "late_after_s": str(self.late_after_s),
+            "wristband_payment": self.wristband_payment.value,
+            "topup_record": self.topup_record,
+            "system_of": self.system_of,
+            "exemption": self.exemption,
+            "event_begins": self.event_begins,
+            "event_ends": self.event_ends,
+            "event_rejected": self.event_rejected,
+        }
 
 
 def read_settings(values: Mapping[str, object]) -> Settings:

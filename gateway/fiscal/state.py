@@ -1,12 +1,12 @@
 """State of the fiscal submission state machine in `chain.py`, and its on-disk format.
 
 A chain is stored as deterministic CBOR, with each object encoded as `[tag, field, ...]`. Fields are positional: to
-extend a class, append a field with a default.
+store another, give it a default and append it to `_FIELDS`.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields, is_dataclass
+from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
 
@@ -121,6 +121,23 @@ _CLASSES: Final[dict[str, type[Any]]] = {
 }
 """Classes by stored tag. Existing databases contain these tags, so they must not change."""
 _TAGS: Final = {cls: tag for tag, cls in _CLASSES.items()}
+_FIELDS: Final[dict[type, tuple[str, ...]]] = {
+    Chain: ("system", "phase", "sending", "intention", "last", "last_ms", "attempt", "length", "rejection"),
+    InFlightRequest: ("request", "mode", "source", "at_ms", "since_ms", "hash", "is_in_doubt"),
+    RecordRequest: ("headers", "body"),
+    Intention: ("record_id", "index"),
+    Rejection: ("source", "reason"),
+    RecordSource: ("log_id", "seq", "step"),
+    New: (),
+    Live: ("last",),
+    Outage: ("buffer",),
+    Replaying: ("buffer",),
+    Closing: ("buffer",),
+    Stopped: ("reason", "previous", "message"),
+    Buffer: ("anchor", "seed", "index", "since_ms", "remaining"),
+    Online: ("record_id", "signature"),
+}
+"""The stored fields of each class, in their stored order."""
 _DICT_TAG: Final = "headers"
 
 
@@ -144,8 +161,8 @@ def _to_cbor(value: Any) -> Value:
         return [_TAGS[type(value)], value.value]
     if isinstance(value, dict):
         return [_DICT_TAG, *(text for pair in value.items() for text in pair)]
-    if is_dataclass(value):
-        return [_TAGS[type(value)], *(_to_cbor(getattr(value, field.name)) for field in fields(value))]
+    if type(value) in _FIELDS:
+        return [_TAGS[type(value)], *(_to_cbor(getattr(value, name)) for name in _FIELDS[type(value)])]
     plain: Value = value
     return plain
 
@@ -154,7 +171,11 @@ def _from_cbor(value: Value) -> object:
     match value:
         case [str(tag), *parts] if tag == _DICT_TAG:
             return dict(zip(parts[::2], parts[1::2], strict=True))
+        case [str(tag), member] if issubclass(_CLASSES[tag], Enum):
+            return _CLASSES[tag](member)
         case [str(tag), *parts]:
-            return _CLASSES[tag](*map(_from_cbor, parts))
+            cls = _CLASSES[tag]
+            names = _FIELDS[cls][: len(parts)]  # Earlier versions stored fewer fields.
+            return cls(**dict(zip(names, map(_from_cbor, parts), strict=True)))
         case _:
             return value

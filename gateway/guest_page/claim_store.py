@@ -62,7 +62,34 @@ class StoredClaim(NamedTuple):
     """Identifies the confirmation form, so that sending it twice makes one claim."""
 
 
-_COLUMNS: Final = ", ".join(StoredClaim._fields)
+_COLUMNS: Final = "id, wristband, time_ms, original, is_donation, is_contested, browser, submission"
+
+
+def _encode_claim(claim: StoredClaim) -> tuple[bytes | int, ...]:
+    return (
+        claim.id,
+        claim.wristband,
+        claim.time_ms,
+        claim.original,
+        claim.is_donation,
+        claim.is_contested,
+        claim.browser,
+        claim.submission,
+    )
+
+
+def _decode_claim(row: tuple[Any, ...]) -> StoredClaim:
+    claim_id, wristband, time_ms, original, is_donation, is_contested, browser, submission = row
+    return StoredClaim(
+        id=claim_id,
+        wristband=wristband,
+        time_ms=time_ms,
+        original=original,
+        is_donation=bool(is_donation),
+        is_contested=bool(is_contested),
+        browser=browser,
+        submission=submission,
+    )
 
 
 def check_claim_store(directory: Path, venue_id: bytes) -> None:
@@ -104,13 +131,14 @@ class ClaimStore:
     def of_wristband(self, wristband: bytes) -> list[StoredClaim]:
         """Return a wristband's claims, oldest first."""
         rows = self._query(f"SELECT {_COLUMNS} FROM claim WHERE wristband = ? ORDER BY number", wristband)
-        return [StoredClaim._make((*row[:4], bool(row[4]), bool(row[5]), *row[6:])) for row in rows]
+        return [_decode_claim(row) for row in rows]
 
     def add(self, claim: StoredClaim, sealed: bytes, dropped: Iterable[bytes]) -> None:
         """Store a claim, and atomically delete those with the ids `dropped`."""
+        row = *_encode_claim(claim), sealed
         with self._translating_errors(), self._db:
             self._db.executemany("DELETE FROM claim WHERE id = ?", [(claim_id,) for claim_id in dropped])
-            self._db.execute(f"INSERT INTO claim ({_COLUMNS}, sealed) VALUES (?,?,?,?,?,?,?,?,?)", (*claim, sealed))
+            self._db.execute(f"INSERT INTO claim ({_COLUMNS}, sealed) VALUES (?,?,?,?,?,?,?,?,?)", row)
 
     def sealed_after(self, cursor: int, limit: int) -> list[tuple[int, bytes, bytes]]:
         """Return (cursor, id, sealed claim) in order of arrival. Cursors are positive and never reused."""

@@ -28,8 +28,16 @@ class Change(NamedTuple):
 
 def record_change(venue: Path, change: Change) -> None:
     """Append durably, or raise `OSError`. The line feed comes first, so that a torn write spoils only its own line."""
+    fields = {
+        "time_ms": change.time_ms,
+        "name": change.name,
+        "role": change.role,
+        "route": change.route,
+        "title": change.title,
+        "details": change.details,
+    }
     with _APPENDING, open(venue / CHANGES_FILE, "ab", opener=partial(os.open, mode=0o600)) as file:
-        file.write(b"\n" + json.dumps(change._asdict()).encode())
+        file.write(b"\n" + json.dumps(fields).encode())
         file.flush()
         sync_file(file.fileno())
 

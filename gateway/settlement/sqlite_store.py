@@ -16,6 +16,14 @@ from gateway.settlement.accounting.ledger import AbortRow, Account, PostingLines
 from gateway.settlement.accounting.ledger_reports import LedgerReports
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.storage import database
+from gateway.settlement.storage.columns import (
+    decode_movement_row,
+    decode_row,
+    decode_tap_row,
+    encode_movement_row,
+    encode_row,
+    encode_tap_row,
+)
 from gateway.settlement.storage.schema import clear_derived_tables, create_missing_tables
 from mesh.core.certificate import VenueRoot
 from mesh.errors import PeerError, StorageError
@@ -107,14 +115,14 @@ class SqliteRows(rows.NoPrefetch):
         return database.transaction(self._db)
 
     def held(self, kind: type[rows.CachedRow]) -> list[rows.CachedRow]:
-        return [kind._make(row) for row in database.select(self._db, _SELECT_ALL[kind])]
+        return [decode_row(kind, row) for row in database.select(self._db, _SELECT_ALL[kind])]
 
     def logs_changed_from(self, changed: int) -> list[rows.LogRow]:
         query = "SELECT * FROM log WHERE changed >= ? ORDER BY changed"
-        return [rows.LogRow._make(row) for row in database.select(self._db, query, (changed,))]
+        return [decode_row(rows.LogRow, row) for row in database.select(self._db, query, (changed,))]
 
     def keep(self, row: rows.WritableRow) -> None:
-        self._db.execute(_UPSERT[type(row)], row)
+        self._db.execute(_UPSERT[type(row)], encode_row(row))
 
     # -- Entries and taps ------------------------------------------------------------------------------------------
 
@@ -138,13 +146,13 @@ class SqliteRows(rows.NoPrefetch):
 
     def set_aside(self, log: int) -> list[rows.QuarantineRow]:
         query = "SELECT log, seq, id, reason FROM set_aside WHERE log = ? ORDER BY seq, id, reason"
-        return [rows.QuarantineRow._make(row) for row in database.select(self._db, query, (log,))]
+        return [decode_row(rows.QuarantineRow, row) for row in database.select(self._db, query, (log,))]
 
     def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
-        self._db.executemany(_ADD_TAP, [(wristband, *tx[:8]) for wristband, tx in taps])
+        self._db.executemany(_ADD_TAP, [encode_tap_row(wristband, tx) for wristband, tx in taps])
 
     def taps(self, card: bytes) -> list[Transaction]:
-        return [Transaction._make((*row, b"", b"")) for row in database.select(self._db, _TAPS, (card,))]
+        return [decode_tap_row(row) for row in database.select(self._db, _TAPS, (card,))]
 
     def cards_of_log(self, log: int, first_seq: int) -> set[bytes]:
         return set(self._column("SELECT card FROM tap WHERE log = ? AND seq >= ?", log, first_seq))
@@ -192,11 +200,11 @@ class SqliteRows(rows.NoPrefetch):
         self._db.execute("DELETE FROM set_aside WHERE reason != ?", (kept_reason,))
 
     def add_taken(self, taken: Iterable[StockMovement]) -> None:
-        self._db.executemany(_ADD_TAKEN, taken)
+        self._db.executemany(_ADD_TAKEN, map(encode_movement_row, taken))
 
     def taken(self, bar: str, product: int) -> list[StockMovement]:
         return [
-            StockMovement._make(row)
+            decode_movement_row(row)
             for row in database.select(self._db, "SELECT * FROM taken WHERE bar = ? AND product = ?", (bar, product))
         ]
 

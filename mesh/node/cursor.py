@@ -8,7 +8,8 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
 from zlib import crc32
 
 import cbor2
@@ -26,6 +27,14 @@ class Bookmark(NamedTuple):
     id: bytes
     serial: int
     author: str
+
+    def as_value(self) -> tuple[int, bytes, int, str]:
+        return self.seq, self.id, self.serial, self.author
+
+    @classmethod
+    def from_value(cls, value: Sequence[Any]) -> Bookmark:
+        seq, entry_id, serial, author = value
+        return cls(seq=seq, id=entry_id, serial=serial, author=author)
 
 
 class Cursor:
@@ -51,7 +60,7 @@ class Cursor:
             return
         match _decode(saved):
             case [int(version), bytes(mesh), dict(logs), dict(forks), dict(revocations)] if version == _VERSION:
-                self.bookmarks = {log_id: Bookmark(*fields) for log_id, fields in logs.items()}
+                self.bookmarks = {log_id: Bookmark.from_value(fields) for log_id, fields in logs.items()}
                 self.mesh_id, self.forks, self.revocations = mesh, forks, revocations
             case _:
                 raise LocalError(
@@ -60,7 +69,8 @@ class Cursor:
                 )
 
     def __bytes__(self) -> bytes:
-        data = cbor2.dumps([_VERSION, self.mesh_id, self.bookmarks, self.forks, self.revocations])
+        bookmarks = {log_id: bookmark.as_value() for log_id, bookmark in self.bookmarks.items()}
+        data = cbor2.dumps([_VERSION, self.mesh_id, bookmarks, self.forks, self.revocations])
         return data + _checksum(data)
 
 

@@ -79,7 +79,7 @@ class MapStore:
             self._verify(with_indexes=has_wal)
             self.cursor = Cursor(self._db.execute("SELECT saved FROM cursor").get)
             for log_id, saved in self._db.execute("SELECT log_id, saved FROM bookmark"):
-                self.cursor.bookmarks[log_id] = Bookmark(*cbor2.loads(saved))
+                self.cursor.bookmarks[log_id] = Bookmark.from_value(cbor2.loads(saved))
 
     def _verify(self, *, with_indexes: bool) -> None:
         """Comparing the indexes with their tables is slow, so it is reserved for a file that was not closed."""
@@ -137,18 +137,20 @@ class MapStore:
 
     def _select(self, query: str, bindings: Iterable[Sequence[str]]) -> Contents:
         found: dict[str, list[Version]] = {}
-        for key, *fields in self._db.executemany(query, bindings):
-            found.setdefault(key, []).append(Version(*fields))
+        for key, clock, time_ms, write_id, author, value in self._db.executemany(query, bindings):
+            version = Version(clock=clock, time_ms=time_ms, id=write_id, author=author, value=value)
+            found.setdefault(key, []).append(version)
         return {key: tuple(sorted(versions, reverse=True)) for key, versions in found.items()}
 
     def _insert(self, entry: Entry, write: Write) -> None:
         position = entry.log_id, entry.seq
-        *fields, value = write.version
-        row = *position, write.map, write.key, *fields, crc32(entry.id), value
+        version = write.version
+        fields = version.clock, version.time_ms, version.id, version.author
+        row = *position, write.map, write.key, *fields, crc32(entry.id), version.value
         self._db.execute("INSERT INTO write VALUES (?, ?, ?, ?, 1, ?, ?, ?, ?, ?, ?)", row)
         replacements = [(*position, replaced) for replaced in set(write.replaces)]
         self._db.executemany("INSERT INTO replacement VALUES (?, ?, ?)", replacements)
-        self._db.executemany(_MERGE, [(identifier,) for identifier in (write.version.id, *write.replaces)])
+        self._db.executemany(_MERGE, [(identifier,) for identifier in (version.id, *write.replaces)])
 
     def _retract(self, retraction: Retraction) -> list[tuple[str, ...]]:
         start = retraction.log_id, retraction.from_seq
@@ -164,7 +166,7 @@ class MapStore:
         for log_id in moved_logs:
             self._db.execute("DELETE FROM bookmark WHERE log_id = ?", (log_id,))  # REPLACE would skip a trigger.
             if bookmark := self.cursor.bookmarks.get(log_id):
-                saved = cbor2.dumps(bookmark)
+                saved = cbor2.dumps(bookmark.as_value())
                 self._db.execute("INSERT INTO bookmark VALUES (?, ?, ?)", (log_id, saved, crc32(saved)))
         rest = copy(self.cursor)
         rest.bookmarks = {}

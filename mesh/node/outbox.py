@@ -7,11 +7,10 @@ A batch is saved before it is sent. So whatever may have arrived is behind the c
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass, field
+from dataclasses import dataclass, field
 from hashlib import sha256
-from itertools import starmap
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import cbor2
 
@@ -54,8 +53,13 @@ class Outbox:
         self.retractions = dict(list(self.retractions.items())[count:])
 
     def save(self) -> None:
-        retractions, entries = list(map(astuple, self.retractions.values())), list(map(astuple, self.entries))
-        data = cbor2.dumps([_VERSION, bytes(self.cursor), retractions, entries, self.corrections])
+        retractions = [[event.author, event.log_id, event.from_seq] for event in self.retractions.values()]
+        entries = [
+            [entry.author, entry.log_id, entry.seq, entry.id, entry.time_ms, entry.kind, entry.body]
+            for entry in self.entries
+        ]
+        corrections = {log_id: [latest.from_seq, latest.resend_under] for log_id, latest in self.corrections.items()}
+        data = cbor2.dumps([_VERSION, bytes(self.cursor), retractions, entries, corrections])
         try:
             replace_file(self.path, sha256(data).digest() + data)
         except OSError as error:
@@ -77,10 +81,25 @@ def load_outbox(directory: Path, name: str) -> Outbox:
             return Outbox(
                 path,
                 Cursor(cursor),
-                {retraction.log_id: retraction for retraction in starmap(Retraction, retractions)},
-                list(starmap(Entry, entries)),
-                {log_id: Correction(*fields) for log_id, fields in corrections.items()},
+                {retraction.log_id: retraction for retraction in map(_decode_retraction, retractions)},
+                list(map(_decode_entry, entries)),
+                {log_id: _decode_correction(fields) for log_id, fields in corrections.items()},
             )
         case _:
             LOGGER.warning("%s is damaged, so everything is forwarded to %s again", path, name)
             return Outbox(path)
+
+
+def _decode_retraction(fields: list[Any]) -> Retraction:
+    author, log_id, from_seq = fields
+    return Retraction(author=author, log_id=log_id, from_seq=from_seq)
+
+
+def _decode_entry(fields: list[Any]) -> Entry:
+    author, log_id, seq, entry_id, time_ms, kind, body = fields
+    return Entry(author=author, log_id=log_id, seq=seq, id=entry_id, time_ms=time_ms, kind=kind, body=body)
+
+
+def _decode_correction(fields: list[Any]) -> Correction:
+    from_seq, resend_under = fields
+    return Correction(from_seq=from_seq, resend_under=resend_under)

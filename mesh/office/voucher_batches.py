@@ -39,6 +39,6 @@ def save_batch(venue: Path, batch: VoucherBatch, label: str) -> int:
     directory, batch_id = venue / VOUCHERS_DIRECTORY, max(batch_ids(venue), default=0) + 1
     if not directory.exists():
         make_new_directory(directory)
-    saved = SavedBatch(unix_ms(), label, batch.worth_minor, list(batch.numbers))
-    write_new_file(directory / f"{batch_id}.json", json.dumps(saved._asdict()).encode(), private=True)
+    saved = {"created_ms": unix_ms(), "label": label, "worth_minor": batch.worth_minor, "numbers": list(batch.numbers)}
+    write_new_file(directory / f"{batch_id}.json", json.dumps(saved).encode(), private=True)
     return batch_id

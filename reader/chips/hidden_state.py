@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import astuple, dataclass, replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.codec import Value
@@ -63,7 +63,10 @@ class HiddenState:
 
     def to_fields(self) -> list[Value]:
         """Return the state as it appears in an image file."""
-        keys: list[Value] = [list(astuple(key)) for key in self.keys]
+        keys: list[Value] = [
+            [key.value, key.version, key.total_failures, key.consecutive_failures, key.delays_served]
+            for key in self.keys
+        ]
         return [keys, [settings.encode() for settings in self.settings], list(self.files), self.password_failures]
 
     @classmethod
@@ -88,6 +91,12 @@ def _decode_key(fields: object) -> StoredKey:
         case [bytes(value), int(version), int(total), int(consecutive), int(delays)] if (
             len(value) == len(FACTORY_KEY) and 0 <= version < 256
         ):
-            return StoredKey(value, version, total, consecutive, delays)
+            return StoredKey(
+                value=value,
+                version=version,
+                total_failures=total,
+                consecutive_failures=consecutive,
+                delays_served=delays,
+            )
         case _:
             raise ValueError("a key is malformed")

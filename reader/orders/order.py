@@ -7,7 +7,7 @@ with negated lines. Without a price list, an order is a single line with the typ
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import astuple, dataclass, replace
+from dataclasses import dataclass, replace
 
 from mesh.core.codec import Value
 from mesh.core.kinds import Operation
@@ -167,8 +167,8 @@ def order_for_amount(amount_minor: int, nonce: bytes, begun_ms: int, cashier: in
 
 
 def _encode_payment(payment: OrderPayment) -> Value:
-    fields = list(astuple(payment))
-    return fields if payment.rounding_minor else fields[:-1]
+    fields: list[Value] = [payment.kind, payment.amount_minor, payment.reference, payment.card, payment.written_hash]
+    return [*fields, payment.rounding_minor] if payment.rounding_minor else fields
 
 
 def summarise(items: Iterable[str], returned: Iterable[tuple[int, str]]) -> str:
@@ -235,7 +235,9 @@ def _with_options(order: CheckoutOrder, options: list[Value]) -> CheckoutOrder |
 def _decode_payment(value: Value) -> OrderPayment | None:
     match value:
         case [int(kind), int(amount), bytes(reference), bytes(card), bytes(written)] if 0 <= kind <= max(PaymentMethod):
-            return OrderPayment(PaymentMethod(kind), amount, reference, card, written)
+            return OrderPayment(
+                kind=PaymentMethod(kind), amount_minor=amount, reference=reference, card=card, written_hash=written
+            )
         case [*fields, int(rounding)] if (payment := _decode_payment(fields)) is not None:
             return replace(payment, rounding_minor=rounding)
         case _:

@@ -83,7 +83,8 @@ class RegisterState:
         screens: list[Value] = [[name, number] for name, number in self.sign_ins.screens.items()]
         if self.wrong_pins.number or self.pin_hashes:
             hashes: list[Value] = [[cashier, hashed] for cashier, hashed in self.pin_hashes.items()]
-            return encode([*fields, screens, self.sign_ins.latest, list(self.wrong_pins), hashes])
+            wrong_pins = self.wrong_pins.number, self.wrong_pins.latest_ms
+            return encode([*fields, screens, self.sign_ins.latest, wrong_pins, hashes])
         return encode([*fields, screens, self.sign_ins.latest] if screens else fields)
 
 
@@ -99,7 +100,8 @@ def read_register_state(rows: Iterable[tuple[bytes, bytes]]) -> RegisterState:
             return RegisterState(SignIns(console, dict(map(_decode_screen, screens)), latest), is_open)
         case [int(console), bool(is_open), list(screens), str(latest), [int(number), int(latest_ms)], list(hashes)]:
             sign_ins = SignIns(console, dict(map(_decode_screen, screens)), latest)
-            return RegisterState(sign_ins, is_open, WrongPins(number, latest_ms), dict(map(_decode_hash, hashes)))
+            wrong_pins = WrongPins(number=number, latest_ms=latest_ms)
+            return RegisterState(sign_ins, is_open, wrong_pins, dict(map(_decode_hash, hashes)))
         case _:
             raise StorageError(_UNREADABLE)
 

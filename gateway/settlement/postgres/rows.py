@@ -21,6 +21,14 @@ from gateway.settlement.postgres import write_buffer as tables
 from gateway.settlement.postgres.connection import Row, Session
 from gateway.settlement.postgres.range_cache import RangeCache
 from gateway.settlement.postgres.transactions import WriterSession
+from gateway.settlement.storage.columns import (
+    decode_movement_row,
+    decode_row,
+    decode_tap_row,
+    encode_movement_row,
+    encode_row,
+    encode_tap_row,
+)
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.stock import StockKey
 from mesh.payments.entries.transaction import Transaction
@@ -80,18 +88,18 @@ class PostgresRows:
 
     def held(self, kind: type[rows.CachedRow]) -> list[rows.CachedRow]:
         table, order = _TABLES[kind]
-        return list(map(kind._make, self._run(f"SELECT * FROM {{schema}}.{table.name} ORDER BY {order}")))
+        return [decode_row(kind, row) for row in self._run(f"SELECT * FROM {{schema}}.{table.name} ORDER BY {order}")]
 
     def logs_changed_from(self, changed: int) -> list[rows.LogRow]:
         query = "SELECT * FROM {schema}.log WHERE changed >= %s ORDER BY changed"
-        return [rows.LogRow._make(row) for row in self._run(query, changed)]
+        return [decode_row(rows.LogRow, row) for row in self._run(query, changed)]
 
     def keep(self, row: rows.WritableRow) -> None:
         if isinstance(row, rows.QuarantineRow):
             self._logs_with_quarantine.add(row.log)
             self._buffer.write(tables.SET_ASIDE, [(row.log, row.seq, row.id, row.reason.encode())])
         else:
-            self._buffer.write(_TABLES[type(row)][0], [row])
+            self._buffer.write(_TABLES[type(row)][0], [encode_row(row)])
 
     def _run(self, statement: str, *values: object) -> list[Row]:
         self._buffer.flush()
@@ -163,11 +171,13 @@ class PostgresRows:
         if log not in self._logs_with_quarantine:
             return []
         found = self._run("SELECT seq, id, reason FROM {schema}.set_aside WHERE log = %s ORDER BY seq, id, reason", log)
-        return [rows.QuarantineRow(log, seq, entry_id, reason.decode()) for seq, entry_id, reason in found]
+        return [
+            rows.QuarantineRow(log=log, seq=seq, id=entry_id, reason=reason.decode()) for seq, entry_id, reason in found
+        ]
 
     def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
         self._taps, self._reissues = {}, set()
-        self._buffer.write(tables.TAP, [(wristband, *tx[:8]) for wristband, tx in taps])
+        self._buffer.write(tables.TAP, [encode_tap_row(wristband, tx) for wristband, tx in taps])
 
     def taps(self, card: bytes) -> list[Transaction]:
         if card not in self._taps and self._reissues:  # A balance depends on the other ends of the page's reissues.
@@ -177,7 +187,7 @@ class PostgresRows:
     def _read_taps(self, wristbands: Sequence[bytes]) -> dict[bytes, list[Transaction]]:
         taps: dict[bytes, list[Transaction]] = {wristband: [] for wristband in wristbands}
         for wristband, *fields in self._look_up(queries.TAPS, [(wristband,) for wristband in taps]):
-            taps[wristband].append(Transaction._make((*fields, b"", b"")))
+            taps[wristband].append(decode_tap_row(fields))
         return taps
 
     def cards_of_log(self, log: int, first_seq: int) -> set[bytes]:
@@ -215,7 +225,7 @@ class PostgresRows:
 
     def add_taken(self, taken: Iterable[StockMovement]) -> None:
         self._movements = {}
-        self._buffer.add_movements(taken)
+        self._buffer.add_movements(map(encode_movement_row, taken))
 
     def taken(self, bar: str, product: int) -> list[StockMovement]:
         key = bar, product
@@ -224,7 +234,7 @@ class PostgresRows:
     def _read_movements(self, keys: Sequence[StockKey]) -> dict[StockKey, list[StockMovement]]:
         movements: dict[StockKey, list[StockMovement]] = {key: [] for key in keys}
         for row in self._look_up(queries.TAKEN, movements):
-            movements[row[:2]].append(StockMovement._make(row))
+            movements[row[:2]].append(decode_movement_row(row))
         return movements
 
     # -- Sums and lists --------------------------------------------------------------------------------------------

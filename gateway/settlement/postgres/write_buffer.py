@@ -10,7 +10,6 @@ from typing import Final
 
 from gateway.settlement.postgres import arrays
 from gateway.settlement.postgres.connection import Row, Session
-from mesh.payments.views.lists.stock import StockMovement
 
 COPY_ROWS_MIN: Final = 500
 """From this many rows on, COPY saves more than its two round trips cost."""
@@ -119,7 +118,7 @@ class WriteBuffer:
         else:
             self._upserted[table].update((row[key], row) for row in rows)
 
-    def add_movements(self, movements: Iterable[StockMovement]) -> None:
+    def add_movements(self, movements: Iterable[Row]) -> None:
         """Write stock movements. Of those with one key, the smallest wins."""
         pending = self._upserted[TAKEN]
         for movement in movements:

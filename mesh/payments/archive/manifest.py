@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import asdict, dataclass, fields
+from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
@@ -12,7 +12,7 @@ from mesh.core.entry import ID_BYTES, LOG_ID_BYTES
 from mesh.limits import ENTRY_SEQ_MAX, TIME_MS_MAX, VENUE_NAME_CHARS_MAX
 from mesh.payments.archive.container import BadArchive
 from mesh.payments.formats.currency import CURRENCY_EXPONENT_MAX, Currency
-from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.payments.formats.offline_limits import BOUNDS, ConfiguredLimits
 from mesh.payments.views.config.bars import decode_bars
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.presence import LiveStatus
@@ -93,10 +93,13 @@ def encode_manifest(manifest: Manifest, root: VenueRoot) -> bytes:
             "per_tap_cap_minor": config.per_tap_cap_minor,
             **{key: minor for key in _OPTIONAL_AMOUNTS if (minor := getattr(config, key)) is not None},
             "bars": [value for _, value in config.bars.encode()],
-            "limits": {name: value for name, value in asdict(config.stated).items() if value is not None},
+            "limits": {key: limit for key in BOUNDS if (limit := getattr(config.stated, key)) is not None},
         },
-        "peers": None if manifest.peers is None else [asdict(peer) for peer in manifest.peers],
-        "withheld": [asdict(entry) for entry in manifest.withheld],
+        "peers": None if manifest.peers is None else [_encode_peer(peer) for peer in manifest.peers],
+        "withheld": [
+            {"log_id": entry.log_id, "seq": entry.seq, "id": entry.id, "prev": entry.prev, "time_ms": entry.time_ms}
+            for entry in manifest.withheld
+        ],
     }
     return json.dumps(document, indent=1, default=bytes.hex).encode() + b"\n"
 
@@ -105,31 +108,42 @@ def decode_manifest(document: dict[str, Any]) -> Manifest:
     """Validate the parsed JSON, or raise :class:`BadArchive`. Unknown keys are ignored."""
     withheld = (
         WithheldEntry(
-            _hex(one, "log_id", LOG_ID_BYTES),
-            _number(one, "seq", 1, ENTRY_SEQ_MAX),
-            _hex(one, "id", ID_BYTES),
-            _hex(one, "prev", ID_BYTES),
-            _number(one, "time_ms"),
+            log_id=_hex(one, "log_id", LOG_ID_BYTES),
+            seq=_number(one, "seq", 1, ENTRY_SEQ_MAX),
+            id=_hex(one, "id", ID_BYTES),
+            prev=_hex(one, "prev", ID_BYTES),
+            time_ms=_number(one, "time_ms"),
         )
         for one in _field(document, "withheld", list)
     )
     config = _decode_settings(_field(document, "settings", dict))
     peers = None if document.get("peers") is None else tuple(map(_decode_peer, _field(document, "peers", list)))
     night, unix_ms = _number(document, "night", 1), _number(document, "unix_ms")
-    flags = document.get("numbered_nights") is True, document.get("all_gaps") is True
-    return Manifest(night, unix_ms, config, tuple(withheld), peers, *flags)
+    return Manifest(
+        night=night,
+        unix_ms=unix_ms,
+        config=config,
+        withheld=tuple(withheld),
+        peers=peers,
+        has_numbered_nights=document.get("numbered_nights") is True,
+        has_all_gaps=document.get("all_gaps") is True,
+    )
+
+
+def _encode_peer(peer: LinkedPeer) -> dict[str, object]:
+    return {"serial": peer.serial, "lag_entries": peer.lag_entries}
 
 
 def _decode_peer(peer: object) -> LinkedPeer:
     serial = _field(peer, "serial", str)
     if not _SERIAL.fullmatch(serial):
         raise _invalid("serial")
-    return LinkedPeer(serial, _number(peer, "lag_entries"))
+    return LinkedPeer(serial=serial, lag_entries=_number(peer, "lag_entries"))
 
 
 def _decode_settings(settings: dict[str, Any]) -> VenueConfig:
     limits = _field(settings, "limits", dict)
-    stated = {limit.name: _number(limits, limit.name) for limit in fields(ConfiguredLimits) if limit.name in limits}
+    stated = {key: _number(limits, key) for key in BOUNDS if key in limits}
     couriers = _field(settings, "courier_zones", dict) if "courier_zones" in settings else {}
     amounts: dict[str, Any] = {key: _number(settings, key) for key in _OPTIONAL_AMOUNTS if key in settings}
     bars = _field(settings, "bars", list) if "bars" in settings else []
