@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, replace
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -116,7 +116,7 @@ def dead_letters(directory: Path, as_json: bool) -> None:
     load_identity(directory)
     letters = [letter for path in local_ledger_files(directory) for letter in read_dead_letters(path)]
     for letter in letters:
-        echo(json.dumps(asdict(letter), ensure_ascii=False) if as_json else str(letter))
+        echo(json.dumps(letter.fields(), ensure_ascii=False) if as_json else str(letter))
     if not letters and not as_json:
         echo("No dead letters: no backend is rejecting any tap or sale.")
 

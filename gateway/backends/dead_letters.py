@@ -31,6 +31,9 @@ class DeadLetter:
     def __str__(self) -> str:
         return f"tap {self.tap}, wristband {self.wristband}: {self.reason}"
 
+    def fields(self) -> dict[str, str]:
+        return {"upstream": self.upstream, "tap": self.tap, "wristband": self.wristband, "reason": self.reason}
+
 
 @dataclass(frozen=True, slots=True)
 class SaleDeadLetter:

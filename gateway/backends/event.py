@@ -78,8 +78,24 @@ class BackendEvent:
 
     def to_json(self) -> dict[str, object]:
         """Return the JSON object, omitting fields that are None."""
-        fields = {"id": f"{self.tap}.{self.revision}"} | {name: getattr(self, name) for name in self.__slots__}
-        fields |= {"time": format_time(self.time), "entry": b64encode(self.entry).decode()}
+        fields = {
+            "id": f"{self.tap}.{self.revision}",
+            "tap": self.tap,
+            "revision": self.revision,
+            "venue_id": self.venue_id,
+            "type": self.type,
+            "account": self.account,
+            "against": self.against,
+            "amount": self.amount,
+            "bar": self.bar,
+            "time": format_time(self.time),
+            "wristband": self.wristband,
+            "log": self.log,
+            "seq": self.seq,
+            "about": self.about,
+            "reason": self.reason,
+            "entry": b64encode(self.entry).decode(),
+        }
         return {name: value for name, value in fields.items() if value is not None}
 
 

@@ -101,8 +101,25 @@ class SaleEvent:
         return self.sale
 
     def to_json(self) -> dict[str, object]:
-        fields = {name: getattr(self, name) for name in self.__slots__}
-        return {"id": f"{self.sale}.{self.revision}", **fields, "time": format_time(self.time)}
+        return {
+            "id": f"{self.sale}.{self.revision}",
+            "sale": self.sale,
+            "revision": self.revision,
+            "venue_id": self.venue_id,
+            "bar": self.bar,
+            "register": self.register,
+            "receipt": self.receipt,
+            "receipt_id": self.receipt_id,
+            "time": format_time(self.time),
+            "cashier": self.cashier,
+            "cashier_name": self.cashier_name,
+            "about": self.about,
+            "total": self.total,
+            "rounding": self.rounding,
+            "lines": self.lines,
+            "discounts": self.discounts,
+            "payments": self.payments,
+        }
 
 
 AnyEvent: TypeAlias = BackendEvent | SaleEvent

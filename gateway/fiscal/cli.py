@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -140,7 +139,7 @@ def status(directory: Path, *, as_json: bool) -> None:
     with open_outbox_read_only(directory) as outbox:
         statuses = register_statuses(directory, load_identity(directory).root, outbox)
         if as_json:
-            echo(json.dumps([asdict(row) for row in statuses]))
+            echo(json.dumps([row.fields() for row in statuses]))
             return
         for row in statuses:
             echo(row.line)

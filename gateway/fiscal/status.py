@@ -56,6 +56,22 @@ class RegisterFiscalStatus:
         summary = f"{self.register}: {self.phase}; {self.declared} sales declared{waits}{rejected}{left}{missing}"
         return "\n  ".join([summary, *(receipt.line for receipt in self.rejected[-_REJECTIONS_SHOWN:])])
 
+    def fields(self) -> dict[str, object]:
+        return {
+            "register": self.register,
+            "system": self.system,
+            "phase": self.phase,
+            "declared": self.declared,
+            "waiting": self.waiting,
+            "oldest_minutes": self.oldest_minutes,
+            "left": self.left,
+            "missing": self.missing,
+            "rejected": [
+                {"receipt": rejected.receipt, "copy": rejected.copy, "reason": rejected.reason}
+                for rejected in self.rejected
+            ],
+        }
+
 
 def register_statuses(directory: Path, root: VenueRoot, outbox: FiscalOutbox) -> list[RegisterFiscalStatus]:
     """Return the status of every register that has a system or pending sales."""

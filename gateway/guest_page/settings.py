@@ -83,7 +83,11 @@ def read_page_settings(path: Path) -> PageSettings:
         fields = json.loads(text)
         keys = [bytes.fromhex(fields[name]) for name in ("access_key", "claim_public_key", "office_token_sha256")]
         if fields["version"] == SETTINGS_VERSION and all(len(key) == _KEY_BYTES for key in keys):
-            organiser = Organiser(*(str(fields.get(name, "")) for name in ("contact", "legal_url", "time_zone")))
+            organiser = Organiser(
+                contact=str(fields.get("contact", "")),
+                legal_url=str(fields.get("legal_url", "")),
+                time_zone=str(fields.get("time_zone", "")),
+            )
             root = parse_venue_root(base64.b64decode(fields["root_certificate"]))
             return PageSettings(root, keys[0], keys[1], keys[2], organiser)
     except (ValueError, KeyError, TypeError, RecursionError, PeerError):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from dataclasses import asdict
 from typing import Final
 
 import click
@@ -16,6 +15,7 @@ from mesh.payments.service.night import read_night
 from mesh.payments.storage.stores import DAMAGE_CODE
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.report_json import report_fields
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
 EXIT_INCOMPLETE: Final = 6
@@ -48,7 +48,7 @@ def show(context: click.Context, request: ReportRequest, wait: int, closing: boo
     closing = closing or wait > 0 or request.path.is_file()
     report = _read_archive(request) if request.path.is_file() else _wait_for(request, wait, closing=closing)
     if as_json:
-        print_json(asdict(report))
+        print_json(report_fields(report))
     else:
         echo_lines(night_lines(report))
         if not (closing or report.is_complete):

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import click
 
@@ -25,6 +25,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.remedies import Remedies
 from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.report_json import report_fields
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
@@ -138,14 +139,27 @@ def verify(file: Path, root_file: Path, as_json: bool) -> None:
         checked = verify_archive(file, root, on_progress)
     signer, report = checked.signer, checked.report
     if as_json:
-        summary = {"signer": signer.name, "serial": str(signer.serial), "missing": list(missing_lines(report))}
-        print_json({**asdict(checked), **summary, "is_complete": report.is_complete})
+        print_json(_verification_fields(checked))
         return
     when = format_local_minute(report.unix_ms)
     echo(f"{file} is valid: {_contents(checked)}, signed by {signer.name} ({signer.fingerprint}) on {when}.")
     echo_lines(() if report.is_complete else _missing_section(report))
     echo_lines(_untrusted_lines(checked))
     echo_lines(("", *night_lines(report)))
+
+
+def _verification_fields(checked: CheckedArchive) -> dict[str, Any]:
+    return {
+        "signer": checked.signer.name,
+        "report": report_fields(checked.report),
+        "logs": checked.logs,
+        "entries": checked.entries,
+        "withheld": checked.withheld,
+        "untrusted": checked.untrusted,
+        "serial": str(checked.signer.serial),
+        "missing": list(missing_lines(checked.report)),
+        "is_complete": checked.report.is_complete,
+    }
 
 
 def _contents(checked: CheckedArchive) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import platform
 import statistics
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
@@ -45,6 +45,9 @@ class Exchange:
             return cls(command[:1].hex() + REDACTED, REDACTED if len(response or b"") > 1 else shown, ms, [])
         return cls(command.hex(), shown, ms, [(sent.hex(), received.hex()) for sent, received in link.last_wrapped()])
 
+    def fields(self) -> dict[str, object]:
+        return {"command": self.command, "response": self.response, "ms": self.ms, "wrapped": self.wrapped}
+
 
 @dataclass(slots=True)
 class Step:
@@ -61,6 +64,15 @@ class Step:
             return f"median {statistics.median(self.taps_ms):.0f} ms, slowest {max(self.taps_ms):.0f} ms"
         return "".join(f"{ms:.0f} ms" for ms in self.taps_ms)
 
+    def fields(self) -> dict[str, object]:
+        return {
+            "name": self.name,
+            "verdict": self.verdict,
+            "detail": self.detail,
+            "taps_ms": self.taps_ms,
+            "exchanges": [exchange.fields() for exchange in self.exchanges],
+        }
+
 
 @dataclass(slots=True)
 class SampleResult:
@@ -68,6 +80,9 @@ class SampleResult:
     needs_reset: bool = False
     """True while the wristband may carry the test's records or keys."""
     steps: list[Step] = field(default_factory=list)
+
+    def fields(self) -> dict[str, object]:
+        return {"chip": self.chip, "needs_reset": self.needs_reset, "steps": [step.fields() for step in self.steps]}
 
 
 @dataclass(slots=True)
@@ -88,5 +103,16 @@ class Report:
         return Verdict.PASSED if verdicts == {Verdict.PASSED} and not self.stopped_by else Verdict.INCOMPLETE
 
     def encode(self) -> bytes:
-        host = {"tapmesh": VERSION, "system": platform.platform(), "python": platform.python_version()}
-        return (json.dumps({"verdict": self.verdict, **host, **asdict(self)}, indent=1) + "\n").encode()
+        document = {
+            "verdict": self.verdict,
+            "tapmesh": VERSION,
+            "system": platform.platform(),
+            "python": platform.python_version(),
+            "started": self.started,
+            "device": self.device,
+            "nfc_reader": self.nfc_reader,
+            "warnings": self.warnings,
+            "stopped_by": self.stopped_by,
+            "wristbands": [sample.fields() for sample in self.wristbands],
+        }
+        return (json.dumps(document, indent=1) + "\n").encode()

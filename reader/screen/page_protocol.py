@@ -35,7 +35,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.errors import PeerError
@@ -185,7 +185,7 @@ def encode_drawer(expected_minor: int) -> str:
 
 @dataclass(frozen=True, slots=True)
 class RegisterInfo:
-    """The response to `/about`: the status line and the register's capabilities. Field names are JSON keys."""
+    """The response to `/about`: the status line and the register's capabilities."""
 
     name: str
     minute: int
@@ -229,6 +229,35 @@ class RegisterInfo:
     """False at a bar without cash. `takes` has `cash` only while the drawer is open too."""
     has_open_drawer: bool = False
 
+    def fields(self) -> dict[str, object]:
+        return {
+            "name": self.name,
+            "minute": self.minute,
+            "has_network": self.has_network,
+            "here_only_minor": self.here_only_minor,
+            "cashier": self.cashier,
+            "needs_sign_in": self.needs_sign_in,
+            "may": self.may,
+            "takes": self.takes,
+            "has_staff": self.has_staff,
+            "prints": self.prints,
+            "tablets": self.tablets,
+            "courier_by": self.courier_by,
+            "list": self.list,
+            "is_test": self.is_test,
+            "has_antenna": self.has_antenna,
+            "left": self.left,
+            "catch_up_percent": self.catch_up_percent,
+            "offers_payout_override": self.offers_payout_override,
+            "reissue_needs_code": self.reissue_needs_code,
+            "scans_tickets": self.scans_tickets,
+            "clock_is_wrong": self.clock_is_wrong,
+            "large_top_up_minor": self.large_top_up_minor,
+            "bar": self.bar,
+            "takes_cash": self.takes_cash,
+            "has_open_drawer": self.has_open_drawer,
+        }
+
 
 @dataclass(frozen=True, slots=True)
 class ReceiptSummaryLine:
@@ -241,6 +270,15 @@ class ReceiptSummaryLine:
     item: str = ""
     """The line's name in a `back` command; empty if it cannot be refunded alone."""
 
+    def fields(self) -> dict[str, object]:
+        return {
+            "product": self.product,
+            "quantity": self.quantity,
+            "name": self.name,
+            "gross_minor": self.gross_minor,
+            "item": self.item,
+        }
+
 
 @dataclass(frozen=True, slots=True)
 class ReceiptSummary:
@@ -252,13 +290,23 @@ class ReceiptSummary:
     receipt_id: str
     """The number with the register's series, as commands need it."""
 
+    def fields(self) -> dict[str, object]:
+        return {
+            "number": self.number,
+            "clock": self.clock,
+            "total_minor": self.total_minor,
+            "gives_back": self.gives_back,
+            "lines": [line.fields() for line in self.lines],
+            "receipt_id": self.receipt_id,
+        }
+
 
 def encode_about(about: RegisterInfo) -> str:
-    return json.dumps(asdict(about), ensure_ascii=False)
+    return json.dumps(about.fields(), ensure_ascii=False)
 
 
 def encode_receipts(receipts: Sequence[ReceiptSummary]) -> str:
-    return json.dumps([asdict(receipt) for receipt in receipts], ensure_ascii=False)
+    return json.dumps([receipt.fields() for receipt in receipts], ensure_ascii=False)
 
 
 def catalogue_id(catalogue: Catalogue | None) -> str:

@@ -168,7 +168,8 @@ def _account_fields(card: bytes, account: WristbandAccount) -> Fields:
 def _case_fields(source: CaseSource, case: DoubleSpendCase) -> Fields:
     return {
         **_identity_fields(case.card, case.conflict.consumed),
-        **case.risk._asdict(),
+        "at_risk_minor": case.risk.at_risk_minor,
+        "lost_minor": case.risk.lost_minor,
         **_read_balance(source, case.card),
         "credited_minor": case.credited_minor,
         "is_blocked": case.is_blocked,

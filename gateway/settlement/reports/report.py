@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import asdict
 from typing import Final
 
 from gateway.settlement.accounting.drawers import drawer_fields
 from gateway.settlement.accounting.ledger import OPTIONAL_ACCOUNTS, Account
 from gateway.settlement.accounting.overview import LedgerOverview
-from gateway.settlement.accounting.results import LedgerTotals, PostedConflict
+from gateway.settlement.accounting.results import LedgerTotals, MissingTaps, PostedConflict, VoucherSale
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.reports.takings_report import manager_adjustment_fields
 from mesh.core.certificate import DeviceCertificate
@@ -26,6 +25,7 @@ LISTED_MAX: Final = 1000
 def ledger_report(ledger: VenueLedger) -> dict[str, object]:
     """Return totals, heads, takings and anomalies. Amounts are in minor units, with debits positive."""
     totals, conflicts, overview = ledger.totals(), ledger.reports.conflicts(ENTRY_SEQ_MAX), ledger.reports.overview()
+    risk = total_risk(ledger, totals, conflicts)
     return {
         **ledger_counts(totals),
         "epoch": ledger.epoch.hex(),
@@ -40,7 +40,8 @@ def ledger_report(ledger: VenueLedger) -> dict[str, object]:
             {"log": log.log_id.hex(), "heads": [{"seq": head.seq, "id": head.id.hex()} for head in log.heads]}
             for log in ledger.heads()
         ],
-        **total_risk(ledger, totals, conflicts)._asdict(),
+        "at_risk_minor": risk.at_risk_minor,
+        "lost_minor": risk.lost_minor,
         "conflicts": [_conflict(conflict) for conflict in conflicts[:LISTED_MAX]],
         **_trust_section(ledger),
         "up_to_date": ledger.is_up_to_date,
@@ -151,7 +152,7 @@ def _anomalies_section(ledger: VenueLedger, overview: LedgerOverview) -> dict[st
             }
             for loss in ledger.reports.losses()[:LISTED_MAX]
         ],
-        "missing": [asdict(taps) for taps in ledger.reports.missing_taps()],
+        "missing": [_missing_taps(taps) for taps in ledger.reports.missing_taps()],
         "borne": [
             {
                 "card": reimbursement.card.hex(),
@@ -166,7 +167,7 @@ def _anomalies_section(ledger: VenueLedger, overview: LedgerOverview) -> dict[st
             for reimbursement in ledger.reports.borne_by_venue(LISTED_MAX)
         ],
         "vouchers_used_twice": [
-            {"number": voucher.number, "sales": [asdict(sale) for sale in voucher.sales]}
+            {"number": voucher.number, "sales": [_voucher_sale(sale) for sale in voucher.sales]}
             for voucher in ledger.reports.vouchers_used_twice()
         ],
     }
@@ -206,4 +207,24 @@ def _conflict(conflict: PostedConflict) -> dict[str, object]:
             }
             for tap in conflict.taps
         ],
+    }
+
+
+def _missing_taps(taps: MissingTaps) -> dict[str, object]:
+    return {
+        "device": taps.device,
+        "taps": taps.taps,
+        "spent_minor": taps.spent_minor,
+        "put_on_minor": taps.put_on_minor,
+        "unclear": taps.unclear,
+    }
+
+
+def _voucher_sale(sale: VoucherSale) -> dict[str, object]:
+    return {
+        "device": sale.device,
+        "receipt": sale.receipt,
+        "amount_minor": sale.amount_minor,
+        "time_ms": sale.time_ms,
+        "receipt_id": sale.receipt_id,
     }

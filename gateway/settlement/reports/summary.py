@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -277,13 +277,44 @@ def _paid_before_reissue(ledger: VenueLedger, balances: Mapping[bytes, int]) -> 
 
 def summary_fields(summary: ClosingSummary) -> dict[str, object]:
     """Return the summary as a JSON object."""
-    amounts = {field.name: getattr(summary, field.name) for field in fields(summary) if field.name.endswith("_minor")}
     return {
         "venue": summary.venue,
         "currency": summary.currency.code,
         "exponent": summary.currency.exponent,
         "paid_in_minor": summary.paid_in_minor,
-        **amounts,
+        "cash_top_ups_minor": summary.cash_top_ups_minor,
+        "card_top_ups_minor": summary.card_top_ups_minor,
+        "ticket_top_ups_minor": summary.ticket_top_ups_minor,
+        "duplicate_credit_minor": summary.duplicate_credit_minor,
+        "uncharged_credit_minor": summary.uncharged_credit_minor,
+        "overcharged_credit_minor": summary.overcharged_credit_minor,
+        "netted_minor": summary.netted_minor,
+        "interrupted_minor": summary.interrupted_minor,
+        "unloaded_credit_minor": summary.unloaded_credit_minor,
+        "untied_credit_minor": summary.untied_credit_minor,
+        "excess_credit_minor": summary.excess_credit_minor,
+        "adjusted_top_ups_minor": summary.adjusted_top_ups_minor,
+        "credited_top_ups_minor": summary.credited_top_ups_minor,
+        "untrusted_top_ups_minor": summary.untrusted_top_ups_minor,
+        "sold_minor": summary.sold_minor,
+        "cash_payouts_minor": summary.cash_payouts_minor,
+        "bank_payouts_minor": summary.bank_payouts_minor,
+        "donated_minor": summary.donated_minor,
+        "paid_by_hand_minor": summary.paid_by_hand_minor,
+        "expired_minor": summary.expired_minor,
+        "trader_corrections_minor": summary.trader_corrections_minor,
+        "owed_minor": summary.owed_minor,
+        "missing_sales_minor": summary.missing_sales_minor,
+        "owed_to_guests_minor": summary.owed_to_guests_minor,
+        "lost_minor": summary.lost_minor,
+        "suspense_minor": summary.suspense_minor,
+        "at_risk_minor": summary.at_risk_minor,
+        "pending_minor": summary.pending_minor,
+        "returned_minor": summary.returned_minor,
+        "in_doubt_minor": summary.in_doubt_minor,
+        "paid_before_reissue_minor": summary.paid_before_reissue_minor,
+        "unsynced_debits_minor": summary.unsynced_debits_minor,
+        "unsynced_credits_minor": summary.unsynced_credits_minor,
         "other_unposted_minor": summary.other_unposted_minor,
         "stale_adjustments": [adjustment_id(one.body) for one in summary.stale_adjustments],
         "has_unattributed": summary.has_unattributed,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, fields
 from datetime import datetime
 from functools import cache, partial
 from typing import Final
@@ -259,7 +258,7 @@ def takings_fields(report: TakingsReport, names: Mapping[int, str]) -> dict[str,
         "bars": [{"bar": label} | _takings_fields(takings) for label, takings in report.by_bar()],
         "hours": [{"start_ms": start_ms} | _takings_fields(takings) for start_ms, takings in report.by_hour()],
         "cashiers": [
-            describe(serial) | {"cashier": number, "name": names.get(number)} | asdict(total)
+            describe(serial) | {"cashier": number, "name": names.get(number), **total.to_json()}
             for (serial, number), total in sorted(report.by_cashier().items())
         ],
         "adjustments": [
@@ -270,7 +269,15 @@ def takings_fields(report: TakingsReport, names: Mapping[int, str]) -> dict[str,
         "card_refunds_due": [
             describe(serial) | {"amount_minor": minor} for serial, minor in report.card_refunds_due().items()
         ],
-        "products": [{"product": name} | asdict(total) for name, total in sorted(products.by_name.items())],
+        "products": [
+            {
+                "product": name,
+                "quantity": total.quantity,
+                "gross_minor": total.gross_minor,
+                "net_minor": total.net_minor,
+            }
+            for name, total in sorted(products.by_name.items())
+        ],
         "rates": [
             {"rate": rate, "gross_minor": total.gross_minor, "net_minor": total.net_minor}
             for rate, total in sorted(products.by_rate.items(), key=lambda item: -1 if item[0] is None else item[0])
@@ -291,8 +298,23 @@ def _adjustment_fields(group: AdjustmentGroup, total: SalesTotal, names: Mapping
 
 def _takings_fields(takings: Takings) -> dict[str, object]:
     by_method = {method.name.lower(): takings.by_method[method] for method in takings_columns(takings.by_method)}
-    amounts = {member.name: getattr(takings, member.name) for member in fields(takings)}
-    return amounts | {"owed_minor": takings.owed_minor, "by_method": by_method}
+    return {
+        "sales": takings.sales,
+        "sold_minor": takings.sold_minor,
+        "refunded_minor": takings.refunded_minor,
+        "topped_up_minor": takings.topped_up_minor,
+        "card_top_ups_minor": takings.card_top_ups_minor,
+        "paid_out_minor": takings.paid_out_minor,
+        "deposits_charged_minor": takings.deposits_charged_minor,
+        "deposits_returned_minor": takings.deposits_returned_minor,
+        "tips_minor": takings.tips_minor,
+        "rounding_minor": takings.rounding_minor,
+        "by_method": by_method,
+        "ticket_top_ups_minor": takings.ticket_top_ups_minor,
+        "cups_sold": takings.cups_sold,
+        "cups_returned": takings.cups_returned,
+        "owed_minor": takings.owed_minor,
+    }
 
 
 def _amounts(takings: Takings) -> tuple[int, ...]:

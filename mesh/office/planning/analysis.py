@@ -125,12 +125,16 @@ def _effect(result: VariantResult) -> dict[str, Any]:
     }
 
 
+def _quantile_fields(quantiles: figures.Quantiles) -> dict[str, float]:
+    return {"p50": quantiles.p50, "p99": quantiles.p99, "worst": quantiles.worst}
+
+
 def _times(quantiles: figures.Quantiles) -> dict[str, dict[str, float | bool | None]]:
     return {
         name: {"seconds": None if isinf(value) else round(value, 3), "never": value == inf}
-        for name, value in quantiles._asdict().items()
+        for name, value in _quantile_fields(quantiles).items()
     }
 
 
 def _numbers(quantiles: figures.Quantiles) -> dict[str, int]:
-    return {name: round(value) for name, value in quantiles._asdict().items()}
+    return {name: round(value) for name, value in _quantile_fields(quantiles).items()}

@@ -6,7 +6,7 @@ import json
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 from zipfile import ZipFile
@@ -23,6 +23,7 @@ from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import LiveStatus
 from mesh.payments.views.night.report import AdjustedTotals, NightReport, Severity
+from mesh.payments.views.night.report_json import report_fields
 from mesh.payments.views.night.scope import NoSuchNight
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
@@ -140,7 +141,7 @@ def write_archive(
                 f"the entries in {identity.directory} cannot be archived: {error}. Nothing was written. Try again; if "
                 "that fails too, close the night on another device"
             ) from error
-        archive.writestr(REPORT, json.dumps(asdict(checked.report), ensure_ascii=False, indent=1) + "\n")
+        archive.writestr(REPORT, json.dumps(report_fields(checked.report), ensure_ascii=False, indent=1) + "\n")
         archive.writestr(REPORT_TEXT, _join(format_report(checked.report)))
         if not checked.report.is_complete:
             archive.writestr(MISSING, _join(missing_lines(checked.report)))
@@ -161,7 +162,7 @@ def open_archive(path: Path, root: VenueRoot, on_progress: Progress) -> Iterator
         with _replay(archive, root, signer, on_progress) as (holdings, checked):
             if problem := _signer_problem(holdings):
                 raise BadArchive(problem)
-            _compare_reports(stated, json.loads(json.dumps(asdict(checked.report))))
+            _compare_reports(stated, json.loads(json.dumps(report_fields(checked.report))))
             _check_names(archive, is_complete=checked.report.is_complete)
             yield OpenArchive(holdings, decode_manifest(_read_json(archive, MANIFEST)), checked)
 
@@ -238,7 +239,7 @@ def _compare_reports(stated: dict[str, Any], computed: dict[str, Any]) -> None:
         key for key, facts in _COMPARED_KEYS.items() if _select(stated.get(key), facts) != _select(computed[key], facts)
     ]
     different += _compare_cases(stated, computed)
-    if stated.get("adjusted", asdict(AdjustedTotals())) != computed["adjusted"]:
+    if stated.get("adjusted", report_fields(AdjustedTotals())) != computed["adjusted"]:
         different.append("adjusted")
     if different:
         raise BadArchive(

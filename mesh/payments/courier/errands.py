@@ -82,5 +82,5 @@ def _describe_errand(errand: Errand) -> dict[str, Json]:
         "id": f"{errand.update.id:016x}",
         "type": errand.update.type.value,
         "entries": [{"log": log_id.hex(), "seq": seq} for log_id, seq in errand.update.entries],
-        "stops": [stop._asdict() for stop in errand.stops],
+        "stops": [{"zone": stop.zone, "bar": stop.bar, "gate": stop.gate} for stop in errand.stops],
     }

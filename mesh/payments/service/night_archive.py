@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +20,7 @@ from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import NightFigures, NightReport
+from mesh.payments.views.night.report_json import report_fields
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.system.files import replace_advisory_file
 from mesh.shell.system.runtime import unix_ms
@@ -71,7 +72,8 @@ def archive_night(
     )
     if Role.MANAGER in holdings.certificate.roles:
         archived = archived_figures(directory) | {night.number: report.nights[night.number - 1]}
-        replace_advisory_file(directory / ARCHIVED_FILE, json.dumps(list(map(asdict, archived.values()))).encode())
+        stored = [report_fields(figures) for figures in archived.values()]
+        replace_advisory_file(directory / ARCHIVED_FILE, json.dumps(stored).encode())
     try:
         return ArchivedNight(path, night, checked, end_night(directory, holdings, report), live is not None)
     except TapmeshError as error:

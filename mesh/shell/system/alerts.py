@@ -7,7 +7,7 @@ so a warning disappears with its cause and never has to be cleared.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -53,4 +53,7 @@ class Alerts:
 
 def alerts_json(alerts: Iterable[Alert]) -> list[Json]:
     """Return the `warnings` field of a status document, with blocking warnings first."""
-    return [asdict(alert) for alert in sorted(alerts, key=lambda alert: not alert.blocking)]
+    return [
+        {"code": alert.code, "text": alert.text, "todo": alert.todo, "blocking": alert.blocking}
+        for alert in sorted(alerts, key=lambda alert: not alert.blocking)
+    ]

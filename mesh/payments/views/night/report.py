@@ -1,4 +1,4 @@
-"""The night report as plain data. The field names are the keys of `tapmesh night --json` (docs/spec/night.md).
+"""The night report as plain data. `report_json.py` lists the fields that are published (docs/spec/night.md).
 
 Serial numbers are decimal strings, amounts are in minor units, and times are Unix milliseconds by the clock of the
 device that signed them. Signs of life are converted to the observer's clock (docs/spec/heartbeat.md).

@@ -82,6 +82,18 @@ class CashierTotal:
     def __add__(self, other: CashierTotal) -> CashierTotal:
         return CashierTotal(*(getattr(self, one.name) + getattr(other, one.name) for one in fields(self)))
 
+    def to_json(self) -> dict[str, int]:
+        return {
+            "receipts": self.receipts,
+            "minor": self.minor,
+            "refunds_minor": self.refunds_minor,
+            "credits_minor": self.credits_minor,
+            "top_ups_minor": self.top_ups_minor,
+            "paid_out_minor": self.paid_out_minor,
+            "cups_sold": self.cups_sold,
+            "cups_returned": self.cups_returned,
+        }
+
 
 @dataclass(slots=True)
 class DrawerTotals:

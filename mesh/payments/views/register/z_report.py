@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import asdict, astuple, dataclass, replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.text import printable
@@ -222,7 +222,8 @@ class _Sections:
         rows = zip((_("Opening"), _("Closing")), _perpetual_totals(self.day, self.heading), strict=True)
         for label, totals in (*rows, (_("Of which earlier registers (synced)"), self.heading.carried)):
             if totals is not None:
-                yield _row(" " + self.translate(label), *map(self._money, astuple(totals)))
+                amounts = totals.total_minor, totals.absolute_minor
+                yield _row(" " + self.translate(label), *map(self._money, amounts))
 
     def _text(self, text: str) -> ReportRow:
         return ReportRow(self.translate(text))
@@ -323,9 +324,13 @@ def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, Displ
         },
         "cashiers": _cashier_fields(day, heading),
         "drawer": _drawer_fields(day),
-        **asdict(_perpetual_totals(day, heading)[1]),
-        "carried": None if heading.carried is None else asdict(heading.carried),
+        **_perpetual_fields(_perpetual_totals(day, heading)[1]),
+        "carried": None if heading.carried is None else _perpetual_fields(heading.carried),
     }
+
+
+def _perpetual_fields(totals: PerpetualTotals) -> dict[str, DisplayValue]:
+    return {"total_minor": totals.total_minor, "absolute_minor": totals.absolute_minor}
 
 
 def _cashier_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, DisplayValue]:
@@ -333,7 +338,7 @@ def _cashier_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, Displ
     totals: defaultdict[str, CashierTotal] = defaultdict(CashierTotal)
     for number, total in _active_cashiers(day).items():
         totals[heading.name_of(number) or "nobody"] += total
-    return {name: asdict(total) for name, total in totals.items()}
+    return {name: total.to_json() for name, total in totals.items()}
 
 
 def _drawer_fields(day: BusinessDay) -> dict[str, DisplayValue]:
