@@ -1,6 +1,7 @@
 """Limits on the money that a till (top-up station) may credit and pay out, and on a bar's deposit returns.
 
-A till applies these rules before each tap, and other devices apply them to report a till that exceeded its caps.
+A till applies these rules before each tap, and other devices apply them to report a till that exceeded its caps
+(spec/check.md, "Caps").
 
 * Credits are issues, top-ups, refunds and reissues onto another wristband.
 * Credits and payouts each have a cap per tap, and a cap per device and period.
@@ -31,6 +32,14 @@ TILL_CREDITS: Final[frozenset[int]] = CREDITS - {Operation.VOID, Operation.DEPOS
 """Voids are exempt, because they only return what the same device charged."""
 _MOVES_CASH: Final = TILL_CREDITS | {Operation.PAYOUT, Operation.DEPOSIT_RETURN}
 _DEPOSIT_RETURN: Final = int(Operation.DEPOSIT_RETURN)
+_PAYOUT: Final = int(Operation.PAYOUT)
+
+# The columns of a stored row of totals.
+_LARGEST_CREDIT: Final = 0
+_LARGEST_PAYOUT: Final = 1
+_CREDITS_SUM: Final = 2
+_PAYOUTS_SUM: Final = 3
+_RETURNS_SUM: Final = 4
 
 
 class TillCap(Enum):
@@ -81,7 +90,9 @@ def tap_totals(operation: int, amount_minor: int) -> TillTotals:
         return TillTotals(top_up_minor=amount_minor, till_top_ups_minor=amount_minor)
     if operation == Operation.PAYOUT:
         return TillTotals(payout_minor=amount_minor, till_payouts_minor=amount_minor)
-    return TillTotals(bar_returns_minor=amount_minor) if operation == Operation.DEPOSIT_RETURN else ZERO_TOTALS
+    if operation == Operation.DEPOSIT_RETURN:
+        return TillTotals(bar_returns_minor=amount_minor)
+    return ZERO_TOTALS
 
 
 def first_exceeded_cap(operation: int, amount_minor: int, before: TillTotals, caps: Caps) -> TillCap | None:
@@ -138,12 +149,13 @@ class TillTotalsView:
     __slots__ = ("_by_log", "_counted", "_nights", "_renewals", "_totals")
 
     def __init__(self, tables: Tables | None = None, renewals: Renewals = lambda serial, night: 0) -> None:
-        tables, self._renewals = tables or Tables(), renewals
+        tables = tables or Tables()
+        self._renewals = renewals
         self._by_log: dict[bytes, DeviceCertificate] = {}
         self._nights: dict[bytes, dict[bytes, int]] = {}
         """The night of each log, by its author's log key and its id."""
         self._totals: Table[dict[int, list[int]]] = tables.open("till totals", cached=True)
-        """The fields of `TillTotals` by log key and night, then by venue period, as lists to update in place."""
+        """Rows of totals by log key and night, then by venue period, as lists to update in place."""
         self._counted: Table[set[bytes]] = tables.open("till taps", decode=set, encode=sorted)
         """Entry id prefixes of the taps in those totals, in sixteen shards per log."""
 
@@ -168,24 +180,29 @@ class TillTotalsView:
         for identifier, values, result in zip(ids, taps, found, strict=True):
             if values is None or values[1] not in _MOVES_CASH or type(result) is TapRejection:
                 continue
-            shard, prefix = identifier[0] >> 4, identifier[:HASH_PREFIX_BYTES]
+            shard = identifier[0] >> 4
+            prefix = identifier[:HASH_PREFIX_BYTES]
             if shard not in shards:
                 shards[shard] = self._counted.edit(log_id + bytes([shard]), set)
             if prefix in shards[shard]:
                 continue
             shards[shard].add(prefix)
-            operation, amount, period = values[1], values[2], values[4][PERIOD_AT]
+            operation = values[1]
+            amount = values[2]
+            period = values[4][PERIOD_AT]
             if type(result) is VoidOrReissue and result.operation not in _MOVES_CASH:
                 continue  # a reissue onto the same wristband
             totals = periods.get(period)
             if totals is None:
                 totals = periods[period] = [0, 0, 0, 0, 0]
             if operation == _DEPOSIT_RETURN:
-                totals[4] += amount
-                continue
-            column = 1 if operation == Operation.PAYOUT else 0
-            totals[column] = max(totals[column], amount)
-            totals[column + 2] += amount
+                totals[_RETURNS_SUM] += amount
+            elif operation == _PAYOUT:
+                totals[_LARGEST_PAYOUT] = max(totals[_LARGEST_PAYOUT], amount)
+                totals[_PAYOUTS_SUM] += amount
+            else:
+                totals[_LARGEST_CREDIT] = max(totals[_LARGEST_CREDIT], amount)
+                totals[_CREDITS_SUM] += amount
 
     def signed(self, own_logs: Iterable[bytes], period: int) -> Mapping[int, TillTotals]:
         """Return the totals of the device that owns `own_logs`, by the venue period in which a tap would add to them.
@@ -195,7 +212,8 @@ class TillTotalsView:
         till = next((self._by_log[log_id] for log_id in own_logs if log_id in self._by_log), None)
         if till is None:
             return {}
-        renewals = max(self._renewals(till.serial, one) for one in (None, max(self._nights[till.log_key].values())))
+        latest_night = max(self._nights[till.log_key].values())
+        renewals = max(self._renewals(till.serial, None), self._renewals(till.serial, latest_night))
         return {number - renewals: totals for number, totals in self._up_to(till, period).items()}
 
     def beyond(self, caps: Caps, period: int) -> list[CapViolation]:
@@ -214,8 +232,18 @@ class TillTotalsView:
         for night in set(self._nights[till.log_key].values()):
             for recorded_period, amounts in (self._totals.get(_night_key(till, night)) or {}).items():
                 number = min(recorded_period, period) + self._renewals(till.serial, night)
-                totals[number] = totals.get(number, ZERO_TOTALS) + TillTotals(*amounts)
+                totals[number] = totals.get(number, ZERO_TOTALS) + _decode_totals(amounts)
         return totals
+
+
+def _decode_totals(row: Sequence[int]) -> TillTotals:
+    return TillTotals(
+        top_up_minor=row[_LARGEST_CREDIT],
+        payout_minor=row[_LARGEST_PAYOUT],
+        till_top_ups_minor=row[_CREDITS_SUM],
+        till_payouts_minor=row[_PAYOUTS_SUM],
+        bar_returns_minor=row[_RETURNS_SUM],
+    )
 
 
 def _night_key(device: DeviceCertificate, night: int) -> bytes:

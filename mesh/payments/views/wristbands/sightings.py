@@ -16,8 +16,10 @@ class SightingsView:
         self._counts = counts
         self._by_card: Table[dict[EntryPosition, bytes]] = tables.open(
             "sightings",
-            decode=lambda rows: {EntryPosition(*position): sealed for *position, sealed in rows},
-            encode=lambda seen: [(*position, sealed) for position, sealed in seen.items()],
+            decode=lambda rows: {
+                EntryPosition(log=log, seq=seq, entry_id=entry_id): sealed for log, seq, entry_id, sealed in rows
+            },
+            encode=lambda seen: [(entry.log, entry.seq, entry.entry_id, sealed) for entry, sealed in seen.items()],
         )
 
     def add(self, sealed: bytes, position: EntryPosition) -> None:

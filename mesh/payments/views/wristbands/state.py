@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from collections.abc import Iterable
+from typing import Any, Final
 
 from mesh.core.tables import Table, Tables
 from mesh.payments.entries.tap_validation import TapRejection
@@ -14,11 +14,50 @@ from mesh.payments.views.wristbands.payouts import EntryPosition
 POSITION: Final = struct.Struct(">II")
 """A log number and a seq, as a table key."""
 
-_Item = TypeVar("_Item")
+
+def _open_positions(tables: Tables, name: str) -> Table[dict[EntryPosition, None]]:
+    """Open a table of ordered sets of positions."""
+    return tables.open(name, decode=_decode_positions, encode=_encode_positions)
 
 
-def _open_ordered_sets(tables: Tables, name: str, make: Callable[[Any], _Item]) -> Table[dict[_Item, None]]:
-    return tables.open(name, decode=lambda rows: dict.fromkeys(map(make, rows)), encode=list)
+def _encode_positions(positions: Iterable[EntryPosition]) -> object:
+    return [(position.log, position.seq, position.entry_id) for position in positions]
+
+
+def _decode_positions(rows: Iterable[Any]) -> dict[EntryPosition, None]:
+    return dict.fromkeys(EntryPosition(log=log, seq=seq, entry_id=entry_id) for log, seq, entry_id in rows)
+
+
+def _encode_claims(claims: Iterable[ReimbursementClaim]) -> object:
+    return [
+        (
+            claim.consumed,
+            claim.tap_id,
+            claim.amount_minor,
+            claim.entry_id,
+            claim.log,
+            claim.seq,
+            claim.decision,
+            claim.kind,
+        )
+        for claim in claims
+    ]
+
+
+def _decode_claims(rows: Iterable[Any]) -> dict[ReimbursementClaim, None]:
+    return dict.fromkeys(
+        ReimbursementClaim(
+            consumed=consumed,
+            tap_id=tap_id,
+            amount_minor=amount_minor,
+            entry_id=entry_id,
+            log=log,
+            seq=seq,
+            decision=decision,
+            kind=kind,
+        )
+        for consumed, tap_id, amount_minor, entry_id, log, seq, decision, kind in rows
+    )
 
 
 class WristbandState:
@@ -29,11 +68,11 @@ class WristbandState:
         """Packed transactions by wristband id."""
         self.candidates: Table[bytes] = tables.open("conflict candidates", cached=True)
         """The wristbands that may have a conflict, with their packed transactions as of their last evaluation."""
-        self.aborts_by_tap = _open_ordered_sets(tables, "aborts by tap", EntryPosition._make)
-        self.aborts_by_record = _open_ordered_sets(tables, "aborts by record", EntryPosition._make)
-        self.aborted_credits = _open_ordered_sets(tables, "aborted credits", EntryPosition._make)
+        self.aborts_by_tap = _open_positions(tables, "aborts by tap")
+        self.aborts_by_record = _open_positions(tables, "aborts by record")
+        self.aborted_credits = _open_positions(tables, "aborted credits")
         """The positions of ABORTED_CREDIT entries, by wristband id."""
-        self.claims = _open_ordered_sets(tables, "reimbursement claims", ReimbursementClaim._make)
+        self.claims = tables.open("reimbursement claims", decode=_decode_claims, encode=_encode_claims)
         """The claims of tills and the decisions of managers, by wristband id."""
         self.rejected: Table[TapRejection] = tables.open(
             "rejected entries", decode=TapRejection, encode=lambda reason: reason.value
