@@ -68,6 +68,15 @@ class ConflictBranches:
         """The branches that moved the account to another wristband."""
         return [first for first in self.facts if first.operation == MOVED_AWAY]
 
+    def provable_part(self) -> ConflictBranches | None:
+        """Return the branches that start with a valid tap, if two or more consumed the same record."""
+        valid = [index for index, first in enumerate(self.facts) if first.is_posted]
+        if len(valid) < 2 or not self.consumed:
+            return None
+        facts = tuple(self.facts[index] for index in valid)
+        totals_minor = tuple(self.totals_minor[index] for index in valid)
+        return ConflictBranches(self.consumed, facts, totals_minor)
+
 
 class Reimbursement(NamedTuple):
     """A venue-funded credit for the purchases of a clone or a finder, or for a missing top-up."""

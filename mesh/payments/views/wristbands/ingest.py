@@ -49,41 +49,54 @@ class WristbandIngest:
     ) -> None:
         self._state, self._logs, self._intern = state, logs, intern
 
-    def fold(self, number: int, batch: EntryBatch, listener: TapListener | None) -> list[bytes]:
-        """Add a batch of the log with this number. Return the candidates that it affects."""
-        if all(fields[KIND] == _TAP for fields in batch.fields):
-            to_check = self._fold_taps(number, batch.fields, batch.ids, listener)
-        else:
-            taps = [index for index, fields in enumerate(batch.fields) if fields[KIND] == _TAP]
-            to_check = self._fold_taps(
-                number, [batch.fields[index] for index in taps], [batch.ids[index] for index in taps], listener
-            )
-            for fields, identifier in zip(batch.fields, batch.ids, strict=True):
-                if fields[KIND] == _ABORT:
-                    to_check += self._fold_abort(
-                        EntryPosition(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES]), fields[BODY]
-                    )
-                elif fields[KIND] == Kind.ABORTED_CREDIT:
-                    ref = EntryPosition(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES])
-                    with suppress(PeerError):
-                        self._state.aborted_credits.edit(decode_aborted_credit(fields[BODY]), dict)[ref] = None
-                elif fields[KIND] == _REIMBURSEMENT:
-                    self._fold_reimbursement(number, fields, identifier)
+    def fold(
+        self, number: int, batch: EntryBatch, listener: TapListener | None, *, recheck_tapped: bool
+    ) -> list[bytes]:
+        """Add a batch of the log with this number. Return the candidates that it affects.
+
+        With `recheck_tapped`, these include every candidate that one of its taps wrote to.
+        """
+        taps: Sequence[Fields] = batch.fields
+        tap_entry_ids: Sequence[bytes] = batch.ids
+        has_only_taps = all(fields[KIND] == _TAP for fields in batch.fields)
+        if not has_only_taps:
+            indexes = [index for index, fields in enumerate(batch.fields) if fields[KIND] == _TAP]
+            taps = [batch.fields[index] for index in indexes]
+            tap_entry_ids = [batch.ids[index] for index in indexes]
+        decoded = decode_taps([fields[BODY] for fields in taps])
+        to_check = self._fold_taps(number, taps, tap_entry_ids, decoded, listener)
+        if not has_only_taps:
+            to_check += self._fold_other_entries(number, batch)
         for card in to_check:
             self._state.candidates[card] = self._state.packed[card]
+        if recheck_tapped:
+            tapped = (written[_WRISTBAND_ID] for _, _, _, _, written, *_ in filter(None, decoded))
+            to_check += [card for card in tapped if card in self._state.candidates]
         return to_check
 
-    def tapped_candidates(self, batch: EntryBatch) -> list[bytes]:
-        """Return the candidates that the batch's taps wrote to."""
-        taps = decode_taps([fields[BODY] for fields in batch.fields if fields[KIND] == _TAP])
-        wristbands = (written[_WRISTBAND_ID] for _, _, _, _, written, *_ in filter(None, taps))
-        return [card for card in wristbands if card in self._state.candidates]
+    def _fold_other_entries(self, number: int, batch: EntryBatch) -> list[bytes]:
+        to_check: list[bytes] = []
+        for fields, identifier in zip(batch.fields, batch.ids, strict=True):
+            if fields[KIND] == _ABORT:
+                ref = EntryPosition(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES])
+                to_check += self._fold_abort(ref, fields[BODY])
+            elif fields[KIND] == Kind.ABORTED_CREDIT:
+                ref = EntryPosition(number, fields[SEQ], identifier[:HASH_PREFIX_BYTES])
+                with suppress(PeerError):
+                    self._state.aborted_credits.edit(decode_aborted_credit(fields[BODY]), dict)[ref] = None
+            elif fields[KIND] == _REIMBURSEMENT:
+                self._fold_reimbursement(number, fields, identifier)
+        return to_check
 
     def _fold_taps(
-        self, number: int, taps: Sequence[Fields], ids: Sequence[bytes], listener: TapListener | None
+        self,
+        number: int,
+        taps: Sequence[Fields],
+        ids: Sequence[bytes],
+        decoded: Sequence[TapValues | None],
+        listener: TapListener | None,
     ) -> list[bytes]:
         to_check: list[bytes] = []
-        decoded = decode_taps([fields[BODY] for fields in taps])
         results = validate_taps(decoded, self._logs[number].author)
         if listener is not None:
             listener(self._logs[number].log_id, ids, decoded, results)

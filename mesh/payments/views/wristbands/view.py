@@ -123,13 +123,14 @@ class WristbandsView:
         number = self._logs.numbers[run.log_id]
         version = self.trust.version
         self.trust.fold(run)
-        to_check, self._carried_cache = self._ingest.fold(number, run, self.judged), {}
-        if self.trust.version != version:
+        has_trust_changed = self.trust.version != version
+        # A tap that contradicts no other can still corroborate a revoked device's branch.
+        recheck_tapped = bool(self.trust.revocations) and not has_trust_changed
+        to_check = self._ingest.fold(number, run, self.judged, recheck_tapped=recheck_tapped)
+        self._carried_cache = {}
+        if has_trust_changed:
             # A revoked device's log now connects to its cutoff, so entries folded earlier may have become valid.
-            return self._newly_conflicted(to_check + sorted(self._state.candidates))
-        if self.trust.revocations:
-            # A tap that contradicts no other can still corroborate a revoked device's branch.
-            to_check += self._ingest.tapped_candidates(run)
+            to_check += sorted(self._state.candidates)
         return self._newly_conflicted(to_check) if to_check else []
 
     def fold_decision(
@@ -184,7 +185,7 @@ class WristbandsView:
         for branches in blocking_conflicts(self.own_account(card)):
             is_new |= (card, branches.consumed) not in self._reported
             reported = self._reported.setdefault((card, branches.consumed), set())
-            if provable := _provable_part(branches):
+            if provable := branches.provable_part():
                 taps = {txn.entry_id for txn in provable.facts}
                 is_new |= len(taps & reported) <= 1
                 reported |= taps
@@ -289,7 +290,8 @@ class WristbandsView:
         key = card, self.trust.version, self._state.adjustments, self.rules()
         if (account := self._carried_cache.get(key)) is None:
             kept = self._carried_cache if len(self._carried_cache) < _ACCOUNTS_CACHED_MAX else {}
-            self._carried_cache = kept | {key: (account := carry_over(self, card))}
+            account = carry_over(self, card)
+            self._carried_cache = kept | {key: account}
         return account
 
     def own_account(self, card: bytes) -> WristbandAccount:
@@ -301,7 +303,7 @@ class WristbandsView:
             return cached[1]
         transactions = self._transactions(card)
         claims = filter(self._logs.is_claim_valid, self._state.claims.get(card) or ())
-        invalid_ids, read = self._logs.invalid_ids(transactions, rules), partial(_read_records, stored)
+        invalid_ids = self._logs.invalid_ids(transactions, rules)
         account = apply_rules(
             rules,
             transactions,
@@ -309,7 +311,7 @@ class WristbandsView:
             claims,
             is_revoked=self._logs.is_revoked,
             aborts=Aborts(self.is_aborted, lambda record: bool(self.given_up_by(record)), self.is_tap_aborted),
-            read=read,
+            read=partial(_read_records, stored),
             payouts=self.payouts.of(card),
         )
         if len(self._account_cache) >= _ACCOUNTS_CACHED_MAX:
@@ -325,12 +327,13 @@ class WristbandsView:
         """Return the adjustments in effect, also those without a wristband. Naming `reasons` saves other accounts."""
         wanted = reasons or tuple(Reason)
         cards = (card for card, claims in self._state.claims.items() if has_adjustment(claims, wanted))
-        return [one for card in sorted(cards) for one in self.account(card).adjustments if one.body.reason in wanted]
+        in_effect = (signed for card in sorted(cards) for signed in self.account(card).adjustments)
+        return [signed for signed in in_effect if signed.body.reason in wanted]
 
     def top_up_credits(self) -> list[tuple[SignedTopUpCredit, int]]:
         """Return the top-up credits that nothing supersedes, each with the amount that it still grants."""
         return [
-            (signed, sum(one.amount_minor for one in account.borne if one.entry_id == signed.entry_id))
+            (signed, sum(credit.amount_minor for credit in account.borne if credit.entry_id == signed.entry_id))
             for account in map(self.account, sorted(self._state.claims))
             for signed in account.top_up_credits
         ]
@@ -350,7 +353,7 @@ class WristbandsView:
         return tuple(
             self._conflict(old, provable)
             for old, branches in self._blocking(card, self.account(card))
-            if (provable := _provable_part(branches))
+            if (provable := branches.provable_part())
         )
 
     def _blocking(self, card: bytes, account: WristbandAccount) -> list[tuple[bytes, ConflictBranches]]:
@@ -385,12 +388,14 @@ class WristbandsView:
         presented = record_hash[:16]
         uncorroborated = set[Transaction]()
         if self.trust.revocations and rules_of(self.rules()).excludes_uncorroborated:
+            # A stolen reader may have invented these taps (spec/money.md, "Uncorroborated branches").
             uncorroborated = uncorroborated_revoked_taps(account.history, self._logs.is_revoked)
         others = [txn for txn in account.history if txn.tap_id != tap_id and txn not in uncorroborated]
         consumed_by = next((txn for txn in others if txn.consumed == presented), None)
         moved = next((txn for txn in others if txn.operation == MOVED_AWAY), None)
         is_rejected = False
         if account.decisions:
+            # A disputed copy is declined, and its taps do not count against the kept one (spec/money.md, "Decisions").
             rejected = rejected_records(account)
             is_rejected = presented in rejected or any(is_parent(parent, record) for record in rejected)
             others = [txn for txn in others if txn.written not in rejected]
@@ -407,7 +412,7 @@ class WristbandsView:
             is_rejected_copy=is_rejected,
             is_paid_out=is_predecessor_paid_out or paid_out_minor(account.payouts) > 0,
             is_predecessor_paid_out=is_predecessor_paid_out,
-            in_doubt_minor=sum(in_doubt_minor(one.payouts) for one in (account, *predecessors)),
+            in_doubt_minor=sum(in_doubt_minor(member.payouts) for member in (account, *predecessors)),
             at_risk_minor=sum(risk.at_risk_minor for risk in assess_at_reader(account).values()) if conflicts else 0,
         )
 
@@ -495,12 +500,3 @@ def _read_records(stored: bytes, txn: Transaction) -> TapRecords:
     *_, written, parent, _ = next(row for row in PACKED.iter_unpack(stored) if row[2] == txn.entry_id)
     record = decode_record(written)
     return TapRecords(record.seq - 1, parent, record.allowance_seq)
-
-
-def _provable_part(branches: ConflictBranches) -> ConflictBranches | None:
-    """Return the branches that start with a valid tap, if two or more consumed the same record."""
-    valid = [index for index, first in enumerate(branches.facts) if first.is_posted]
-    if len(valid) < 2 or not branches.consumed:
-        return None
-    facts, totals = (tuple(branches.facts[i] for i in valid), tuple(branches.totals_minor[i] for i in valid))
-    return ConflictBranches(branches.consumed, facts, totals)
