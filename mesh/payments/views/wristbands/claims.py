@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.kinds import Kind
@@ -33,13 +34,12 @@ def decode_manager_claim(kind: int, body: bytes) -> ManagerClaim:
 
 
 def decision_claim(decision: ManagerClaim, entry_id: bytes, log: int, seq: int) -> ReimbursementClaim:
+    claim = partial(ReimbursementClaim, tap_id=b"", entry_id=entry_id, log=log, seq=seq, decision=decision.encode())
     if isinstance(decision, CaseDecision):
-        consumed, amount_minor, kind = decision.consumed, decision.amount_minor, decision.kind
-    elif isinstance(decision, TopUpCredit):
-        consumed, amount_minor, kind = b"", decision.amount_minor, Kind.TOP_UP_CREDIT
-    else:
-        consumed, amount_minor, kind = b"", 0, Kind.MANAGER_ADJUSTMENT
-    return ReimbursementClaim(consumed, b"", amount_minor, entry_id, log, seq, decision.encode(), int(kind))
+        return claim(consumed=decision.consumed, amount_minor=decision.amount_minor, kind=int(decision.kind))
+    if isinstance(decision, TopUpCredit):
+        return claim(consumed=b"", amount_minor=decision.amount_minor, kind=int(Kind.TOP_UP_CREDIT))
+    return claim(consumed=b"", amount_minor=0, kind=int(Kind.MANAGER_ADJUSTMENT))
 
 
 def signed_decisions(claims: Iterable[ReimbursementClaim]) -> Iterator[SignedDecision]:

@@ -1,4 +1,4 @@
-"""The effect of managers' decisions on blocked wristbands (accounting rules version 3).
+"""The effect of managers' decisions on blocked wristbands (spec/money.md, "Decisions").
 
 * Each double spend has at most one *effective* decision: the highest number wins, then the largest amount, then the
   smallest entry id.
@@ -35,9 +35,13 @@ _REFUNDS: Final = frozenset({int(Operation.VOID), int(Operation.REFUND), int(Ope
 def effective_decisions(decisions: Iterable[SignedDecision]) -> tuple[SignedDecision, ...]:
     """Return the winner for each double spend of one wristband."""
     effective: dict[bytes, SignedDecision] = {}
-    for signed in sorted(decisions, key=lambda one: (-one.body.number, -one.body.amount_minor, one.entry_id)):
+    for signed in sorted(decisions, key=_precedence):
         effective.setdefault(signed.body.consumed, signed)
     return tuple(effective.values())
+
+
+def _precedence(signed: SignedDecision) -> tuple[int, int, bytes]:
+    return -signed.body.number, -signed.body.amount_minor, signed.entry_id
 
 
 def other_branches(account: WristbandAccount, conflict: ConflictBranches, kept: bytes) -> list[Transaction]:

@@ -1,4 +1,4 @@
-"""The taps that a decision or a till's claim disputes (accounting rules version 4).
+"""The taps that a decision or a till's claim disputes (spec/money.md, "Reimbursements").
 
 A claim follows its taps, and not the double spend in which they were found. It therefore survives an abort, a refund
 or a revocation on either branch, and a manager can dispute taps where no second tap shows a fork.
@@ -90,18 +90,21 @@ def _claimed_branch(account: WristbandAccount, claim: ReimbursementClaim) -> lis
 
 def decided_taps(account: WristbandAccount, decision: CaseDecision) -> list[Transaction]:
     """Return the taps that a decision disputes, with those copies' late taps other than top-ups."""
-    children, disputed = index_by_record_read(account.history), decision.disputed
+    children = index_by_record_read(account.history)
+    disputed = decision.disputed
     taps = [tap for tap in account.history if tap.written in disputed and tap.operation != MOVED_AWAY]
-    taps.sort(key=lambda tap: tap.consumed != decision.consumed)
+    taps.sort(key=lambda tap: tap.consumed != decision.consumed)  # A credit names the first tap of its branch.
     unseen = (child for tap in taps for child in children.get(tap.written, ()) if child.written not in decision.seen)
-    later = [tap for start in unseen for tap in walk_branch(start, children)]
+    late_arrivals = [tap for start in unseen for tap in walk_branch(start, children)]
     for start in children.get(decision.consumed, ()):
-        # A link stood for several missing writes, and the first of them has arrived since.
-        branch = [] if start.written in decision.seen else list(walk_branch(start, children))
+        if start.written in decision.seen:
+            continue
+        branch = list(walk_branch(start, children))
         records = {tap.written for tap in branch}
         if records & disputed and decision.kept not in records:
-            later += [tap for tap in branch if tap.written not in decision.seen]
-    return _with_voids(account, [*taps, *(tap for tap in later if tap.operation not in TOP_UPS)])
+            # A link stood for several missing writes, and the first of them has arrived since.
+            late_arrivals += [tap for tap in branch if tap.written not in decision.seen]
+    return _with_voids(account, [*taps, *(tap for tap in late_arrivals if tap.operation not in TOP_UPS)])
 
 
 def _with_voids(account: WristbandAccount, taps: Sequence[Transaction]) -> list[Transaction]:
@@ -116,7 +119,10 @@ def guest_records(account: WristbandAccount, claims: Collection[ReimbursementCla
     decisions = [signed.body for signed in effective_decisions(signed_decisions(claims))]
     records = {record for decision in decisions for record in (decision.kept, *decision.own)}
     for claim in claims:
-        if not claim.decision and (branch := _claimed_branch(account, claim)):
+        if claim.decision:
+            continue
+        if branch := _claimed_branch(account, claim):
+            # A till names only the disputed branch, so the taps that compete with it are the guest's.
             records.update(
                 tap.written for tap in account.history if tap.consumed == claim.consumed and tap != branch[0]
             )
@@ -133,11 +139,9 @@ def record_disputes(account: WristbandAccount, by_tills: Iterable[Dispute]) -> W
     conflicts = {conflict.consumed: conflict for conflict in account.conflicts}
     children = index_by_record_consumed(account.history)
     for dispute in disputes:
-        if (
-            dispute.consumed
-            and dispute.consumed not in conflicts
-            and (fork := _decided_fork(account, dispute, children))
-        ):
+        if not dispute.consumed or dispute.consumed in conflicts:
+            continue
+        if fork := _decided_fork(account, dispute, children):
             conflicts[dispute.consumed] = fork
     return replace(
         account,
@@ -157,18 +161,20 @@ def _decided_fork(
     invalid = (tap.as_unposted() for tap in reversed(account.uncounted) if tap.consumed == dispute.consumed)
     starts = {tap.written: tap for tap in (*invalid, *children.get(dispute.consumed, ())) if tap.written in named}
     others = [start for record, start in starts.items() if record != dispute.kept]
-    is_valid = any(tap.is_posted for start in others for tap in walk_branch(start, children))
     if not others and any(tap.written in dispute.others for tap in account.counted):
         return None  # Late entries have moved the fork, and the disputed taps belong to that case.
-    unknown = sorted(dispute.others - {tap.written for tap in (*account.history, *account.uncounted)})
-    untapped = named & {dispute.kept or dispute.consumed}
-    for record in (*untapped, *unknown[: max(0, 2 - len(untapped | starts.keys()))]):
+    guest_record = dispute.kept or dispute.consumed
+    if guest_record in named and guest_record not in starts:
+        starts[guest_record] = neighbour.as_stand_in(dispute.consumed, guest_record)
+    without_entry = sorted(dispute.others - {tap.written for tap in (*account.history, *account.uncounted)})
+    branches_lacking = max(0, 2 - len(starts))
+    for record in without_entry[:branches_lacking]:
         starts.setdefault(record, neighbour.as_stand_in(dispute.consumed, record))
     if len(starts) < 2:
         return None
-    return describe_fork(
-        [starts[record] for record in sorted(starts)], children, Basis.CLAIM if is_valid else Basis.VOIDED
-    )
+    has_valid_tap = any(tap.is_posted for start in others for tap in walk_branch(start, children))
+    basis = Basis.CLAIM if has_valid_tap else Basis.VOIDED
+    return describe_fork([starts[record] for record in sorted(starts)], children, basis)
 
 
 def find_neighbour(account: WristbandAccount, record: bytes) -> Transaction | None:

@@ -60,7 +60,9 @@ def list_taps(source: CaseSource, card: bytes) -> list[BranchTap]:
     def position(tap: BranchTap) -> tuple[bool, int, int, bytes]:
         if tap.transaction.operation == MOVED_AWAY or tap.entry is None:
             return True, 0, tap.time_ms or 0, tap.transaction.written
-        seq = decode_record(decode_tap(tap.entry.body).written[:RECORD_BYTES]).seq - tap.transaction.is_stand_in
+        seq = decode_record(decode_tap(tap.entry.body).written[:RECORD_BYTES]).seq
+        if tap.transaction.is_stand_in:
+            seq -= 1  # Its entry is that of the next tap.
         return False, seq, tap.time_ms or 0, tap.transaction.written
 
     return sorted((read_tap(source, tap) for tap in (*account.counted, *unposted.values())), key=position)
@@ -88,13 +90,20 @@ def select_dispute(
         case = select_case(name, cases)
         return Selection(case, None if keep is None else select_branch(keep, case))
     else:
-        start, keep = _write_after(keep, taps), None
+        start = _write_after(keep, taps)
+        keep = None  # It named the guest's last tap, and no branch.
     account = _with_link(source.account(card), start)
-    named = _span(account, start, None if last is None else _select_tap(last, taps))
-    case = _find_case(match_cases(name, cases) if cases else [], start, keep) or _open_case(
-        source, card, account, start
-    )
-    case = replace(case, account=account)
+    end = None if last is None else _select_tap(last, taps)
+    named = _span(account, start, end)
+    named_cases = match_cases(name, cases) if cases else []
+    case = _find_case(named_cases, start, keep) or _open_case(source, card, account, start)
+    return _choose_guest_branch(source, replace(case, account=account), start, named, keep)
+
+
+def _choose_guest_branch(
+    source: CaseSource, case: DoubleSpendCase, start: Transaction, named: frozenset[bytes], keep: str | None
+) -> Selection:
+    """Decide about the case's other branches, given that the `named` taps from `start` on are disputed."""
     rest = [branch for branch in case.branches if start.written not in branch.records]
     if keep is not None:
         kept = select_branch(keep, case)
@@ -102,15 +111,16 @@ def select_dispute(
             raise NoSuchCase(f"tap {branch_name(start.written)} is on the guest's branch {kept.name}. Leave out --keep")
         return Selection(case, kept, named.union(*(branch.records for branch in rest if branch != kept)))
     # Branches that were disputed before stay so, because none of them need be the guest's.
-    earlier = account.disputed.intersection(record for branch in rest for record in branch.records)
+    earlier = case.account.disputed.intersection(record for branch in rest for record in branch.records)
     undisputed = [branch for branch in rest if branch.first_record not in earlier]
-    kept = undisputed[0] if len(undisputed) == 1 else _untapped_branch(source, account, case.conflict.facts[0])
+    kept = undisputed[0] if len(undisputed) == 1 else _untapped_branch(source, case.account, case.conflict.facts[0])
     return Selection(case, kept, named | earlier.difference(kept.records))
 
 
 def _refuse_reissue(name: str | None, taps: Iterable[BranchTap]) -> None:
     for tap in taps:
-        if (new := tap.moved_to) and branch_name(tap.transaction.written) == (name or "").strip().lower():
+        new = tap.moved_to
+        if new and branch_name(tap.transaction.written) == (name or "").strip().lower():
             raise NoSuchCase(
                 f"tap {name} moved the balance to wristband {wristband_number(new)}. If someone else has that one, "
                 f"'reissue {wristband_number(new)}' at a till blocks it and returns the rest. Then dispute its ",
@@ -162,7 +172,8 @@ def _span(account: WristbandAccount, start: Transaction, end: Transaction | None
         return frozenset(records)
     if end.written not in records:
         raise NoSuchCase(f"tap {branch_name(end.written)} does not follow tap {branch_name(start.written)}")
-    return frozenset(records - {tap.written for tap in walk_branch(end, children)} | {end.written})
+    after_end = {tap.written for tap in walk_branch(end, children)} - {end.written}
+    return frozenset(records - after_end)
 
 
 def _find_case(cases: Iterable[DoubleSpendCase], start: Transaction, keep: str | None) -> DoubleSpendCase | None:

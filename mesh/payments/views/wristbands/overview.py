@@ -57,6 +57,7 @@ def scan_wristbands(tables: Tables, trust: TrustView, paid_out: Mapping[bytes, i
         operations = packed[_OPERATIONS]
         fields = _unpacker(len(operations))(packed)
         amounts = fields[1::3]
+        # Credits less debits, since the sum of all amounts is credits plus debits.
         balance_minor = 2 * sum(compress(amounts, operations.translate(_IS_CREDIT))) - sum(amounts)
         paid_out_minor = paid_out.get(card, 0)
         if (

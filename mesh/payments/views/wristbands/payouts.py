@@ -1,4 +1,4 @@
-"""The state of bank payouts and donations (docs/spec/money.md). Devices and the ledger share this module.
+"""The state of bank payouts and donations (spec/money.md, "Bank payouts"). Devices and the ledger share this module.
 
 A payout debits the account, and consumes no wristband record. Its state depends only on the set of entries:
 
@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from mesh.core.kinds import Kind
 from mesh.core.tables import Table, Tables
@@ -101,8 +101,26 @@ class _Row(NamedTuple):
     data: bytes
 
 
-def _open_rows(tables: Tables, name: str) -> Table[list[_Row]]:
-    return tables.open(name, decode=lambda rows: [_Row(*row) for row in rows])
+def _encode_rows(rows: Iterable[_Row]) -> object:
+    return [(row.kind, row.log, row.seq, row.entry_id, row.time_ms, row.data) for row in rows]
+
+
+def _decode_rows(rows: Iterable[Any]) -> list[_Row]:
+    return [
+        _Row(kind=kind, log=log, seq=seq, entry_id=entry_id, time_ms=time_ms, data=data)
+        for kind, log, seq, entry_id, time_ms, data in rows
+    ]
+
+
+@dataclass(slots=True)
+class _Progress:
+    """What the releases, reversals and corrections say about one payout."""
+
+    changed_ms: int
+    has_release: bool = False
+    has_trusted_release: bool = False
+    reversals: frozenset[ReversalReason] = frozenset()
+    correction: int = 0
 
 
 class PayoutsView:
@@ -112,10 +130,11 @@ class PayoutsView:
     """
 
     def __init__(self, tables: Tables, is_trusted: Callable[[EntryPosition], bool], rules: Callable[[], int]) -> None:
-        self._by_wristband = _open_rows(tables, "bank payouts")
-        self._releases = _open_rows(tables, "payout releases")
+        self._by_wristband = tables.open("bank payouts", decode=_decode_rows, encode=_encode_rows)
+        self._releases = tables.open("payout releases", decode=_decode_rows, encode=_encode_rows)
         """By run."""
-        self._is_trusted, self._rules = is_trusted, rules
+        self._is_trusted = is_trusted
+        self._rules = rules
 
     def add(self, kind: int, body: bytes, position: EntryPosition, time_ms: int) -> list[bytes]:
         """Add a manager's entry, unless it is malformed. Return the wristbands whose accounts it may change."""
@@ -123,14 +142,14 @@ class PayoutsView:
             decoded = decode_payout_body(kind, body)
         except PeerError:
             return []
-        row = _Row(int(kind), *position, time_ms, body)
+        row = _Row(int(kind), position.log, position.seq, position.entry_id, time_ms, body)
         if not isinstance(decoded, PayoutRelease):
             _insert(self._by_wristband, decoded.card, row)
             return [decoded.card]
         _insert(self._releases, decoded.run, row)
         changed = [card for card, _ in decoded.payouts if not self._has_one_trusted_payout(card)]
         for card, payout_id in decoded.payouts:
-            _insert(self._by_wristband, card, _Row(row.kind, *position, time_ms, payout_id))
+            _insert(self._by_wristband, card, _Row(row.kind, row.log, row.seq, row.entry_id, time_ms, payout_id))
         return changed
 
     def _has_one_trusted_payout(self, card: bytes) -> bool:
@@ -181,45 +200,52 @@ class PayoutsView:
         return self._is_trusted(EntryPosition(row.log, row.seq, row.entry_id))
 
     def _evaluate(self, rows: Sequence[_Row]) -> tuple[SignedPayout, ...]:
-        released: dict[bytes, bool] = {}
-        reasons: dict[bytes, set[ReversalReason]] = {}
-        changed_ms: dict[bytes, int] = {}
         rows = sorted(rows, key=_chronological)
+        payouts = [row for row in rows if row.kind == Kind.BANK_PAYOUT]
+        by_payout = {row.entry_id: _Progress(changed_ms=row.time_ms) for row in payouts}
         for row in rows:
-            if row.kind == Kind.PAYOUT_RELEASE:
-                released.setdefault(row.data, False)
+            if row.kind == Kind.PAYOUT_RELEASE and row.data in by_payout:
+                released = by_payout[row.data]
+                released.has_release = True
                 if self._trusts(row):
-                    released[row.data], changed_ms[row.data] = True, row.time_ms
+                    released.has_trusted_release = True
+                    released.changed_ms = row.time_ms
             elif row.kind == Kind.PAYOUT_REVERSAL and self._trusts(row):
                 reversal = decode_payout_reversal(row.data)
-                reasons.setdefault(reversal.payout, set()).add(reversal.reason)
-                changed_ms[reversal.payout] = row.time_ms
-        numbers: dict[bytes, int] = {}
+                if progress := by_payout.get(reversal.payout):
+                    progress.reversals |= {reversal.reason}
+                    progress.changed_ms = row.time_ms
         for correction, time_ms in self._corrections(rows):
-            if (payout := correction.payout) in released:
-                reasons[payout] = set() if correction.reason is None else {correction.reason}
-                numbers[payout], changed_ms[payout] = correction.number, time_ms
-        return tuple(
-            SignedPayout(
-                decode_bank_payout(row.data),
-                row.entry_id,
-                row.log,
-                row.seq,
-                row.time_ms,
-                _state(reasons.get(row.entry_id, set()), released.get(row.entry_id), is_trusted=self._trusts(row)),
-                row.entry_id in released,
-                changed_ms.get(row.entry_id, row.time_ms),
-                numbers.get(row.entry_id, 0),
-            )
-            for row in rows
-            if row.kind == Kind.BANK_PAYOUT
+            progress = by_payout.get(correction.payout)
+            if progress is not None and progress.has_release:
+                progress.reversals = frozenset() if correction.reason is None else frozenset({correction.reason})
+                progress.correction = correction.number
+                progress.changed_ms = time_ms
+        return tuple(self._signed_payout(row, by_payout[row.entry_id]) for row in payouts)
+
+    def _signed_payout(self, row: _Row, progress: _Progress) -> SignedPayout:
+        return SignedPayout(
+            body=decode_bank_payout(row.data),
+            id=row.entry_id,
+            log=row.log,
+            seq=row.seq,
+            time_ms=row.time_ms,
+            state=_state(progress, is_trusted=self._trusts(row)),
+            was_released=progress.has_release,
+            changed_ms=progress.changed_ms,
+            correction=progress.correction,
         )
 
     def _corrections(self, rows: Sequence[_Row]) -> list[tuple[PayoutCorrection, int]]:
         """Return the corrections that count, with their times. Each supersedes those before it."""
         rows = [row for row in rows if row.kind == Kind.PAYOUT_CORRECTION and rules_of(self._rules()).corrects_payouts]
         corrections = [(decode_payout_correction(row.data), row.time_ms) for row in rows if self._trusts(row)]
-        return sorted(corrections, key=lambda one: (one[0].number, -(one[0].reason or 0)))
+        return sorted(corrections, key=lambda timed: _precedence(timed[0]))
+
+
+def _precedence(correction: PayoutCorrection) -> tuple[int, int]:
+    """The highest number wins, and then the lowest reason. No reason, which means "paid", is the lowest."""
+    return correction.number, -(correction.reason or 0)
 
 
 def _insert(table: Table[list[_Row]], key: bytes, row: _Row) -> None:
@@ -231,19 +257,20 @@ def _chronological(row: _Row) -> tuple[int, int, bytes]:
     return row.time_ms, row.seq, row.entry_id
 
 
-def _state(reasons: set[ReversalReason], is_release_trusted: bool | None, *, is_trusted: bool) -> PayoutState:
-    """Apply the table in the module docstring. `is_release_trusted` is None if no release lists the payout."""
-    if ReversalReason.RETURNED in reasons:
+def _state(progress: _Progress, *, is_trusted: bool) -> PayoutState:
+    """Apply the table in the module docstring."""
+    if ReversalReason.RETURNED in progress.reversals:
         return PayoutState.RETURNED
-    if ReversalReason.WITHDRAWN in reasons:
+    if ReversalReason.WITHDRAWN in progress.reversals:
         return PayoutState.CANCELLED
-    if is_release_trusted:
+    if progress.has_trusted_release:
         return PayoutState.RELEASED
-    if ReversalReason.CANCELLED in reasons:
-        return PayoutState.CANCELLED if is_release_trusted is None else PayoutState.IN_DOUBT
+    if ReversalReason.CANCELLED in progress.reversals:
+        # Even after an untrusted release, the bank may have paid it.
+        return PayoutState.IN_DOUBT if progress.has_release else PayoutState.CANCELLED
     if not is_trusted:
         return PayoutState.IN_DOUBT
-    return PayoutState.PENDING if is_release_trusted is None else PayoutState.RELEASED
+    return PayoutState.RELEASED if progress.has_release else PayoutState.PENDING
 
 
 def paid_out_minor(payouts: Iterable[SignedPayout]) -> int:

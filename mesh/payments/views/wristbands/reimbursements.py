@@ -101,24 +101,33 @@ def apply_reimbursements(account: WristbandAccount, claims: Iterable[Reimburseme
         decisions=effective_decisions(signed_decisions(claims)),
         top_up_credits=effective_top_up_credits(signed_top_up_credits(claims)),
     )
-    paid, disputed = _Credits(), list[disputes.Dispute]()
-    for claim in claims:
-        if not claim.decision and claim.consumed not in paid.by_record and (taps := _claimed_taps(account, claim)):
-            paid.grant(claim, claim.consumed, taps, claim.amount_minor)
-            disputed.append(disputes.Dispute.of_claim(claim, taps))
-    # A lower cap goes first, so that raising the cap adds to it. An enclosing case goes after those within it.
-    for signed in sorted(account.decisions, key=lambda one: (one.body.cap_minor, len(one.body.seen), one.entry_id)):
+    paid = _Credits()
+    till_disputes: list[disputes.Dispute] = []
+    till_claims = (claim for claim in claims if not claim.decision)
+    for claim in till_claims:
+        if claim.consumed in paid.by_record:
+            continue  # Only the first claim for each double spend counts.
+        if taps := _claimed_taps(account, claim):
+            paid.grant(claim, claim.consumed, taps, claimed_minor=claim.amount_minor)
+            till_disputes.append(disputes.Dispute.of_claim(claim, taps))
+    for signed in sorted(account.decisions, key=_order_of_credits):
         body = signed.body
-        if body.amount_minor and (taps := _decided_taps(account, body)):
-            paid.grant(signed, body.consumed, taps, body.amount_minor, body.cap_minor)
-    borne = (*paid.granted, *credit_missing_top_ups(account))
-    account = replace(
-        account, balance_minor=account.balance_minor + sum(one.amount_minor for one in borne), borne=borne
-    )
+        if not body.amount_minor:
+            continue
+        if taps := _decided_taps(account, body):
+            paid.grant(signed, body.consumed, taps, claimed_minor=body.amount_minor, cap_minor=body.cap_minor)
+    reimbursements = (*paid.granted, *credit_missing_top_ups(account))
+    reimbursed_minor = sum(credit.amount_minor for credit in reimbursements)
+    account = replace(account, balance_minor=account.balance_minor + reimbursed_minor, borne=reimbursements)
     if not rules_of(account.rules).disputes_single_taps:
         return account
-    account = disputes.record_disputes(account, disputed)
+    account = disputes.record_disputes(account, till_disputes)
     return forgive_disputed(account, disputes_all_gaps=disputes.disputes_missing_writes(account))
+
+
+def _order_of_credits(signed: SignedDecision) -> tuple[int, int, bytes]:
+    """A lower cap goes first, so that raising the cap adds to it. An enclosing case goes after those within it."""
+    return signed.body.cap_minor, len(signed.body.seen), signed.entry_id
 
 
 def _claimed_taps(account: WristbandAccount, claim: ReimbursementClaim) -> Sequence[Transaction]:
@@ -172,7 +181,7 @@ class _Credits:
     def __init__(self) -> None:
         self.granted: list[Reimbursement] = []
         self.by_record = Counter[bytes]()
-        self._owners: dict[Transaction, bytes] = {}
+        self._case_by_tap: dict[Transaction, bytes] = {}
 
     def grant(
         self,
@@ -182,11 +191,19 @@ class _Credits:
         claimed_minor: int,
         cap_minor: int | None = None,
     ) -> None:
-        """Raise a double spend's credit to the net debit of `taps`, as far as the claim and the cap allow."""
-        debit_minor = net_debit([tap for tap in taps if self._owners.setdefault(tap, consumed) == consumed])
-        amount_minor = min(claimed_minor, debit_minor) - self.by_record[consumed]
+        """Raise a double spend's credit to the net debit of `taps`, as far as the claim and the cap allow.
+
+        The cap is for the whole wristband (spec/money.md, "Reimbursements"). If a clone spent 40.00 and a till has
+        credited 25.00, a decision for 40.00 adds 15.00, or only 5.00 under a cap of 30.00.
+        """
+        for tap in taps:
+            self._case_by_tap.setdefault(tap, consumed)
+        debit_minor = net_debit(tap for tap in taps if self._case_by_tap[tap] == consumed)
+        due_minor = min(claimed_minor, debit_minor)
+        amount_minor = due_minor - self.by_record[consumed]
         if cap_minor is not None:
-            amount_minor = min(amount_minor, cap_minor - self.by_record.total())
+            left_of_cap_minor = cap_minor - self.by_record.total()
+            amount_minor = min(amount_minor, left_of_cap_minor)
             if amount_minor <= 0:
                 return
         self.by_record[consumed] += amount_minor

@@ -1,6 +1,7 @@
 """Draft a manager's decision about a case, and refuse one that would be useless or could pay twice.
 
-These checks run only at the office, on what it knows. Convergence does not depend on them.
+These checks run only at the office, on what it knows. Convergence does not depend on them
+(spec/cases.md, "Checks at the office").
 """
 
 from __future__ import annotations
@@ -70,9 +71,9 @@ def draft_decision(
     """Return the decision to sign, or raise :class:`CannotResolve`.
 
     `kept` is the guest's branch. `disputed` names the taps that were someone else's, if a branch has the guest's too.
+    `config` is the venue configuration under which `source` computed the case.
     """
     require_decision_rules(config, RULES_DECISIONS if disputed is None else RULES_ACCOUNTS)
-    case = replace(case, account=replace(case.account, rules=config.rules))
     previous = _previous_decision(case)
     has_paid = previous is not None and _has_paid_since(source, case, previous)
     if action is CaseAction.WRITE_OFF:
@@ -85,28 +86,32 @@ def draft_decision(
         )
     else:
         decision = _credit(case, action, kept, previous, config, disputed)
-        if kept.is_reissue and disputed is None and action is CaseAction.CREDIT and (gaps := _late_gaps(source, case)):
-            # The amount is an upper bound, which must hold if the gaps' entries arrive.
-            bound_minor = max(0, cap_left_minor(case.account, decision.consumed, decision.cap_minor))
-            decision = replace(decision, seen=decision.seen | gaps, amount_minor=bound_minor)
+        disputes_all_late_use = action is CaseAction.CREDIT and kept.is_reissue and disputed is None
+        if disputes_all_late_use:
+            decision = _dispute_late_gaps(source, case, decision)
     if len(decision.seen) > DECISION_TAPS_MAX or decision.number > ENTRY_SEQ_MAX:
         raise CannotResolve(f"case {case.id} has too many taps or decisions for a further decision")
-    uncapped = replace(decision, amount_minor=AMOUNT_MINOR_MAX, cap_minor=AMOUNT_MINOR_MAX)
-    is_credit = action is not CaseAction.WRITE_OFF
-    above_cap_minor = max(0, _credit_with(case, uncapped) - _credit_with(case, decision)) if is_credit else 0
+    above_cap_minor = _above_cap_minor(case, decision)
     if action is CaseAction.UNBLOCK and kept is not None:
         _check_unblock(source, case, kept, decision, above_cap_minor, config)
-    if previous is not None and is_credit:
+    if previous is not None and action is not CaseAction.WRITE_OFF:
         _check_superseding(case, previous, decision, has_paid=has_paid)
     is_new = previous is None or replace(previous, number=decision.number) != decision
     return DecisionDraft(decision, is_new, above_cap_minor, preview_decision(case.account, decision))
 
 
-def _late_gaps(source: CaseSource, case: DoubleSpendCase) -> set[bytes]:
-    """Return the posted gaps that may be a finder's. One that no tap has read is on no branch."""
+def _dispute_late_gaps(source: CaseSource, case: DoubleSpendCase, decision: CaseDecision) -> CaseDecision:
+    """Add the posted gaps that may be a finder's. One that no tap has read is on no branch."""
     undecided = forgive_disputed(replace(case.account, disputed=frozenset()), disputes_all_gaps=False)
     replaced = assess_replaced(source.wristband_source().cards, case.card, undecided)
-    return {one.record for one in replaced.purchases if one.tap is None and one.is_in_doubt} if replaced else set()
+    if replaced is None:
+        return decision
+    gaps = {purchase.record for purchase in replaced.purchases if purchase.tap is None and purchase.is_in_doubt}
+    if not gaps:
+        return decision
+    # The amount is an upper bound, which must hold if the gaps' entries arrive.
+    bound_minor = max(0, cap_left_minor(case.account, decision.consumed, decision.cap_minor))
+    return replace(decision, seen=decision.seen | gaps, amount_minor=bound_minor)
 
 
 def _previous_decision(case: DoubleSpendCase) -> CaseDecision | None:
@@ -118,14 +123,25 @@ def _write_off(
     case: DoubleSpendCase, previous: CaseDecision | None, config: VenueConfig, *, has_paid: bool
 ) -> CaseDecision:
     """Close the case without a credit. An earlier credit stays if the guest has used it."""
-    seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, b""))
-    number = 1 if previous is None else previous.number + 1
-    consumed, cap_minor = case.conflict.consumed, _cap_minor(config)
-    decision = CaseDecision(case.card, consumed, number, CaseAction.WRITE_OFF, b"", 0, 0, cap_minor, seen)
-    if previous is not None and (has_paid or (_has_left_account(case) and _overdraws(case, decision))):
-        seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, previous.kept))
-        return replace(previous, number=number, action=CaseAction.WRITE_OFF, seen=seen, own=previous.own & seen)
-    return decision
+    write_off = CaseDecision(
+        card=case.card,
+        consumed=case.conflict.consumed,
+        number=1 if previous is None else previous.number + 1,
+        action=CaseAction.WRITE_OFF,
+        kept=b"",
+        revived_taps=0,
+        amount_minor=0,
+        cap_minor=_cap_minor(config),
+        seen=frozenset(tap.written for tap in other_branches(case.account, case.conflict, kept=b"")),
+    )
+    if previous is None:
+        return write_off
+    is_credit_used = has_paid or (_has_left_account(case) and _overdraws(case, write_off))
+    if not is_credit_used:
+        return write_off
+    # Repeating the earlier decision's branch and amount keeps its credit.
+    seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, previous.kept))
+    return replace(previous, number=write_off.number, action=CaseAction.WRITE_OFF, seen=seen, own=previous.own & seen)
 
 
 def _credit(
@@ -140,23 +156,35 @@ def _credit(
     others = other_branches(case.account, case.conflict, kept.first_record)
     own = _own_taps(case, kept, others, named) if rules_of(config.rules).disputes_single_taps else frozenset()
     disputed = [tap for tap in others if tap.operation != MOVED_AWAY and tap.written not in own]
-    if not rules_of(config.rules).disputes_single_taps:
-        spent_minor = net_debit(disputed)
-    else:  # An upper bound, which holds if a top-up becomes invalid or a missing debit arrives.
-        spent_minor = gross_debit(disputed) if all(tap.is_posted for tap in disputed) else AMOUNT_MINOR_MAX
-    revived_taps = previous.revived_taps if previous is not None and previous.kept == kept.first_record else 0
+    left_of_cap_minor = cap_left_minor(case.account, case.conflict.consumed, _cap_minor(config))
     return CaseDecision(
-        case.card,
-        case.conflict.consumed,
+        card=case.card,
+        consumed=case.conflict.consumed,
         number=1 if previous is None else previous.number + 1,
         action=action,
         kept=kept.first_record,
-        revived_taps=revived_taps or (len(kept.taps) if action is CaseAction.UNBLOCK else 0),
-        amount_minor=max(0, min(spent_minor, cap_left_minor(case.account, case.conflict.consumed, _cap_minor(config)))),
+        revived_taps=_length_when_unblocked(action, kept, previous),
+        amount_minor=max(0, min(_credit_bound_minor(disputed, config), left_of_cap_minor)),
         cap_minor=_cap_minor(config),
         seen=frozenset(tap.written for tap in others),
         own=own,
     )
+
+
+def _credit_bound_minor(disputed: Sequence[Transaction], config: VenueConfig) -> int:
+    """Return the most that the disputed taps can come to. The credit itself is never more than their net debit."""
+    if not rules_of(config.rules).disputes_single_taps:
+        return net_debit(disputed)
+    if all(tap.is_posted for tap in disputed):
+        return gross_debit(disputed)  # A top-up among them may become invalid.
+    return AMOUNT_MINOR_MAX  # A missing debit may arrive.
+
+
+def _length_when_unblocked(action: CaseAction, kept: Branch, previous: CaseDecision | None) -> int:
+    """Return the number of taps that the kept branch had at its first unblock, or 0 if there is none."""
+    if previous is not None and previous.kept == kept.first_record and previous.revived_taps:
+        return previous.revived_taps
+    return len(kept.taps) if action is CaseAction.UNBLOCK else 0
 
 
 def _own_taps(
@@ -165,12 +193,21 @@ def _own_taps(
     """Return the guest's taps on the other branches. By default, these are a lost wristband's top-ups."""
     if named is not None:
         return frozenset(tap.written for tap in others) - named
-    disputable = disputable_taps(case.account, case.conflict.consumed, others) if kept.is_reissue else others
+    if not kept.is_reissue:
+        return frozenset()
+    disputable = disputable_taps(case.account, case.conflict.consumed, others)
     return frozenset(tap.written for tap in set(others) - set(disputable))
 
 
 def _cap_minor(config: VenueConfig) -> int:
     return min(config.caps.copy_minor, AMOUNT_MINOR_MAX)
+
+
+def _above_cap_minor(case: DoubleSpendCase, decision: CaseDecision) -> int:
+    if decision.action is CaseAction.WRITE_OFF:
+        return 0
+    uncapped = replace(decision, amount_minor=AMOUNT_MINOR_MAX, cap_minor=AMOUNT_MINOR_MAX)
+    return max(0, _credit_with(case, uncapped) - _credit_with(case, decision))
 
 
 def _credit_with(case: DoubleSpendCase, decision: CaseDecision) -> int:
@@ -192,7 +229,8 @@ def _check_unblock(
         raise CannotResolve(
             "this wristband was replaced by a new one, so it cannot be unblocked. Credit it or write it off"
         )
-    if kept.first_record == case.conflict.consumed or decision.own:
+    shows_spent_record = kept.first_record == case.conflict.consumed
+    if shows_spent_record or decision.own:
         raise CannotResolve(
             "the balance on the guest's wristband has since been spent elsewhere, so it cannot be unblocked. Credit "
             "it, and reissue it at a till"
