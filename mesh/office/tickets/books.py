@@ -40,6 +40,10 @@ class ShopItem(NamedTuple):
     obstacle: str
     """Why a refund in the shop is not safe; empty if it is."""
 
+    @property
+    def is_safe(self) -> bool:
+        return not self.obstacle
+
 
 class DoubleLoad(NamedTuple):
     place: Place
@@ -76,7 +80,9 @@ class TicketBooks:
     """True after a restore from a backup that is older than an import."""
 
     def total(self, fate: Fate, *, is_safe: bool | None = None) -> int:
-        return sum(one.amount_minor for one in self.items if one.fate is fate and is_safe in {None, not one.obstacle})
+        """Sum the items with this fate: all of them, or those whose refund is safe or unsafe."""
+        items = (item for item in self.items if item.fate is fate)
+        return sum(item.amount_minor for item in items if is_safe is None or item.is_safe == is_safe)
 
 
 def load_books(venue: Path) -> TicketBooks:
@@ -86,12 +92,19 @@ def load_books(venue: Path) -> TicketBooks:
 
 
 def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
-    views, tickets, safety = holdings.views, holdings.views.tickets, _RefundSafety(holdings)
-    credits_, duplicates = list(map(orders.correct, tickets.all())), list(all_duplicates(tickets))
+    """Sum up the credit of all tickets (spec/tickets.md, "Totals")."""
+    views = holdings.views
+    tickets = views.tickets
+    safety = _RefundSafety(holdings)
+    credits_ = list(map(orders.correct, tickets.all()))
+    duplicates = list(all_duplicates(tickets))
     list_ids = tickets.lists().keys()
-    unlisted_minor = sum(max(0, one.loaded_minor - one.imported_minor) for one in credits_)
-    unloaded = unloaded_credit(views, tickets, {load.body for one in credits_ for load in one.loads}.__contains__)
-    untied_minor = unloaded.untied_minor - unloaded.excess_minor
+
+    posted_loads = {load.body for credit in credits_ for load in credit.loads}
+    unloaded = unloaded_credit(views, tickets, posted_loads.__contains__)
+    # Only imported credit counts as loaded, so that loaded, withdrawn and never loaded credit add up to it.
+    from_known_tickets_minor = sum(min(credit.loaded_minor, credit.imported_minor) for credit in credits_)
+    from_unknown_tickets_minor = unloaded.untied_minor - unloaded.excess_minor
 
     def describe(duplicate: Duplicate) -> DoubleLoad:
         ticket = duplicate.load.body.ticket
@@ -100,72 +113,90 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
 
     return TicketBooks(
         currency=event_config(views).currency,
-        tickets=sum(bool(one.imported_minor) for one in credits_),
-        imported_minor=sum(one.imported_minor for one in credits_),
-        loaded_minor=sum(one.loaded_minor for one in credits_) - unlisted_minor + untied_minor,
-        withdrawn_minor=sum(one.withdrawn_minor for one in credits_),
+        tickets=sum(1 for credit in credits_ if credit.imported_minor),
+        imported_minor=sum(credit.imported_minor for credit in credits_),
+        loaded_minor=from_known_tickets_minor + from_unknown_tickets_minor,
+        withdrawn_minor=sum(credit.withdrawn_minor for credit in credits_),
         never_loaded_minor=unloaded.never_loaded_minor,
-        unlisted_minor=unlisted_minor,
-        unidentified_minor=_missing_top_ups_minor(holdings) if safety.gone else 0,
-        duplicate_minor=sum(one.amount_minor for one in duplicates),
-        open_minor=sum(max(0, one.open_minor) for one in duplicates),
-        lost_minor=_lost_minor(holdings, {charge.card for one in duplicates for charge in one.charges}),
+        unlisted_minor=sum(max(0, credit.loaded_minor - credit.imported_minor) for credit in credits_),
+        unidentified_minor=_missing_top_ups_minor(holdings) if safety.lost else 0,
+        duplicate_minor=sum(duplicate.amount_minor for duplicate in duplicates),
+        open_minor=sum(max(0, duplicate.open_minor) for duplicate in duplicates),
+        lost_minor=_lost_minor(holdings, {charge.card for duplicate in duplicates for charge in duplicate.charges}),
         items=sorted(item for credit in credits_ for item in _shop_items(credit, orders, safety)),
         double_loads=list(map(describe, duplicates)),
         loading_tills=[till.name for till in loading_tills(views)],
-        outdated_tills=[name for name, acks in safety.acks if list_ids - acks.keys()],
-        lacks_orders=any(one.amount_minor and one.ticket not in orders.places for one in credits_),
+        outdated_tills=[till.name for till in safety.in_service if list_ids - till.overdrawn.keys()],
+        lacks_orders=any(credit.amount_minor and credit.ticket not in orders.places for credit in credits_),
     )
 
 
 def _missing_top_ups_minor(holdings: Holdings) -> int:
-    posted = (one.body for one in holdings.views.cards.adjustments(Reason.MISSING_TAPS))
-    return sum(max(0, one.top_ups_minor) for one in posted if one.gap != UNFINISHED_TOP_UP)
+    posted = (signed.body for signed in holdings.views.cards.adjustments(Reason.MISSING_TAPS))
+    return sum(max(0, adjustment.top_ups_minor) for adjustment in posted if adjustment.gap != UNFINISHED_TOP_UP)
 
 
 def _lost_minor(holdings: Holdings, charged: set[bytes]) -> int:
     accounts = map(holdings.views.cards.account, charged)
-    losses = (loss for one in accounts for loss in explain_losses(one, (), lambda log: False, has_gaps=False))
+    losses = (loss for account in accounts for loss in explain_losses(account, (), lambda log: False, has_gaps=False))
     return sum(loss.amount_minor for loss in losses if loss.reason is LossReason.DUPLICATE_CREDIT)
 
 
+class _TillAcks(NamedTuple):
+    name: str
+    overdrawn: dict[bytes, list[bytes]]
+    """For each list that the till has acknowledged, the tickets that it had begun to load beyond their new amount."""
+
+    def confirms_withdrawal(self, credit: TicketCredit) -> bool:
+        return credit.list_id in self.overdrawn and credit.ticket not in self.overdrawn[credit.list_id]
+
+
 class _RefundSafety:
+    """A refund in the shop is safe if the guest cannot also have the credit (spec/tickets.md, "Withdrawals")."""
+
     def __init__(self, holdings: Holdings) -> None:
         views = holdings.views
-        self.acks = [(till.name, views.tickets.acknowledged(till.serial)) for till in tills_in_service(views)]
+        acknowledged = views.tickets.acknowledged
+        self.in_service = [_TillAcks(till.name, acknowledged(till.serial)) for till in tills_in_service(views)]
         self._has_ended = views.closes.last_night() is not None
         self._is_final = self._has_ended and not find_finality(holdings).is_provisional
-        self.gone = [(till.name, views.tickets.acknowledged(till.serial)) for till in lost_tills(views)]
+        self.lost = [_TillAcks(till.name, acknowledged(till.serial)) for till in lost_tills(views)]
         self._tickets = views.tickets
 
     def obstacle(self, credit: TicketCredit, fate: Fate) -> str:
+        """Return why this part of a ticket's credit must not be refunded, or an empty string if it may."""
         if fate is Fate.CANCELLED:
+            if self._is_final and self._is_deducted(credit):
+                return ""
             numbers = ", ".join(wristband_number(load.body.card) for load in credit.loads)
-            return "" if self._is_final and self._is_deducted(credit) else f"it was loaded onto {numbers}"
+            return f"it was loaded onto {numbers}"
         if credit.interrupted:
             return "an interrupted tap may have loaded it"
-        if fate is Fate.NEVER_LOADED and not self._is_final:
-            return "the closing is not complete" if self._has_ended else "the event has not ended"
-
-        def unconfirmed(tills: Sequence[tuple[str, dict[bytes, list[bytes]]]]) -> str:
-            is_cleared = fate is Fate.WITHDRAWN
-            return ", ".join(
-                name
-                for name, acks in tills
-                if not is_cleared or credit.ticket in acks.get(credit.list_id, [credit.ticket])
-            )
-
-        if not self._is_final and (names := unconfirmed(self.acks)):
-            return f"not confirmed by {names}"
-        return (names := unconfirmed(self.gone)) and f"a lost or revoked till may have loaded it: {names}"
+        if not self._is_final:
+            if fate is Fate.NEVER_LOADED:
+                return "the closing is not complete" if self._has_ended else "the event has not ended"
+            if names := _name_possible_loaders(self.in_service, credit, fate):
+                return f"not confirmed by {names}"
+        # Even a complete event may lack the loads of a lost till.
+        if names := _name_possible_loaders(self.lost, credit, fate):
+            return f"a lost or revoked till may have loaded it: {names}"
+        return ""
 
     def _is_deducted(self, credit: TicketCredit) -> bool:
         """Return True if charges have taken all of the cancelled credit back, and overdrawn no wristband."""
-        found = find_duplicates(self._tickets, credit.ticket)
-        charges = [charge for one in found for charge in one.charges]
+        duplicates = find_duplicates(self._tickets, credit.ticket)
+        charges = [charge for duplicate in duplicates for charge in duplicate.charges]
         is_covered = all(self._tickets.cards.account(charge.card).balance_minor >= 0 for charge in charges)
+        deducted_minor = -sum(charge.wristband_minor for charge in charges)
         due_minor = credit.cancelled_minor + credit.duplicate_minor
-        return is_covered and -sum(charge.wristband_minor for charge in charges) >= due_minor
+        return is_covered and deducted_minor >= due_minor
+
+
+def _name_possible_loaders(tills: Sequence[_TillAcks], credit: TicketCredit, fate: Fate) -> str:
+    """Any till may have loaded credit, unless it has confirmed that credit's withdrawal."""
+    if fate is Fate.WITHDRAWN:
+        tills = [till for till in tills if not till.confirms_withdrawal(credit)]
+    return ", ".join(till.name for till in tills)
 
 
 def _shop_items(credit: TicketCredit, orders: ShopOrders, safety: _RefundSafety) -> Iterator[ShopItem]:

@@ -19,27 +19,41 @@ from mesh.payments.views.wristbands.replacements import with_predecessors
 
 def plan_charges(holdings: Holdings, keep: str = "") -> AdjustmentPlan:
     """Charge every open duplicate. The wristband `keep` keeps its credit, even if it was charged before."""
-    views, kept = holdings.views, b""
+    views = holdings.views
+    kept = b""
     if keep:
         kept = find_wristband(keep, views.cards.known_cards())
         if not any(map(views.tickets.doubtful_tickets_of, with_predecessors(views.cards, kept))):
             raise CannotAdjust(f"wristband {wristband_number(kept)} has no credit that was loaded twice or cancelled")
-    drafts, notes, charged = list[ManagerAdjustment](), list[str](), Counter[bytes]()
-    for duplicate in (one for one in all_duplicates(views.tickets, kept) if one.open_minor):
+    drafts = list[ManagerAdjustment]()
+    notes = list[str]()
+    charged = Counter[bytes]()
+    for duplicate in all_duplicates(views.tickets, kept):
+        if not duplicate.open_minor:
+            continue
         charge = _draft(holdings, duplicate, charged)
-        drafts += [charge, *(one.cancelled() for one in duplicate.charges if one.card != charge.card)]
+        drafts.append(charge)
+        # It supersedes an earlier charge only on the same wristband (spec/money.md, "Adjustments").
+        drafts.extend(earlier.cancelled() for earlier in duplicate.charges if earlier.card != charge.card)
         notes.append(" ".join(_describe(holdings, duplicate, charge)))
     return make_plan(views, drafts, notes=notes or ["No duplicate credit is open."])
 
 
 def _draft(holdings: Holdings, duplicate: Duplicate, charged: Counter[bytes]) -> ManagerAdjustment:
-    """`charged` has the plan's earlier charges by wristband, and gains this one."""
-    views, available = holdings.views, Counter[bytes]()
-    for card in holders_of(views.cards, duplicate.load.body.card):
-        earlier_minor = -sum(one.wristband_minor for one in duplicate.charges if one.card == card)
-        charged[card] -= earlier_minor
-        available[card] = assess_payable(views, card, entry_reader(holdings)).amount_minor - charged[card]
-    card = max(reversed(available), key=available.__getitem__)
+    """Charge the loaded wristband or one of its replacements, whichever has most (spec/money.md, "Ticket credit").
+
+    A charge takes at most what is payable, and the venue bears the rest of the duplicate. `charged` has what the plan
+    takes from each wristband so far, and is updated, so that two duplicates do not take the same money.
+    """
+    views = holdings.views
+    available = dict[bytes, int]()
+    for holder in holders_of(views.cards, duplicate.load.body.card):
+        # The new charge replaces the earlier ones for this duplicate, so their money is available again.
+        released_minor = -sum(earlier.wristband_minor for earlier in duplicate.charges if earlier.card == holder)
+        charged[holder] -= released_minor
+        payable_minor = assess_payable(views, holder, entry_reader(holdings)).amount_minor
+        available[holder] = payable_minor - charged[holder]
+    card = max(reversed(available), key=available.__getitem__)  # In a tie, the newest.
     debit_minor = max(0, min(duplicate.amount_minor, available[card]))
     charged[card] += debit_minor
     return ManagerAdjustment(
@@ -53,7 +67,8 @@ def _draft(holdings: Holdings, duplicate: Duplicate, charged: Counter[bytes]) ->
 
 
 def _describe(holdings: Holdings, duplicate: Duplicate, charge: ManagerAdjustment) -> Iterator[str]:
-    money, number = event_config(holdings.views).currency.format, wristband_number(charge.card)
+    money = event_config(holdings.views).currency.format
+    number = wristband_number(charge.card)
     yield f"Ticket {ticket_number(duplicate.load.body.ticket)}:"
     if not duplicate.amount_minor:
         yield f"the charge of wristband {number} is cancelled, which restores {money(duplicate.refundable_minor)}."

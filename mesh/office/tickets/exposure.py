@@ -29,7 +29,13 @@ class TicketExposure(NamedTuple):
         return max(0, self.tills - 1) * self.imported_minor
 
     def fields(self) -> dict[str, int]:
-        return {**self._asdict(), "per_ticket_minor": self.per_ticket_minor, "total_minor": self.total_minor}
+        return {
+            "tills": self.tills,
+            "largest_minor": self.largest_minor,
+            "imported_minor": self.imported_minor,
+            "per_ticket_minor": self.per_ticket_minor,
+            "total_minor": self.total_minor,
+        }
 
     def explain(self, currency: Currency) -> list[str]:
         if not self.imported_minor:

@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from mesh.core.kinds import Kind
-from mesh.core.text import format_list
 from mesh.limits import TICKET_LIST_ROWS_MAX
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config
 from mesh.office.spreadsheets.grid import quoted
-from mesh.office.spreadsheets.sheet import PROBLEMS_SHOWN_MAX
+from mesh.office.tickets.credit_change import decide_credit, unlisted_minor
+from mesh.office.tickets.identity import identify_tickets, refuse_untraced_splits
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import BadShopList, ListedCredit, Place, ShopList, sum_credit
 from mesh.payments.entries.rules import RULES_TICKETS
@@ -45,8 +45,10 @@ class Tally:
     amount_minor: int = 0
 
     def add(self, amount_minor: int) -> None:
+        """Count a ticket, unless its amount is zero or negative."""
         if amount_minor > 0:
-            self.tickets, self.amount_minor = self.tickets + 1, self.amount_minor + amount_minor
+            self.tickets += 1
+            self.amount_minor += amount_minor
 
 
 @dataclass(slots=True)
@@ -69,7 +71,9 @@ class ImportPlan:
     moved: Tally = field(default_factory=Tally)
     """The credit of the tickets with a new code."""
     withdrawn: Tally = field(default_factory=Tally)
+    """The credit that this list takes away before it was loaded."""
     absent: Tally = field(default_factory=Tally)
+    """The credit that stays although this list lacks it."""
     cancelled: dict[bytes, int] = field(default_factory=dict)
     """The loaded credit that this list cancels, by ticket."""
 
@@ -88,7 +92,7 @@ class ImportPlan:
             *(TicketList(self.number, False, {}, codes) for codes in _split(self.codes)),
             *(TicketList(self.number, False, amounts) for amounts in _split(self.raised)),
         ]
-        return ((Kind.TICKET_LIST, one.encode()) for one in lists)
+        return ((Kind.TICKET_LIST, ticket_list.encode()) for ticket_list in lists)
 
 
 def _split(by_ticket: Mapping[bytes, _Value]) -> Iterator[dict[bytes, _Value]]:
@@ -121,46 +125,58 @@ def import_credit(
 def plan_import(
     views: DeviceViews, shop: ShopList, orders: ShopOrders, products: Collection[str], *, withdraw_absent: bool = False
 ) -> ImportPlan:
-    config, notes = event_config(views), list(shop.notes)
+    config = event_config(views)
     if not rules_of(config.rules).has_tickets:
         cause = (
             f"ticket credit needs version {RULES_TICKETS} of the accounting rules, and this event uses {config.rules}"
         )
         raise Refusal(f"{cause}. Update every reader, gateway and settlement service, then ", UseNewestRules())
+    notes = list(shop.notes)
     chosen = _choose_products(shop, products, orders)
     listed = sum_credit(shop, chosen, config.currency, notes.append)
     published = {credit.ticket: orders.correct(credit) for credit in views.tickets.imported()}
-    codes = _identify_tickets(views.tickets, listed, published, orders)
-    if dropped := [shop.products[key] for key in sorted((orders.products - chosen) & shop.products.keys())]:
+    codes = identify_tickets(views.tickets, listed, published, orders)
+    dropped = [shop.products[key] for key in sorted((orders.products - chosen) & shop.products.keys())]
+    if dropped:
         notes.append(_explain_dropped(dropped, withdraw_absent=withdraw_absent))
-    places = orders.places | {ticket: listed[code].place for ticket, code in codes.items()}
-    identities = orders.identities | {ticket: one for ticket, code in codes.items() if (one := listed[code].identity)}
-    orders = ShopOrders(places, dict(orders.corrected), chosen | (orders.products - shop.products.keys()), identities)
-    names = sorted(shop.products[key] for key in chosen)
-    plan = ImportPlan(config.currency, views.tickets.next_number(), orders, names, notes)
-    comparison = _Comparison(views.tickets, plan, withdraw_absent=withdraw_absent, is_correction=bool(dropped))
+    unlisted_products = orders.products - shop.products.keys()  # They stay credit through an export that lacks them.
+    plan = ImportPlan(
+        currency=config.currency,
+        number=views.tickets.next_number(),
+        orders=_updated_orders(orders, listed, codes, products=chosen | unlisted_products),
+        products=sorted(shop.products[key] for key in chosen),
+        notes=notes,
+    )
+
+    comparison = _Comparison(views.tickets, plan, withdraw_absent=withdraw_absent, drops_product=bool(dropped))
     for ticket, code in codes.items():
         credit = published.get(ticket) or TicketCredit(ticket)
         amount_minor = comparison.compare(credit, listed[code], has_statuses=bool(shop.statuses))
         if ticket in published and views.tickets.code_of(ticket) != code:
             plan.codes[ticket] = code
             plan.moved.add(amount_minor)
-    unlisted = published.keys() - codes.keys()
-    absent = {ticket for ticket in unlisted if published[ticket].amount_minor}
-    if new := plan.raised.keys() - published.keys():
-        loaded = {ticket for ticket in unlisted if views.tickets.credit(ticket).loaded_minor}  # Even if withdrawn.
-        at_risk = loaded if withdraw_absent else loaded | absent
-        _refuse_untraced_splits(orders, at_risk, new)
-        if absent:
-            notes.append(_explain_unmatched(absent <= places.keys(), withdraw_absent=withdraw_absent))
-    for ticket in absent:
-        comparison.compare(published[ticket], ListedCredit(Place("", "")), has_statuses=True)
+    comparison.compare_unlisted(published, unlisted=published.keys() - codes.keys())
+
     if any(views.tickets.ticket_of(code) == ticket for ticket, code in plan.codes.items()):
         notes.append(Caution("Warning: this list brings back codes that were replaced. Is this the newest export?"))
-    if above := sum(credit.paid_minor > config.caps.top_up_minor for credit in listed.values()):
+    above_cap = [credit for credit in listed.values() if credit.paid_minor > config.caps.top_up_minor]
+    if above_cap:
         cap = config.currency.format(config.caps.top_up_minor)
-        notes.append(f"Tickets with more than the top-up limit of {cap} need several scans: {above:,}.")
+        notes.append(f"Tickets with more than the top-up limit of {cap} need several scans: {len(above_cap):,}.")
     return plan
+
+
+def _updated_orders(
+    orders: ShopOrders, listed: Mapping[bytes, ListedCredit], codes: Mapping[bytes, bytes], products: frozenset[str]
+) -> ShopOrders:
+    """Return a copy with the place and identity of each listed ticket, by which later imports recognise it."""
+    places = dict(orders.places)
+    identities = dict(orders.identities)
+    for ticket, code in codes.items():
+        places[ticket] = listed[code].place
+        if listed[code].identity:
+            identities[ticket] = listed[code].identity
+    return ShopOrders(places=places, corrected=dict(orders.corrected), products=products, identities=identities)
 
 
 def _choose_products(shop: ShopList, wanted: Collection[str], orders: ShopOrders) -> frozenset[str]:
@@ -194,37 +210,6 @@ def _explain_unmatched(knows_orders: bool, *, withdraw_absent: bool) -> str:
     )
 
 
-def _refuse_untraced_splits(orders: ShopOrders, absent: set[bytes], new: set[bytes]) -> None:
-    """Stop if a ticket of unknown identity is absent, and a new one has its number, as after a split."""
-    numbers = {orders.place_of(ticket).position for ticket in new & orders.identities.keys()}
-    places = map(orders.place_of, absent - orders.identities.keys())
-    if left := sorted("-".join(one) for one in places if all(one) and one.position in numbers):
-        raise BadShopList(
-            f"{format_list(left, PROBLEMS_SHOWN_MAX)} may have been split off into another order, whose credit would "
-            "then load again. First import an export that has the position, even as cancelled, with its "
-            "pseudonymization ID. Without one, give its rows their old order code for one import"
-        )
-
-
-def _identify_tickets(
-    tickets: TicketsView, listed: Mapping[bytes, ListedCredit], published: Collection[bytes], orders: ShopOrders
-) -> dict[bytes, bytes]:
-    """Return the listed codes by ticket. An unknown code belongs to the published ticket at its position, if any."""
-    by_code = {code: tickets.ticket_of(code) for code in listed}
-    unlisted = set(published).difference(by_code.values())
-    by_place = {place: ticket for ticket, place in orders.places.items() if ticket in unlisted and all(place)}
-    by_identity = {identity: ticket for ticket, identity in orders.identities.items() if ticket in published}
-    codes = dict[bytes, bytes]()
-    for code, named in by_code.items():
-        identity, at_place = listed[code].identity, by_place.get(listed[code].place, named)
-        is_reused = bool(identity) and orders.identities.get(at_place, identity) != identity
-        ticket = named if named in published else by_identity.get(identity) or (named if is_reused else at_place)
-        if ticket in codes or (identity and by_identity.setdefault(identity, ticket) != ticket):
-            raise BadShopList("the list has both the old and the new code of a ticket. Use only the newest export")
-        codes[ticket] = code
-    return codes
-
-
 @dataclass(frozen=True, slots=True)
 class _Comparison:
     """Adds the changes of one ticket after another to a plan."""
@@ -232,32 +217,64 @@ class _Comparison:
     tickets: TicketsView
     plan: ImportPlan
     withdraw_absent: bool
-    is_correction: bool
+    drops_product: bool
     """True if a product no longer counts as credit."""
 
     def compare(self, credit: TicketCredit, listed: ListedCredit, *, has_statuses: bool) -> int:
         """Return the ticket's new amount."""
-        plan, ticket, before_minor = self.plan, credit.ticket, credit.amount_minor
-        after_minor = max(listed.paid_minor, min(before_minor, listed.paid_minor + listed.unpaid_minor))
-        unlisted_minor = credit.imported_minor - listed.paid_minor - listed.unpaid_minor - listed.cancelled_minor
-        absent_minor = max(0, min(before_minor - after_minor, unlisted_minor)) if has_statuses else 0
-        if not self.withdraw_absent:
-            plan.absent.add(absent_minor)
-            after_minor += absent_minor
-        plan.paid.add(listed.paid_minor)
-        plan.added.add(after_minor - before_minor)
-        plan.restored.add(min(after_minor, credit.imported_minor) - before_minor)
-        if after_minor > before_minor:
-            plan.raised[ticket] = after_minor
-        elif after_minor < before_minor:
-            plan.lowered[ticket] = after_minor
-            loaded_minor = min(before_minor, self.tickets.credit(ticket).loaded_minor)
-            plan.withdrawn.add(before_minor - max(after_minor, loaded_minor))
-            if loaded_minor > after_minor:
-                plan.cancelled[ticket] = loaded_minor - after_minor
-        corrected = plan.orders.corrected
-        if self.is_correction and unlisted_minor > 0:
-            corrected[ticket] = listed.paid_minor + listed.cancelled_minor
-        if ticket in corrected:
-            corrected[ticket] = max(corrected[ticket], after_minor)
-        return after_minor
+        change = decide_credit(credit, listed, has_statuses=has_statuses, withdraw_absent=self.withdraw_absent)
+        self.plan.paid.add(listed.paid_minor)
+        self.plan.absent.add(change.kept_absent_minor)
+        if change.after_minor > credit.amount_minor:
+            self._raise_credit(credit, change.after_minor)
+        elif change.after_minor < credit.amount_minor:
+            self._lower_credit(credit, change.after_minor)
+        self._correct_imported(credit, listed, change.after_minor)
+        return change.after_minor
+
+    def compare_unlisted(self, published: Mapping[bytes, TicketCredit], unlisted: set[bytes]) -> None:
+        """Add the tickets without any row, after all others. Stop if a new ticket may be one of them."""
+        plan = self.plan
+        absent = {ticket for ticket in unlisted if published[ticket].amount_minor}
+        new = plan.raised.keys() - published.keys()
+        if new:
+            # A withdrawal keeps credit from loading twice only if it was not loaded yet (spec/tickets.md, "Identity").
+            at_risk = {ticket for ticket in unlisted if self.tickets.credit(ticket).loaded_minor}
+            if not self.withdraw_absent:
+                at_risk |= absent
+            refuse_untraced_splits(plan.orders, at_risk, new)
+            if absent:
+                knows_orders = absent <= plan.orders.places.keys()
+                plan.notes.append(_explain_unmatched(knows_orders, withdraw_absent=self.withdraw_absent))
+        no_rows = ListedCredit(Place("", ""))
+        for ticket in absent:
+            # Even in a list without statuses, a missing ticket is absent rather than lowered to zero.
+            self.compare(published[ticket], no_rows, has_statuses=True)
+
+    def _raise_credit(self, credit: TicketCredit, after_minor: int) -> None:
+        self.plan.raised[credit.ticket] = after_minor
+        self.plan.added.add(after_minor - credit.amount_minor)
+        once_imported_minor = min(after_minor, credit.imported_minor)
+        self.plan.restored.add(once_imported_minor - credit.amount_minor)
+
+    def _lower_credit(self, credit: TicketCredit, after_minor: int) -> None:
+        """Take the credit that was never loaded first (spec/tickets.md, "Amounts").
+
+        If 50.00 falls to 20.00 after 30.00 was loaded, 20.00 is withdrawn, and 10.00 is cancelled after loading.
+        """
+        self.plan.lowered[credit.ticket] = after_minor
+        reduction_minor = credit.amount_minor - after_minor
+        never_loaded_minor = max(0, credit.amount_minor - self.tickets.credit(credit.ticket).loaded_minor)
+        withdrawn_minor = min(reduction_minor, never_loaded_minor)
+        cancelled_minor = reduction_minor - withdrawn_minor
+        self.plan.withdrawn.add(withdrawn_minor)
+        if cancelled_minor:
+            self.plan.cancelled[credit.ticket] = cancelled_minor
+
+    def _correct_imported(self, credit: TicketCredit, listed: ListedCredit, after_minor: int) -> None:
+        """Stop counting a wrong product as imported, or the shop would refund it (spec/tickets.md, "Totals")."""
+        corrected = self.plan.orders.corrected
+        if self.drops_product and unlisted_minor(credit, listed) > 0:
+            corrected[credit.ticket] = listed.paid_minor + listed.cancelled_minor
+        if credit.ticket in corrected:  # Like the figure that it replaces, it rises with later imports.
+            corrected[credit.ticket] = max(corrected[credit.ticket], after_minor)

@@ -48,7 +48,10 @@ def load_orders(venue: Path) -> ShopOrders:
     path = venue / TICKETS_DIRECTORY / _FILE
     try:
         stored = json.loads(path.read_bytes())
-        places = {bytes.fromhex(ticket): Place(*map(intern, place)) for ticket, place in stored.pop("places").items()}
+        places = {
+            bytes.fromhex(ticket): Place(order=intern(order), position=intern(position))
+            for ticket, (order, position) in stored.pop("places").items()
+        }
         corrected = {bytes.fromhex(ticket): int(minor) for ticket, minor in stored["corrected"].items()}
         identities = dict(_IDENTITY.iter_unpack(bytes.fromhex(stored.get("identities", ""))))
         return ShopOrders(places, corrected, frozenset(stored["products"]), identities)
@@ -63,7 +66,7 @@ def save_orders(venue: Path, orders: ShopOrders) -> None:
     directory = venue / TICKETS_DIRECTORY
     stored = {
         "version": _VERSION,
-        "places": {ticket.hex(): place for ticket, place in orders.places.items()},
+        "places": {ticket.hex(): (place.order, place.position) for ticket, place in orders.places.items()},
         "corrected": {ticket.hex(): minor for ticket, minor in orders.corrected.items()},
         "products": sorted(orders.products),
         "identities": b"".join(starmap(_IDENTITY.pack, orders.identities.items())).hex(),

@@ -93,6 +93,10 @@ class Place(NamedTuple):
     order: str
     position: str
 
+    @property
+    def is_known(self) -> bool:
+        return bool(self.order and self.position)
+
 
 class ShopRow(NamedTuple):
     line: int
@@ -119,6 +123,15 @@ class ListedCredit:
     paid_minor: int = 0
     unpaid_minor: int = 0
     cancelled_minor: int = 0
+
+    def add(self, amount_minor: int, status: Status) -> None:
+        """Add a row. Any status but paid and pending counts as cancelled (spec/tickets.md, "Shop lists")."""
+        if status is Status.PAID:
+            self.paid_minor += amount_minor
+        elif status is Status.UNPAID:
+            self.unpaid_minor += amount_minor
+        else:
+            self.cancelled_minor += amount_minor
 
 
 @dataclass(frozen=True, slots=True)
@@ -302,7 +315,8 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
     _check_currency(shop.columns, currency)
     positions = {row.place: row for row in shop.rows if row.place.position and not row.add_on_to}
     parse = cache(partial(_parse_credit, currency=currency))
-    listed, problems = dict[bytes, ListedCredit](), list[str]()
+    listed = dict[bytes, ListedCredit]()
+    problems = list[str]()
     skipped = defaultdict[str, list[tuple[int, int]]](list)
     rows = [row for row in shop.rows if not shop.products or row.product in products]
     _check_statuses({row.status for row in rows if shop.status_of(row) is None and not is_blank(row.amount)})
@@ -311,18 +325,18 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
         if holder is not None and is_blank(row.amount):
             skipped["for lack of an amount"].append((row.line, 0))
             continue
-        amount_minor, status = parse(row.amount), shop.status_of(row) or Status.OTHER
+        amount_minor = parse(row.amount)
+        status = shop.status_of(row) or Status.OTHER
         if holder is None or not holder.ticket or amount_minor is None:
             problems.append(f"{shop.unit} {row.line}: {_explain(holder, currency)}")
             continue
-        status = Status.BLOCKED if status is Status.PAID and shop.status_of(holder) is Status.BLOCKED else status
+        if status is Status.PAID and shop.status_of(holder) is Status.BLOCKED:
+            status = Status.BLOCKED
         if status is not Status.PAID or not amount_minor:
             skipped[_SKIPPED[status]].append((row.line, amount_minor))
         if status is not Status.TEST:
             credit = listed.setdefault(holder.ticket, ListedCredit(holder.place, holder.identity))
-            credit.paid_minor += amount_minor * (status is Status.PAID)
-            credit.unpaid_minor += amount_minor * (status is Status.UNPAID)
-            credit.cancelled_minor += amount_minor * (status not in {Status.PAID, Status.UNPAID})
+            credit.add(amount_minor, status)
             if credit.paid_minor > AMOUNT_MINOR_MAX:
                 problems.append(f"{shop.unit} {row.line}: the ticket's credit is too large")
     if problems:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from mesh.core.kinds import Operation
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.wristband_record import decode_record
-from mesh.payments.views.tickets.credit import SignedLoad, split_duplicates
+from mesh.payments.views.tickets.credit import SignedLoad, TicketCredit, split_duplicates
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import replacements, with_predecessors, with_successors
@@ -34,31 +34,57 @@ class Duplicate(NamedTuple):
     @property
     def open_minor(self) -> int:
         """The amount that awaits a manager. Negative if a void or a cutoff has left a charge without its cause."""
-        return self.amount_minor + sum(charge.top_ups_minor for charge in self.charges)
+        charged_minor = -sum(charge.top_ups_minor for charge in self.charges)
+        return self.amount_minor - charged_minor
 
     @property
     def refundable_minor(self) -> int:
         """What the charges have taken from the guest beyond the amount. The venue bore the rest of them."""
-        return max(0, -sum(charge.wristband_minor for charge in self.charges) - self.amount_minor)
+        taken_minor = -sum(charge.wristband_minor for charge in self.charges)
+        return max(0, taken_minor - self.amount_minor)
 
 
 def find_duplicates(tickets: TicketsView, ticket: bytes, keep: bytes = b"") -> list[Duplicate]:
-    """Return a ticket's duplicates. The loads of the wristband `keep`, or of those that it replaced, come first."""
-    cards, credit = tickets.cards, tickets.credit(ticket)
+    """Return a ticket's duplicates (spec/money.md, "Ticket credit").
+
+    The loads of the wristband `keep`, or of those that it replaced, come first.
+
+    A ticket's 50.00 is loaded onto wristband A, and later onto B. B then has a duplicate of 50.00. If the shop lowers
+    the credit to 30.00, A has one of 20.00 too. Had only B been paid out in cash, A would have 50.00, and B 20.00.
+    """
+    cards = tickets.cards
+    credit = tickets.credit(ticket)
+    # This includes the loads that no longer count, since their charges must be cancelled.
     charges = {load: tuple(_charges(cards, load)) for load in tickets.signed_loads(ticket)}
 
-    def precedence(load: SignedLoad) -> tuple[bool, bool, bool]:
+    def claim_to_credit(load: SignedLoad) -> tuple[bool, bool, bool]:
         holders = holders_of(cards, load.body.card)
-        return keep not in holders, bool(charges[load]), not _was_paid_in_cash(cards, holders)
+        is_chosen = keep in holders
+        is_uncharged = not charges[load]
+        return is_chosen, is_uncharged, _was_paid_in_cash(cards, holders)
 
-    repeated, cancelled = split_duplicates(sorted(credit.loads, key=precedence)), dict[SignedLoad, int]()
-    for load in reversed(repeated) if tickets.holds_cancelled_credit else ():
-        cancelled[load] = min(load.body.amount_minor - repeated[load], credit.cancelled_minor - sum(cancelled.values()))
-    found = (
-        Duplicate(load, repeated.get(load, 0) + cancelled.get(load, 0), made, cancelled.get(load, 0))
-        for load, made in charges.items()
-    )
-    return [one for one in found if one.charges or one.amount_minor]
+    strongest_first = sorted(credit.loads, key=claim_to_credit, reverse=True)  # Equal claims stay oldest first.
+    repeated = split_duplicates(strongest_first)
+    cancelled = _allocate_cancelled(credit, repeated) if tickets.holds_cancelled_credit else {}
+
+    duplicates = []
+    for load, own_charges in charges.items():
+        cancelled_minor = cancelled.get(load, 0)
+        amount_minor = repeated.get(load, 0) + cancelled_minor
+        if amount_minor or own_charges:
+            duplicates.append(Duplicate(load, amount_minor, own_charges, cancelled_minor))
+    return duplicates
+
+
+def _allocate_cancelled(credit: TicketCredit, repeated: dict[SignedLoad, int]) -> dict[SignedLoad, int]:
+    """Take the cancelled credit from the parts of the loads that repeat no other, weakest claim first."""
+    cancelled = dict[SignedLoad, int]()
+    remaining_minor = credit.cancelled_minor
+    for load, repeated_minor in reversed(repeated.items()):
+        unrepeated_minor = load.body.amount_minor - repeated_minor
+        cancelled[load] = min(unrepeated_minor, remaining_minor)
+        remaining_minor -= cancelled[load]
+    return cancelled
 
 
 def all_duplicates(tickets: TicketsView, keep: bytes = b"") -> Iterator[Duplicate]:
@@ -79,8 +105,12 @@ def held_duplicates(tickets: TicketsView, card: bytes) -> list[Duplicate]:
 
 def shares_credit(tickets: TicketsView, card: bytes) -> bool:
     """Return True if a ticket that was loaded onto this wristband has an uncharged duplicate, here or elsewhere."""
-    repeated = (one for member in with_predecessors(tickets.cards, card) for one in tickets.doubtful_tickets_of(member))
-    return any(duplicate.open_minor > 0 for ticket in repeated for duplicate in find_duplicates(tickets, ticket))
+    return any(
+        duplicate.open_minor > 0
+        for member in with_predecessors(tickets.cards, card)
+        for ticket in tickets.doubtful_tickets_of(member)
+        for duplicate in find_duplicates(tickets, ticket)
+    )
 
 
 def holders_of(cards: Wristbands, card: bytes) -> list[bytes]:
@@ -90,7 +120,7 @@ def holders_of(cards: Wristbands, card: bytes) -> list[bytes]:
 
 def left_with_holders(cards: Wristbands, card: bytes) -> int:
     """Return the posted balance that a wristband and its replacements have together."""
-    return max(0, sum(cards.account(one).balance_minor for one in holders_of(cards, card)))
+    return max(0, sum(cards.account(holder).balance_minor for holder in holders_of(cards, card)))
 
 
 def _charges(cards: Wristbands, load: SignedLoad) -> Iterator[ManagerAdjustment]:
@@ -103,6 +133,10 @@ def _charges(cards: Wristbands, load: SignedLoad) -> Iterator[ManagerAdjustment]
 def _was_paid_in_cash(cards: Wristbands, holders: Iterable[bytes]) -> bool:
     for holder in holders:
         payouts = {tap for tap in cards.account(holder).counted if tap.operation == Operation.PAYOUT}
-        if payouts and payouts - find_top_up_voids((tap, decode_record(one)) for tap, one in cards.taps(holder)):
+        if not payouts:
+            continue
+        # The void of a top-up is signed as a payout, but does not pay out the balance.
+        voids = find_top_up_voids((tap, decode_record(written)) for tap, written in cards.taps(holder))
+        if payouts - voids:
             return True
     return False
