@@ -11,7 +11,6 @@ from hashlib import sha256
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.tap_body import TAP_ID_BYTES
-from reader.card import ValidWristband
 from reader.orders.intent import Basket, Intent
 from reader.orders.order_id import nonce_with_id, order_id_of
 from reader.tap.events import Show, TapNotice
@@ -20,24 +19,38 @@ from reader.wristbands.authorisation import PresentedWristband, check_wristband
 
 
 def owed_minor(basket: Basket, presented: PresentedWristband, context: TapContext) -> int | None:
-    """Return what a cash payout should pay, if this is one for a usable wristband with an exact or adjusted account."""
-    if basket.operation is not Operation.PAYOUT or basket.corrects is not None or context.terms is None:
+    """Return what a cash payout should pay instead of the record's balance (spec/tap.md, "Payouts and sightings").
+
+    Return None if the record decides, if the payout will be declined, or if this is another kind of order.
+    """
+    is_cash_payout = basket.operation is Operation.PAYOUT and basket.corrects is None
+    if not is_cash_payout or context.terms is None:
         return None
+    # The authorisation declines these three, and says why.
     if check_wristband(presented, context.terms, context.name_of) is not None:
         return None
-    if (presented.standing and presented.standing.in_doubt_minor) or presented.settlement.has_stale_correction():
-        return None  # The authorisation declines it, and says why.
+    if presented.standing is not None and presented.standing.in_doubt_minor:
+        return None
+    if presented.settlement.has_stale_correction():
+        return None
+
     exact_minor = presented.settlement.exact_minor()
-    return presented.usable_minor if exact_minor is None and presented.settlement.deducted_minor else exact_minor
+    if exact_minor is not None:
+        return exact_minor
+    if presented.settlement.deducted_minor:  # Taps are missing, but this part of the record is known to be gone.
+        return presented.usable_minor
+    return None
 
 
 def sync_before(payout: Basket, presented: PresentedWristband, account_minor: int | None) -> Basket | None:
     """Return the balance sync that must precede a payout, if any."""
-    view = presented.view
-    if account_minor is None or not isinstance(view, ValidWristband) or account_minor <= view.record.balance:
+    record = presented.record
+    if account_minor is None or record is None:
         return None
-    record = view.record.encode()
-    return Basket(Operation.REISSUE, account_minor, _sync_tap_id(payout, record), record, presented.card)
+    if account_minor <= record.balance:
+        return None
+    about = record.encode()
+    return Basket(Operation.REISSUE, account_minor, _sync_tap_id(payout, about), about=about, card=presented.card)
 
 
 def resume_after_sync(state: TapState, committed: Intent, context: TapContext) -> Transition | None:

@@ -107,6 +107,8 @@ Command: TypeAlias = NewOrder | VoidLastSale | RefundOrder | Barrier | BankCardR
 class Display(Protocol):
     def show(self, screen: events.Screen, stages_ms: Mapping[str, float]) -> None:
         """Display a screen, which counts as seen on return. `stages_ms` has the tap's stage durations so far."""
+        ...
 
     def show_foreign_tag(self, reason: str) -> None:
         """Report that the tag on the reader is not a usable wristband."""
+        ...

@@ -63,12 +63,15 @@ class TapJournal(Protocol):
 
     def storage_obstacle(self) -> str | None:
         """Return a message for staff if no tap may start now, otherwise None."""
+        ...
 
     def commit(self, work: JournalTransaction) -> None:
         """Store the transaction and return once it is durable. Runs in a worker thread."""
+        ...
 
     def publish(self) -> None:
         """Pass the appended entries to the views and to replication. Runs in the event loop."""
+        ...
 
 
 class TapVenue(Protocol):
@@ -76,12 +79,15 @@ class TapVenue(Protocol):
 
     def locked(self) -> AbstractContextManager[object]:
         """Lock the views for a worker thread. The event loop blocks if it has entries to apply meanwhile."""
+        ...
 
     def terms(self) -> VenueTerms | None:
         """Return the venue settings, or None before the venue configuration has arrived."""
+        ...
 
     def keys_by_id(self, key_id: bytes) -> Sequence[bytes]:
         """Return the 32-byte log keys of the readers and tills that have this 4-byte key id."""
+        ...
 
     def standing(
         self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes, writer: bytes | None
@@ -91,42 +97,55 @@ class TapVenue(Protocol):
         `record_hash` is the record's SHA-256, or 32 zero bytes for a blank wristband. `writer` is the signer's key
         id: None for a blank wristband, and empty for a MAC-protected record, which any selling device can write.
         """
+        ...
 
     def account_of(self, presented: PresentedWristband) -> MiniStatement:
         """Return the wristband's recent transactions. Not called during a successful tap."""
+        ...
 
     def usable_after(self, read: WristbandRecord | None, written: WristbandRecord) -> int:
         """Return the balance to show after a tap. `read` is None for a blank wristband."""
+        ...
 
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         """Return True if a trusted device has read this record, but no entry commits or aborts its tap."""
+        ...
 
     def unexplained_records(self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role]) -> Sequence[bytes]:
         """Return the records that a device with these roles logs, given the current one and any previous one."""
+        ...
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         """Return the redemptions of the voucher with these ASCII digits, oldest first."""
+        ...
 
     def ticket_credit(self, ticket: bytes) -> TicketCredit:
         """Return the credit of the ticket with this id, and its loads."""
+        ...
 
     def card_refunds_due(self, serial: int) -> Sequence[CardRefund]:
         """Return the refunds to bank cards for which the till with this serial has recorded no outcome."""
+        ...
 
     def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
         """Return what the settlement service has confirmed about this record."""
+        ...
 
     def till_totals(self) -> Mapping[int, TillTotals]:
         """Return this device's top-up and payout totals by venue period, over all of its logs."""
+        ...
 
     def on_check_requested(self, request: CheckRequest, tap_id: bytes) -> None:
         """Note that the order with this tap id waits for an online check."""
+        ...
 
     def poll_check(self, tap_id: bytes) -> OnlineCheckState | None:
         """Return ANSWERED or UNANSWERED, once each, when the order's online check reaches that state."""
+        ...
 
     def name_of(self, log_id: bytes) -> str:
         """Return the name of the log's device, or the log id in hexadecimal if it is unknown."""
+        ...
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,11 +39,18 @@ class ReturnedEntries:
     """The voids of top-ups whose refund to a bank card has an outcome."""
 
     def finishes(self, saved: SavedOrder) -> bool:
+        """Return True if the order had ended, so that resuming it could pay twice (spec/register.md, "Restores")."""
         order = saved.order
-        if order.top_up is not None and (order.tap_id in self.taps or order.nonce in self.finished_refunds):
-            return True
-        references = {payment.reference for payment in order.payments}
-        return not order.is_settled and (order.nonce in self.sales or not references.isdisjoint(self.aborted_taps))
+        if order.top_up is not None:
+            was_credited = order.tap_id in self.taps
+            has_refund_outcome = order.nonce in self.finished_refunds
+            if was_credited or has_refund_outcome:
+                return True
+        if order.is_settled:
+            return False
+        was_sold = order.nonce in self.sales
+        has_aborted_payment = any(payment.reference in self.aborted_taps for payment in order.payments)
+        return was_sold or has_aborted_payment
 
 
 def apply_returned_entries(state: TapState, returned: ReturnedEntries) -> Transition:
@@ -51,11 +58,14 @@ def apply_returned_entries(state: TapState, returned: ReturnedEntries) -> Transi
     torn = {intent.tap_id for intent in state.torn_intents}
     finished = {tap_id for tap_id in torn if tap_id in returned.taps or tap_id in returned.aborted_taps}
     effects: list[events.Effect] = [events.DropIntent(tap_id) for tap_id in sorted(finished)]
-    phase, saved = state.phase, state.partial
+    phase = state.phase
+    saved = state.partial
     if isinstance(phase, Unfinished | ConfirmingServed) and phase.intent.tap_id in finished:
         phase = Idle()
     if saved is not None and returned.finishes(saved) and not isinstance(phase, AwaitingTerminal):
-        phase, saved = Idle() if isinstance(phase, Idle | Armed | ConfirmingCharge) else phase, None
+        if isinstance(phase, Idle | Armed | ConfirmingCharge):
+            phase = Idle()
+        saved = None
         effects.append(events.SaveOrder(None))
     if effects:
         effects.append(events.Show(events.CommandRejected(ALREADY_FINISHED, events.NO_PREVIOUS_ORDER)))
@@ -78,7 +88,8 @@ def is_at_rest(state: TapState) -> bool:
 def ask_about_card_refund(state: TapState, due: Iterable[CardRefund]) -> Transition:
     """Ask staff whether the first of these refunds was made. Skip one that a torn top-up may have put back."""
     torn = {intent.order.nonce for intent in state.torn_intents if intent.order is not None}
-    if (refund := next((refund for refund in due if refund.void not in torn), None)) is None:
+    refund = next((refund for refund in due if refund.void not in torn), None)
+    if refund is None:
         return state, ()
     state, effects = restore_order(replace(state, partial=SavedOrder(refund_order(refund))))
     return state, (events.SaveOrder(state.partial), *effects)

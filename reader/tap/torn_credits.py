@@ -1,4 +1,4 @@
-"""A credit that may be on a wristband counts as paid until that is disproved.
+"""A credit that may be on a wristband counts as paid until that is disproved (spec/tap.md, "Unfinished taps").
 
 * A torn top-up, void or refund stays open until its wristband returns, or until the logs show that a trusted device
   has read its record. Its sale cannot be refunded again meanwhile. If the wristband is replaced, it goes to the old
@@ -45,6 +45,7 @@ ASK_KEPT_WRISTBAND: Final = sentences(
     _("Does the guest keep that wristband? Answer No only if you have taken it back: this frees the ticket's credit."),
     with_console_text("", "Type 'kept' or 'not-kept'."),
 )
+_NOT_ON_WRISTBAND: Final = frozenset({TornTapVerdict.NOT_WRITTEN, TornTapVerdict.SPENT_ELSEWHERE})
 
 
 def question_about(top_up: Intent) -> str:
@@ -53,7 +54,8 @@ def question_about(top_up: Intent) -> str:
 
 def is_committed_on_cancel(intent: Intent) -> bool:
     is_started_order = intent.order is not None and bool(intent.order.payments)
-    return (intent.operation is Operation.REFUND and is_started_order) or _moved_account(intent) is not None
+    is_rest_of_refund = intent.operation is Operation.REFUND and is_started_order
+    return is_rest_of_refund or _moved_account(intent) is not None
 
 
 def has_moved_on(opened: OpenIntent, presented: PresentedWristband) -> bool:
@@ -69,10 +71,12 @@ def cancel_torn_credit(state: TapState, intent: Intent, context: TapContext) -> 
         return _commit_unconfirmed(state, intent, context)
     release: tuple[events.Effect, ...] = ()
     if intent.is_paid_by_card:  # The intent has the payment too, so the order need not block the register.
-        state, release = replace(state, partial=None), (events.SaveOrder(None),)
+        state = replace(state, partial=None)
+        release = (events.SaveOrder(None),)
     notice = order_notice(TapNotice.NOT_WITHOUT_WRISTBAND, intent)
     if intent.operation in TOP_UPS and intent.amount_minor:
-        state, notice = replace(state, cancelled_top_up=intent), replace(notice, note=question_about(intent))
+        state = replace(state, cancelled_top_up=intent)
+        notice = replace(notice, note=question_about(intent))
     return replace(state, phase=idle_phase(state, context)), (*release, Show(notice))
 
 
@@ -82,7 +86,8 @@ def record_answer(state: TapState, top_up: Intent, *, is_kept: bool) -> Transiti
     if not is_kept:
         return abort(state, Aborting(top_up, AbortReason.NOT_SERVED))
     paid = next(replace(opened, is_paid=True) for opened in state.open_intents if opened.intent == top_up)
-    state = replace(state, open_intents=tuple(paid if one.intent == top_up else one for one in state.open_intents))
+    intents = tuple(paid if opened.intent == top_up else opened for opened in state.open_intents)
+    state = replace(state, open_intents=intents)
     return state, (events.UpdateIntent(paid), Show(order_notice(TapNotice.MONEY_KEPT, top_up)))
 
 
@@ -101,44 +106,61 @@ def post_read_credit(state: TapState, was_read: Callable[[Intent], bool]) -> Tra
     """
     if not isinstance(state.phase, Idle | Unfinished):
         return None
-    saved = state.partial
     for intent in state.torn_intents:
-        is_free = saved is None or (intent.order is not None and belongs_to(saved, intent))
-        if intent.operation in CREDITS and is_free and not intent.is_partial_payment and was_read(intent):
-            after, _armed = on_final_tap_committed(state, Committing(intent, 0, None))
-            phase = Idle() if saved is not None or state.phase == Unfinished(intent) else state.phase
-            rest = tuple(opened for opened in state.open_intents if opened.intent != intent)
-            if intent.order is None or not intent.order.about:  # `void` must still mean the sale that staff last saw.
-                after = replace(after, last_sale=state.last_sale)
-            notice = replace(order_notice(TapNotice.CREDIT_POSTED, intent), order=intent.order)
-            effects = events.PostCredit(intent, saved), Show(notice), events.DropIntent(intent.tap_id)
-            return replace(after, phase=phase, open_intents=rest), effects
+        if intent.operation not in CREDITS or intent.is_partial_payment:
+            continue
+        is_other_order_open = state.partial is not None and not _is_of_saved_order(state, intent)
+        if not is_other_order_open and was_read(intent):
+            return _post_credit(state, intent)
     return None
+
+
+def _is_of_saved_order(state: TapState, intent: Intent) -> bool:
+    return state.partial is not None and intent.order is not None and belongs_to(state.partial, intent)
+
+
+def _post_credit(state: TapState, intent: Intent) -> Transition:
+    saved = state.partial
+    after, _armed = on_final_tap_committed(state, Committing(intent, 0, None))
+    was_awaited = saved is not None or state.phase == Unfinished(intent)
+    phase = Idle() if was_awaited else state.phase
+    rest = tuple(opened for opened in state.open_intents if opened.intent != intent)
+    if intent.order is None or not intent.order.about:  # `void` must still mean the sale that staff last saw.
+        after = replace(after, last_sale=state.last_sale)
+    notice = replace(order_notice(TapNotice.CREDIT_POSTED, intent), order=intent.order)
+    effects = events.PostCredit(intent, saved), Show(notice), events.DropIntent(intent.tap_id)
+    return replace(after, phase=phase, open_intents=rest), effects
 
 
 def drop_credited_top_up(state: TapState, presented: PresentedWristband, context: TapContext) -> Transition:
     """Forget an unwritten top-up that a manager has credited. An abort would end that credit, which may be paid out."""
-    phase, saved = state.phase, state.partial
-    intent = next((one for one in state.torn_intents if one.tap_id in presented.settlement.credited_top_ups), None)
+    phase = state.phase
+    credited = presented.settlement.credited_top_ups
+    intent = next((torn for torn in state.torn_intents if torn.tap_id in credited), None)
     if intent is None or not isinstance(phase, Idle | Armed | Unfinished):
         return state, ()
     is_repeated = isinstance(phase, Armed) and phase.basket.is_same_order(intent)
     verdict = resolve_with_logs(intent, presented, context)
-    if is_repeated or verdict not in {TornTapVerdict.NOT_WRITTEN, TornTapVerdict.SPENT_ELSEWHERE}:
+    if is_repeated or verdict not in _NOT_ON_WRISTBAND:
         return state, ()
     rest = tuple(opened for opened in state.open_intents if opened.intent != intent)
     state = replace(state, phase=Idle() if phase == Unfinished(intent) else phase, open_intents=rest)
-    if saved is not None and intent.order is not None and belongs_to(saved, intent):
+    if _is_of_saved_order(state, intent):
         return replace(state, phase=Idle(), partial=None), (events.SaveOrder(None), events.DropIntent(intent.tap_id))
     return state, (events.DropIntent(intent.tap_id),)
 
 
 def resolve_with_logs(intent: Intent, presented: PresentedWristband, context: TapContext) -> TornTapVerdict:
     """Resolve a torn tap. A wristband that lacks a credit proves nothing if another copy is known to have it."""
-    verdict, known = resolve(intent, presented.view), presented.standing
-    if intent.info is TOP_UP_VOID and known is not None and (known.replaced_by or known.sibling or known.is_paid_out):
-        return TornTapVerdict.SPENT_ELSEWHERE  # A replacement or a copy has the money, and none was returned yet.
-    if intent.operation in CREDITS and verdict in {TornTapVerdict.NOT_WRITTEN, TornTapVerdict.SPENT_ELSEWHERE}:
+    verdict = resolve(intent, presented.view)
+    known = presented.standing
+    if intent.info is TOP_UP_VOID and known is not None:
+        # A replacement, a copy or the bank has the money, and staff return none before the commit. So the top-up
+        # stands, even if this chip shows the void (spec/tap.md, "Correcting a top-up").
+        is_money_elsewhere = known.replaced_by is not None or known.sibling is not None or known.is_paid_out
+        if is_money_elsewhere:
+            return TornTapVerdict.SPENT_ELSEWHERE
+    if intent.operation in CREDITS and verdict in _NOT_ON_WRISTBAND:
         standing = context.standing_after(intent)
         if standing is not None and standing.consumed_by is not None:
             return TornTapVerdict.MOVED_ON
@@ -155,10 +177,11 @@ def find_credit_of_replaced(state: TapState, standing_after: Callable[[Intent], 
 
 def on_wristband_replaced(state: TapState, intent: Intent, context: TapContext) -> Transition:
     """Credit the old account, from which a further reissue moves the money. Only staff know whether cash was taken."""
-    if intent.credit is not None and _is_overwritten(context.standing_after(intent)):
+    is_ticket_load = intent.credit is not None
+    if is_ticket_load and _is_overwritten(context.standing_after(intent)):
         return abort(state, Aborting(intent, AbortReason.SPENT_ELSEWHERE))  # The ticket has had its credit back since.
     is_paid = intent.is_paid_by_card or any(opened.is_paid for opened in state.open_intents if opened.intent == intent)
-    if intent.operation in TOP_UPS and not is_paid and intent.credit is None:
+    if intent.operation in TOP_UPS and not is_paid and not is_ticket_load:
         asking = replace(state, phase=ConfirmingServed(intent, None, context.now_us))
         return notify(asking, TapNotice.ASK_SERVED, intent, _remedy(intent))
     return _commit_unconfirmed(state, intent, context)
@@ -166,9 +189,10 @@ def on_wristband_replaced(state: TapState, intent: Intent, context: TapContext) 
 
 def _is_overwritten(standing: WristbandStanding | None) -> bool:
     """Return True if another tap was written in the place of a record that no device has read."""
-    return (
-        standing is not None and standing.consumed_by is None and standing.sibling not in {None, standing.replaced_by}
-    )
+    if standing is None or standing.consumed_by is not None:
+        return False
+    # The reissue may have consumed the same record, but it wrote to another wristband.
+    return standing.sibling is not None and standing.sibling != standing.replaced_by
 
 
 def _commit_unconfirmed(state: TapState, intent: Intent, context: TapContext) -> Transition:
@@ -192,15 +216,25 @@ def refuse_second_payment(state: TapState, basket: Basket, previous: PreviousOrd
     """Refuse a new order, which displaces `previous`, if a torn credit must be settled first. Otherwise return None."""
     for intent in state.torn_intents:
         displaced = previous if previous.unfinished != intent else NO_PREVIOUS_ORDER
-        account = _moved_account(intent)
-        is_same_move = account is not None and (state.phase == Unfinished(intent) or account == _moved_account(basket))
-        if is_same_move or _loads_same_ticket(basket, intent):
+        if _waits_for_reissue(state, basket, intent) or _loads_same_ticket(basket, intent):
             notice = order_notice(TapNotice.HOLD_AGAIN, intent, displaced)
             return replace(state, phase=Unfinished(intent)), (Show(notice),)
-        if _refunds_same_sale(basket, intent) and not (basket.card == intent.card and basket.is_same_order(intent)):
+        if _refunds_same_sale(basket, intent) and not _is_retry(basket, intent):
             notice = order_notice(TapNotice.NOT_WITHOUT_WRISTBAND, intent, displaced)
             return replace(state, phase=Idle()), (Show(notice),)
     return None
+
+
+def _waits_for_reissue(state: TapState, basket: Basket, intent: Intent) -> bool:
+    """Return True if `intent` is a reissue that the register is waiting for, or whose account the basket also moves."""
+    account = _moved_account(intent)
+    if account is None:
+        return False
+    return state.phase == Unfinished(intent) or account == _moved_account(basket)
+
+
+def _is_retry(basket: Basket, intent: Intent) -> bool:
+    return basket.card == intent.card and basket.is_same_order(intent)
 
 
 def _moved_account(tap: Basket | Intent) -> bytes | None:

@@ -89,10 +89,8 @@ class VenueViews:
         if config is not self._document or self._lacks_card_key or has_new_keys:
             # Cached, because one tap reads the terms a dozen times.
             card_mac_key = None if config is None else self._views.card_mac_key(config)
-            self._document, self._terms = (
-                config,
-                None if config is None else venue_terms(config, card_mac_key, chip_keys),
-            )
+            self._terms = None if config is None else venue_terms(config, card_mac_key, chip_keys)
+            self._document = config
             self._lacks_card_key = card_mac_key is None and config is not None and config.takes_small_chips
         return self._terms
 
@@ -137,11 +135,16 @@ class VenueViews:
         self._velocity.on_batch_received(batch, self._now_us())
 
     def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
-        cards, digest = self._views.cards, record_hash(record.encode())
-        written_at, account_minor = cards.writer_of(card, digest), cards.account(card).balance_minor
+        cards = self._views.cards
+        digest = record_hash(record.encode())
+        written_at = cards.writer_of(card, digest)
+        account_minor = cards.account(card).balance_minor
         is_settled = self._views.receipts.covers
+        is_acknowledged = written_at is not None and is_settled(*written_at)
+        # An acknowledgement proves that the service has a tap, not that it was funded (spec/check.md, "Renewal").
+        is_funded = account_minor >= 0
         status = SettlementStatus(
-            settled=account_minor >= 0 and written_at is not None and is_settled(*written_at),
+            settled=is_acknowledged and is_funded,
             is_reachable=self._has_peers() and not self._checks.is_unresponsive(self._views.checks.count),
             recent_taps=self._count_recent_taps(card, record),
             account_minor=account_minor,
@@ -155,7 +158,7 @@ class VenueViews:
             omits_sales=self._is_metered,
             may_be_forged=may_be_forged(self._views, record),
             may_be_paid_by_bank=self._may_be_paid_by_bank,
-            duplicate_minor=sum(one.open_minor for one in held_duplicates(self._views.tickets, card)),
+            duplicate_minor=sum(duplicate.open_minor for duplicate in held_duplicates(self._views.tickets, card)),
             shares_credit=partial(shares_credit, self._views.tickets, card),
             may_have_duplicate=partial(may_have_unseen_duplicate, self._views, card),
             has_stale_correction=partial(has_stale_correction, self._views, card),
@@ -183,11 +186,16 @@ class VenueViews:
 
     def _with_approvals(self, status: SettlementStatus, card: bytes, digest: bytes) -> SettlementStatus:
         """Add what other devices have reserved, and this reader's check of the record with this hash."""
-        approvals, request = self._views.approvals, self._checks.request_for(card, digest)
+        approvals = self._views.approvals
         if known := approvals.known(card):
-            reserved_minor = sum(one.amount_minor for one in approvals.open(card) if not approvals.is_own(one))
+            # An open approval reserves its amount at every reader (spec/check.md, "Approvals").
+            elsewhere = (granted for granted in approvals.open(card) if not approvals.is_own(granted))
+            reserved_minor = sum(granted.amount_minor for granted in elsewhere)
             status = replace(status, reserved_minor=reserved_minor, next_attempt=len(known) % ATTEMPTS)
-        approval = None if request is None else parse_approval(card, request.record_hash)
+        request = self._checks.request_for(card, digest)
+        if request is None:
+            return status
+        approval = parse_approval(card, request.record_hash)
         if approval is None or approvals.is_released(approval):
             return status
         state = self._checks.state(card, digest, self._now_us(), self._views.receipts.own_progress)

@@ -52,26 +52,36 @@ def deducted_minor(cards: WristbandsView, presented: WristbandRecord) -> int:
 def deduction_at(cards: WristbandsView, earlier: WristbandRecord) -> int:
     """Like :func:`deducted_minor`, for a record that other taps may have followed."""
     records = (earlier, *map(decode_record, sorted(cards.trusted_records(earlier.card))))
-    return min(earlier.balance, _excess_minor(cards, max(records, key=lambda record: record.seq)))
+    newest = max(records, key=lambda record: record.seq)
+    return min(earlier.balance, _excess_minor(cards, newest))
 
 
 def usable_after(cards: WristbandsView, read: WristbandRecord | None, written: WristbandRecord) -> int:
     """Return the usable balance after a tap, whether or not the views have its entry yet."""
     if _changes_only_by_taps(cards, written.card):
         return written.balance
-    digest, counted = record_hash(written.encode())[:HASH_PREFIX_BYTES], cards.account(written.card).counted
-    is_known = any(digest in (txn.consumed, txn.written) for txn in counted)
-    is_known |= any(record_hash(one).startswith(digest) for one in cards.seen_records(written.card))
-    known = written if read is None or is_known else read  # An unknown record would cost a search for gaps.
+    # A tap changes the record and the account alike, and an unknown record would cost a search for gaps.
+    known = written if read is None or _is_known(cards, written) else read
     return max(0, written.balance - _excess_minor(cards, known))
 
 
+def _is_known(cards: WristbandsView, record: WristbandRecord) -> bool:
+    """Return True if a valid tap read or wrote this record, or a device has logged it."""
+    digest = record_hash(record.encode())[:HASH_PREFIX_BYTES]
+    if any(digest in (txn.consumed, txn.written) for txn in cards.account(record.card).counted):
+        return True
+    return any(record_hash(seen).startswith(digest) for seen in cards.seen_records(record.card))
+
+
 def _excess_minor(cards: WristbandsView, record: WristbandRecord) -> int:
-    is_plain = _changes_only_by_taps(cards, record.card)
-    return 0 if is_plain else max(0, record.balance - balance_at_reader(cards, record).apparent_minor)
+    """Return what a record shows above the apparent balance of its account (spec/money.md, "Balances")."""
+    if _changes_only_by_taps(cards, record.card):
+        return 0
+    return max(0, record.balance - balance_at_reader(cards, record).apparent_minor)
 
 
 def _changes_only_by_taps(cards: WristbandsView, card: bytes) -> bool:
+    """Return True if no adjustment, carry-over or aborted credit can have left the account below the chip."""
     account = cards.account(card)
     has_aborted_credit = cards.has_aborted_credit(card) and rules_of(cards.rules()).has_adjustments
     is_replacement = rules_of(cards.rules()).carries_over and has_reissue(account.counted)
@@ -79,7 +89,10 @@ def _changes_only_by_taps(cards: WristbandsView, card: bytes) -> bool:
 
 
 def is_excess_suspect(cards: WristbandsView, presented: WristbandRecord) -> bool:
-    """Return True if a balance above the known account may have another cause than a top-up in transit."""
+    """Return True if a balance above the known account may have another cause than a top-up in transit.
+
+    The causes are a credit that is invalid or aborted, and a copy (spec/check.md, "Limits of the account").
+    """
     account = cards.account(presented.card)
     posted = {txn.written for txn in account.counted}
     posted |= {signed.body.subject for signed in account.adjustments if signed.body.wristband_minor > 0}
@@ -105,11 +118,14 @@ def fits_history(cards: WristbandsView, presented: WristbandRecord) -> bool:
 
 
 def _may_follow(earlier: WristbandRecord, write: _Write) -> bool:
+    """Return True if one chip could have held `earlier`, and then the written record."""
     later = write.record
     if later.seq <= earlier.seq:
         return False
     if later.seq == earlier.seq + 1:
         return is_parent(later.parent, record_hash(earlier.encode()))
-    if later.allowance_seq != earlier.allowance_seq:
-        return later.allowance_seq >= earlier.seq
+    # The records between them are missing, so only the offline counters can contradict each other.
+    was_renewed = later.allowance_seq != earlier.allowance_seq
+    if was_renewed:
+        return later.allowance_seq >= earlier.seq  # Otherwise `earlier` would show that renewal too.
     return later.offline_spent >= earlier.offline_spent + write.debit_minor

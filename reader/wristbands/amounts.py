@@ -11,7 +11,6 @@ from typing import Final
 from mesh.core.kinds import Operation
 from mesh.messages import _
 from mesh.payments.entries.wristband_record import decode_record
-from reader.card import ValidWristband
 from reader.messages import type_or_touch
 from reader.orders.intent import Basket
 from reader.wristbands.authorisation import DeclineReason, PresentedWristband, TapRefusal
@@ -26,22 +25,15 @@ _USED_SINCE_TOP_UP: Final = TapRefusal(
 
 def amount_for(basket: Basket, presented: PresentedWristband, owed_minor: int | None = None) -> int | TapRefusal:
     """Return the tap's amount in minor units, or the reason to decline it. `owed_minor` limits a payout."""
-    record = presented.view.record if isinstance(presented.view, ValidWristband) else None
+    record = presented.record
+    if basket.corrects is not None:
+        # Any later tap may have spent the top-up (spec/tap.md, "Correcting a top-up").
+        if record is not None and record != basket.corrects.record:
+            return _USED_SINCE_TOP_UP
+        return basket.amount_minor
     match basket.operation:
-        case _ if basket.corrects is not None:
-            return basket.amount_minor if record in {None, basket.corrects.record} else _USED_SINCE_TOP_UP
-        case Operation.PAYOUT if record is not None and record.balance == 0:
-            return TapRefusal(
-                DeclineReason.NOTHING_TO_PAY_OUT,
-                _("Do not pay out: the balance is zero."),
-                _("Your balance is zero."),
-                charge_status="",
-            )
-        case Operation.PAYOUT if owed_minor is not None and owed_minor <= 0:
-            text = _("Do not pay out. Send the guest to the office: this wristband's account is empty.")
-            return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text, _("Please ask at the office."), charge_status="")
         case Operation.PAYOUT:
-            return 0 if record is None else _payout(record.balance, owed_minor or record.balance, presented)
+            return _payout(presented, owed_minor)
         case Operation.REISSUE if is_replaced_wristband(basket, presented.card):
             return _recheck_reissue(basket, presented)
         case Operation.REISSUE if record is not None and decode_record(basket.about).card == record.card:
@@ -50,9 +42,29 @@ def amount_for(basket: Basket, presented: PresentedWristband, owed_minor: int | 
             return basket.amount_minor
 
 
-def _payout(on_chip_minor: int, owed_minor: int, presented: PresentedWristband) -> int | TapRefusal:
-    if (free_minor := owed_minor - presented.settlement.held_back_minor()) > 0:
-        return min(on_chip_minor, free_minor)
+def _payout(presented: PresentedWristband, owed_minor: int | None) -> int | TapRefusal:
+    """Return what is owed, less what is held back for a previous wristband (spec/money.md, "Charges").
+
+    If `owed_minor` is unknown, the record's balance is owed (spec/tap.md, "Payouts and sightings").
+    """
+    record = presented.record
+    if record is not None and record.balance == 0:
+        return TapRefusal(
+            DeclineReason.NOTHING_TO_PAY_OUT,
+            _("Do not pay out: the balance is zero."),
+            _("Your balance is zero."),
+            charge_status="",
+        )
+    if owed_minor is not None and owed_minor <= 0:
+        text = _("Do not pay out. Send the guest to the office: this wristband's account is empty.")
+        return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text, _("Please ask at the office."), charge_status="")
+    if record is None:
+        return 0  # The authorisation declines it, and says why.
+    if owed_minor is None:
+        owed_minor = record.balance
+    payable_minor = owed_minor - presented.settlement.held_back_minor()
+    if payable_minor > 0:
+        return min(record.balance, payable_minor)  # No tap can take more than its record has.
     text = _("Do not pay out. Send the guest to the office: this balance was already spent with a previous wristband.")
     return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text, _("Please ask at the office."), charge_status="")
 
@@ -75,6 +87,7 @@ def _recheck_reissue(basket: Basket, old: PresentedWristband) -> int | TapRefusa
 
 
 def _correction(basket: Basket, current_record: bytes, balance_minor: int) -> int | TapRefusal:
+    """Return what raises the record's balance to that of its account, which is the basket's amount."""
     if current_record != basket.about:
         return TapRefusal(
             DeclineReason.USED_SINCE,

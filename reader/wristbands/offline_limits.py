@@ -34,7 +34,7 @@ from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.offline_limits import Limit, OfflineLimits
-from mesh.payments.formats.online_check import CheckResponse
+from mesh.payments.formats.online_check import CheckResponse, CheckVerdict
 
 _US_PER_S: Final = 1_000_000
 
@@ -117,6 +117,10 @@ class SettlementStatus:
         return None if self.account_minor is None else self.account_minor - self.reserved_minor
 
     @property
+    def is_approved(self) -> bool:
+        return self.response is not None and self.response.verdict is CheckVerdict.ALLOWED
+
+    @property
     def is_offline(self) -> bool:
         """True if checks cannot reach the service, so that a missing response says nothing about the wristband."""
         if self.response is not None or self.check_state is OnlineCheckState.UNKNOWN_THERE:
@@ -125,6 +129,7 @@ class SettlementStatus:
 
     @property
     def is_unanswerable(self) -> bool:
+        """True if the service cannot be reached, or lacks the entries to decide."""
         return self.is_offline or (self.response is None and self.check_state is OnlineCheckState.UNKNOWN_THERE)
 
 
@@ -140,7 +145,7 @@ def reset_offline_counters(record: WristbandRecord, previous: WristbandRecord | 
 
 
 def exceeded_limit(record: WristbandRecord, limits: OfflineLimits, recent_taps: int) -> Limit | None:
-    """Return the first limit that writing this record would exceed."""
+    """Return the first limit that writing this record would exceed (spec/check.md, "Limits")."""
     if record.offline_spent > limits.ceiling_minor:
         return Limit.CEILING
     if record.seq - record.allowance_seq > limits.taps_max:
@@ -154,23 +159,43 @@ def exceeded_limit(record: WristbandRecord, limits: OfflineLimits, recent_taps: 
 
 def _exceeded_account_limit(amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits) -> Limit | None:
     """Return the first limit that a debit would exceed together with the account's unsettled debits."""
-    if settlement.is_blocked_elsewhere or settlement.unsettled_minor + amount_minor > limits.ceiling_minor:
+    if settlement.is_blocked_elsewhere:  # Any debit needs a check (spec/check.md, "Block notices").
         return Limit.CEILING
-    return Limit.TAPS if settlement.unsettled_taps + 1 > limits.taps_max else None
+    if settlement.unsettled_minor + amount_minor > limits.ceiling_minor:
+        return Limit.CEILING
+    if settlement.unsettled_taps + 1 > limits.taps_max:
+        return Limit.TAPS
+    return None
 
 
 def exceeds_account(
     amount_minor: int, balance_minor: int, settlement: SettlementStatus, limits: OfflineLimits, *, is_cash: bool
 ) -> bool:
-    """Return True if a debit from a record with this balance needs an online check under rule 4 or 5."""
+    """Return True if a debit from a record with this balance needs an online check under rule 4 or 5.
+
+    A debit may exceed the account, because a top-up's entry may be missing (spec/check.md, "Limits of the account").
+    Here the record shows 100.00, the account has 10.00, and the ceiling is 30.00. These two rules admit a sale of up to
+    40.00, but a payout of only 10.00 at a connected till. Rule 3 applies separately.
+
+    >>> limits = OfflineLimits(3000, taps_max=30, velocity_taps_max=12, velocity_window_s=600, periods=1, period=0)
+    >>> known = SettlementStatus(account_minor=1000)
+    >>> [exceeds_account(amount, 10000, known, limits, is_cash=False) for amount in (4000, 4001)]
+    [False, True]
+    >>> [exceeds_account(amount, 10000, known, limits, is_cash=True) for amount in (1000, 1001)]
+    [False, True]
+    """
     if settlement.may_be_forged and settlement.omits_sales and not settlement.is_offline:
         return True  # It may hide sales at other sites without leaving a double spend for the ledger to announce.
     available_minor = settlement.available_minor
     if available_minor is None or amount_minor <= available_minor:
         return False
-    if settlement.has_other_history or settlement.may_be_forged or (is_cash and not settlement.is_offline):
+    if settlement.has_other_history or settlement.may_be_forged:  # The excess need not be a top-up in transit.
         return True
-    return amount_minor > min(available_minor + limits.ceiling_minor, balance_minor - settlement.reserved_minor)
+    if is_cash and not settlement.is_offline:
+        return True
+    overdraft_minor = amount_minor - available_minor
+    unreserved_on_chip_minor = balance_minor - settlement.reserved_minor
+    return overdraft_minor > limits.ceiling_minor or amount_minor > unreserved_on_chip_minor
 
 
 def approved_minor(response: CheckResponse, settlement: SettlementStatus) -> int:
@@ -186,23 +211,34 @@ def limit_blocking_debit(
 ) -> Limit | None:
     """Apply rules 3 to 6 to a debit that would write `record`."""
     limit = exceeded_limit(record, limits, settlement.recent_taps)
-    if limit is None:
-        limit = _exceeded_account_limit(amount_minor, settlement, limits)
-    balance_minor = record.balance + amount_minor
-    if limit is None and exceeds_account(amount_minor, balance_minor, settlement, limits, is_cash=is_cash):
+    if limit is not None:
+        return limit
+    limit = _exceeded_account_limit(amount_minor, settlement, limits)
+    if limit is not None:
+        return limit
+    balance_before_minor = record.balance + amount_minor
+    if exceeds_account(amount_minor, balance_before_minor, settlement, limits, is_cash=is_cash):
         return Limit.CEILING
-    return limit
+    return None
 
 
 def limit_blocking_top_up(
     record: WristbandRecord, amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits
 ) -> Limit | None:
-    """Return the limit that would stop any of a top-up from being spent offline, given that older money goes first."""
+    """Return the limit that would keep even the first cent of a top-up from being spent offline.
+
+    `record` includes the top-up, and older money is spent first. With a ceiling of 30.00, a guest who has spent 20.00
+    offline can spend 10.00 more. A top-up is then declined if the wristband already has 10.00, but not if it has 9.99.
+    """
     older_minor = record.balance - amount_minor - settlement.deducted_minor
-    if older_minor >= limits.ceiling_minor - record.offline_spent:
+    smallest_sale_minor = older_minor + 1  # A smaller one would not use the top-up.
+    if record.offline_spent + smallest_sale_minor > limits.ceiling_minor:
         return Limit.CEILING
-    limit = exceeded_limit(replace(record, seq=record.seq + 1), limits, recent_taps=0)
-    return _exceeded_account_limit(older_minor + 1, settlement, limits) if limit is None else limit
+    after_next_tap = replace(record, seq=record.seq + 1)
+    limit = exceeded_limit(after_next_tap, limits, recent_taps=0)
+    if limit is not None:
+        return limit
+    return _exceeded_account_limit(smallest_sale_minor, settlement, limits)
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,23 +38,38 @@ class TapRequest:
 
     @property
     def later_taps(self) -> int:
-        return -(-self.later_minor // self.amount_minor) if self.later_minor else 0
+        if not self.later_minor:
+            return 0
+        return -(-self.later_minor // self.amount_minor)  # Rounded up.
 
 
 def next_tap(basket: Basket, terms: VenueTerms | None) -> TapRequest:
-    """Return the basket's next tap. A sale is split at the per-tap cap, if its SALE entry has room for all parts."""
-    info, order, amount = basket.info, basket.order, basket.amount_minor
-    tap = TapRequest(basket.operation, amount, basket.about, info is TOP_UP_VOID, info is CREDIT, basket.is_overridden)
-    if basket.credit is not None:
+    """Return the basket's next tap. A sale is split at the per-tap cap (spec/tap.md, "Orders")."""
+    tap = TapRequest(
+        operation=basket.operation,
+        amount_minor=basket.amount_minor,
+        about=basket.about,
+        is_top_up_void=basket.info is TOP_UP_VOID,
+        is_credit=basket.info is CREDIT,
+        is_overridden=basket.is_overridden,
+    )
+    if basket.credit is not None:  # A ticket's credit.
         return replace(tap, is_ticket_void=tap.is_top_up_void)
+    order = basket.order
     if terms is None or order is None:
         return tap
     if tap.operation is not Operation.SALE:
         return replace(tap, is_deposit_return=tap.operation is Operation.REFUND and terms.returns_deposits)
-    cap, free_tenders = terms.per_tap_cap_minor, SALE_TENDERS_MAX - len(order.payments)
-    if amount < order.remaining_minor:
-        free_tenders -= 1
-    return replace(tap, amount_minor=cap, later_minor=amount - cap) if cap < amount <= cap * free_tenders else tap
+
+    cap_minor = terms.per_tap_cap_minor
+    if tap.amount_minor <= cap_minor:
+        return tap
+    free_tenders = SALE_TENDERS_MAX - len(order.payments)
+    if tap.amount_minor < order.remaining_minor:
+        free_tenders -= 1  # The rest of the order needs one too.
+    if tap.amount_minor > cap_minor * free_tenders:
+        return tap  # The SALE entry has no room for so many parts, so `check_order` declines it as above the cap.
+    return replace(tap, amount_minor=cap_minor, later_minor=tap.amount_minor - cap_minor)
 
 
 def check_order(tap: TapRequest, terms: VenueTerms, roles: frozenset[Role], totals: TillTotals) -> TapRefusal | None:
@@ -66,20 +81,26 @@ def check_revocation(roles: frozenset[Role]) -> TapRefusal | None:
     """Refuse every write by a revoked device, which has no roles: other readers would decline that wristband."""
     if roles:
         return None
-    text, attendee = _("Use another reader: this one was revoked."), _("Please order at another bar.")
+    text = _("Use another reader: this one was revoked.")
+    attendee = _("Please order at another bar.")
     return TapRefusal(DeclineReason.NOT_THIS_DEVICES_ROLE, text, attendee)
 
 
 def check_role(tap: TapRequest, roles: frozenset[Role]) -> TapRefusal | None:
     if refusal := check_revocation(roles):
         return refusal
-    needed = REQUIRED_ROLE[signed_operation(tap.operation, roles) if tap.is_deposit_return else tap.operation]
+    operation = tap.operation
+    if tap.is_deposit_return:  # The only refund that needs no till (spec/tap.md, "Well-formed taps").
+        operation = signed_operation(operation, roles)
+    needed = REQUIRED_ROLE[operation]
     if needed in roles:
         return None
     if needed is Role.TILL:
-        text, attendee = _("Not allowed here: this device is not enrolled as a till."), _("Please ask at a till.")
+        text = _("Not allowed here: this device is not enrolled as a till.")
+        attendee = _("Please ask at a till.")
     else:
-        text, attendee = _("Not allowed here: this device is not enrolled as a reader."), _("Please ask at a bar.")
+        text = _("Not allowed here: this device is not enrolled as a reader.")
+        attendee = _("Please ask at a bar.")
     return TapRefusal(DeclineReason.NOT_THIS_DEVICES_ROLE, text, attendee)
 
 
@@ -94,6 +115,7 @@ def _check_tap_cap(tap: TapRequest, terms: VenueTerms) -> TapRefusal | None:
 def _check_till_caps(
     tap: TapRequest, terms: VenueTerms, roles: frozenset[Role], totals: TillTotals
 ) -> TapRefusal | None:
+    """Apply the caps on credits and payouts, which no approval lifts (spec/check.md, "Caps")."""
     caps = terms.caps
     # A payout's amount is unknown until its wristband is read, but is never zero.
     least_minor = max(tap.amount_minor, 1) if tap.operation is Operation.PAYOUT else tap.amount_minor

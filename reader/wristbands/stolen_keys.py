@@ -15,8 +15,11 @@ from mesh.payments.views.membership.returns import may_have_mac_key
 
 def missing_signer(views: DeviceViews, card: bytes, digest: bytes, writer: bytes) -> str | None:
     """Name the missing device with the key id `writer`, unless a trusted entry confirms the record with this hash."""
-    name = next((one.name for one in views.devices.sealing(writer) if views.returns.is_missing(one.serial)), None)
-    if name is None or views.cards.writes(card, digest) or views.cards.given_up_by(digest[:HASH_PREFIX_BYTES]):
+    missing = (device.name for device in views.devices.sealing(writer) if views.returns.is_missing(device.serial))
+    name = next(missing, None)
+    if name is None:
+        return None
+    if views.cards.writes(card, digest) or views.cards.given_up_by(digest[:HASH_PREFIX_BYTES]):
         return None
     return name
 
@@ -31,15 +34,30 @@ def may_be_forged(views: DeviceViews, record: WristbandRecord) -> bool:
 
 
 def _is_confirmed(views: DeviceViews, record: WristbandRecord) -> bool:
-    """Return True if valid taps lead to the record from a blank chip, or from a balance that the ledger approved."""
-    card, current = record.card, record_hash(record.encode())[:HASH_PREFIX_BYTES]
-    counted = {txn for txn in views.cards.account(card).counted if txn.operation != MOVED_AWAY}
-    writes = {txn.written: (txn, data) for txn, data in views.cards.taps(card) if txn in counted}
-    responses = ((one.record, views.checks.answer(card, one.subject)) for one in views.approvals.known(card))
-    approved = {checked: response.allowed_minor for checked, response in responses if response is not None}
-    while current in writes:
-        txn, data = writes.pop(current)
-        current = txn.consumed
-        if current in approved and approved[current] >= decode_record(data).balance - txn.delta_minor:
-            return True
-    return current == BLANK
+    """Return True if valid taps lead to the record from a blank chip, or from a balance that the ledger approved.
+
+    The approval must cover that whole balance, or the rest may be forged (spec/revocation.md, "Wristband records").
+    """
+    card = record.card
+    valid = {txn for txn in views.cards.account(card).counted if txn.operation != MOVED_AWAY}
+    writers = {txn.written: (txn, written) for txn, written in views.cards.taps(card) if txn in valid}
+    allowed_minor = _allowed_amounts(views, card)
+    ancestor = record_hash(record.encode())[:HASH_PREFIX_BYTES]
+    while ancestor in writers:
+        txn, written = writers.pop(ancestor)
+        ancestor = txn.consumed
+        if ancestor in allowed_minor:
+            balance_before_minor = decode_record(written).balance - txn.delta_minor
+            if allowed_minor[ancestor] >= balance_before_minor:
+                return True
+    return ancestor == BLANK
+
+
+def _allowed_amounts(views: DeviceViews, card: bytes) -> dict[bytes, int]:
+    """Return what the responses to online checks have allowed, by the hash prefix of the checked record."""
+    allowed_minor = {}
+    for approval in views.approvals.known(card):
+        response = views.checks.answer(card, approval.subject)
+        if response is not None:
+            allowed_minor[approval.record] = response.allowed_minor
+    return allowed_minor

@@ -41,7 +41,8 @@ def check_load(
 ) -> TapRefusal | None:
     """Return the reason not to write this part of a credit, as the record with this counter.
 
-    An interrupted load is repeated only on its own wristband, and only if that proves not to have it.
+    An interrupted load is repeated only on its own wristband, and only if that proves not to have it: no tap has
+    used the load's counter yet (spec/tickets.md, "Loads").
     """
     free = credit.next_part()
     if not free:
@@ -55,5 +56,5 @@ def check_load(
         text = text.format(till=name_of(credit.interrupted[0].log_id))
     else:
         return None
-    attendee, status = _("No credit was loaded."), _("Nothing was changed.")
-    return TapRefusal(DeclineReason.TICKET_USED, text, attendee, charge_status=status)
+    attendee = _("No credit was loaded.")
+    return TapRefusal(DeclineReason.TICKET_USED, text, attendee, charge_status=_("Nothing was changed."))

@@ -28,11 +28,12 @@ def is_unposted_write(cards: WristbandsView, card: bytes, digest: bytes) -> bool
 def unexplained_records(
     cards: WristbandsView, card: bytes, on_chip: Sequence[bytes], own_logs: Container[bytes]
 ) -> list[bytes]:
-    """Return the records to log among a wristband's current and previous one. None, if a tap has the current one."""
+    """Return the records to log among a wristband's current and previous one. Empty if a tap has the current one."""
     account = cards.account(card)
     known = {record for txn in account.counted for record in (txn.consumed, txn.written)}
     by_hash = {record_hash(sealed)[:HASH_PREFIX_BYTES]: sealed for sealed in on_chip}
-    if next(iter(by_hash)) in known:
+    current = next(iter(by_hash))
+    if current in known:
         return []
     # Another reader's sighting will not do: a cutoff may yet remove it.
     own = cards.sightings.records(card, lambda entry: cards.log_id(entry) in own_logs)
@@ -47,21 +48,41 @@ def balance_at_reader(cards: WristbandsView, current: WristbandRecord) -> Wristb
 def witnesses_in_memory(
     cards: WristbandsView, card: bytes, on_chip: Sequence[WristbandRecord]
 ) -> list[WitnessedRecord]:
-    """Like `WristbandSource.witnesses`, for a tap, which has no time to load entries or to verify signatures."""
-    trusted, settled = cards.trusted_records(card), settled_records(cards.account(card))
+    """Return the records that were on a wristband, although no trusted tap wrote them. They reveal missing taps.
+
+    Like `WristbandSource.witnesses`, for a tap, which has no time to load entries or to verify signatures.
+    """
+    trusted = cards.trusted_records(card)
+    adjusted = settled_records(cards.account(card))
     taps = [(txn, written) for txn, written in cards.taps(card) if txn.operation != MOVED_AWAY]
-    seen = {*(one.encode() for one in on_chip), *(one[:RECORD_BYTES] for one in cards.seen_records(card))}
-    known = {txn.written: written for txn, written in taps} | {
-        record_hash(one)[:HASH_PREFIX_BYTES]: one for one in seen
-    }
-    reads = {txn.consumed: (txn, written) for txn, written in taps if written in trusted or txn.written in settled}
-    seen.update(known[record] for record in reads.keys() & known)
-    inferred = [_infer_read(cards, *reads[record]) for record in sorted(reads.keys() - known - {BLANK})]
-    return [*inferred, *(WitnessedRecord(one, None, WriterProof.MAC) for one in sorted(seen - trusted))]
+
+    seen = {record.encode() for record in on_chip}
+    seen.update(sealed[:RECORD_BYTES] for sealed in cards.seen_records(card))
+    records_by_hash = {txn.written: written for txn, written in taps}
+    records_by_hash.update((record_hash(record)[:HASH_PREFIX_BYTES], record) for record in seen)
+
+    # A tap that is trusted, or that a manager has settled, proves that the record which it read was on the wristband.
+    reads = {txn.consumed: (txn, written) for txn, written in taps if written in trusted or txn.written in adjusted}
+    seen.update(records_by_hash[digest] for digest in reads.keys() & records_by_hash)
+    known_only_by_hash = sorted(reads.keys() - records_by_hash - {BLANK})
+
+    inferred = [_infer_read(cards, *reads[digest]) for digest in known_only_by_hash]
+    observed = [WitnessedRecord(record, None, WriterProof.MAC) for record in sorted(seen - trusted)]
+    return inferred + observed
 
 
 def _infer_read(cards: WristbandsView, txn: Transaction, written: bytes) -> WitnessedRecord:
-    after, change = decode_record(written), txn.amount_minor if txn.operation == CORRECTED else txn.delta_minor
-    spent, parent = max(0, after.offline_spent + min(0, change)), cards.parent_read(after.card, txn)
-    read = replace(after, seq=after.seq - 1, balance=after.balance - change, offline_spent=spent, parent=parent)
-    return WitnessedRecord(replace(read, version=RECORD_VERSION).encode(), None, inferred_hash=txn.consumed)
+    """Reconstruct the record that a tap read, by undoing the tap on the record that it wrote."""
+    after = decode_record(written)
+    # A balance sync raises the chip by its amount, although it leaves the account as it is.
+    chip_change_minor = txn.amount_minor if txn.operation == CORRECTED else txn.delta_minor
+    debit_minor = max(0, -chip_change_minor)
+    read = replace(
+        after,
+        seq=after.seq - 1,
+        balance=after.balance - chip_change_minor,
+        offline_spent=max(0, after.offline_spent - debit_minor),
+        parent=cards.parent_read(after.card, txn),
+        version=RECORD_VERSION,
+    )
+    return WitnessedRecord(read.encode(), None, inferred_hash=txn.consumed)

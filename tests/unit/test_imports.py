@@ -59,8 +59,9 @@ PURE: Final = tuple(
     reader.register.escpos reader.register.receipt reader.register.unsent_age reader.screen.page_protocol
     reader.tap.checkout reader.tap.machine reader.tap.payment_flow reader.tap.phases reader.tap.staff_actions
     reader.tap.state reader.tap.venue_views reader.wristbands.authorisation reader.wristbands.decline_text
-    reader.wristbands.offline_limits reader.wristbands.online_checks reader.wristbands.order_checks
-    reader.wristbands.refusal reader.wristbands.torn_tap
+    reader.wristbands.limit_checks reader.wristbands.offline_limits reader.wristbands.online_checks
+    reader.wristbands.order_checks reader.wristbands.presented reader.wristbands.refusal reader.wristbands.torn_tap
+    reader.wristbands.wristband_checks
     """.split()
 )
 

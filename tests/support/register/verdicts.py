@@ -29,7 +29,9 @@ _DECLINING = (
     "reader/card.py",
     "reader/wristbands/amounts.py",
     "reader/wristbands/authorisation.py",
+    "reader/wristbands/limit_checks.py",
     "reader/wristbands/order_checks.py",
+    "reader/wristbands/wristband_checks.py",
 )
 _UNPAID = ("wristband", "cash", "card", "part", Choice.CANCEL)
 

@@ -1,0 +1,190 @@
+"""Whether a tap needs an online check, and what the response allows (spec/check.md, "When a check is required").
+
+The limits themselves are in :mod:`reader.wristbands.offline_limits`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from mesh.core.kinds import Operation
+from mesh.messages import _
+from mesh.payments.entries.transaction import CREDITS
+from mesh.payments.entries.wristband_record import (
+    WristbandRecord,
+    decode_record,
+    record_hash,
+)
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
+from reader.card import (
+    FIRST_SEQ,
+)
+from reader.wristbands import decline_text, offline_limits
+from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
+from reader.wristbands.order_checks import TapRequest
+from reader.wristbands.presented import PresentedWristband
+from reader.wristbands.refusal import DeclineReason, TapRefusal
+from reader.wristbands.terms import VenueTerms
+
+
+def check_offline_limits(
+    tap: TapRequest, record: WristbandRecord, presented: PresentedWristband, terms: VenueTerms
+) -> TapRefusal | None:
+    """Return None if the tap may write `record`, because it is within the offline limits or was approved.
+
+    Otherwise return the decline, with any online check to send. The tap is authorised again after the response.
+    """
+    if tap.operation is Operation.REISSUE:
+        return _check_reissue(tap, presented, terms)
+    settlement = presented.settlement
+    current = presented.record
+    if current is None:  # A blank wristband can only be credited.
+        return None
+
+    response = settlement.response
+    if response is not None and response.verdict is CheckVerdict.ALLOWED:
+        if tap.operation in CREDITS:
+            return None
+        approved_minor = offline_limits.approved_minor(response, settlement)
+        return _check_approved_amount(tap, approved_minor, settlement, terms)
+
+    limit = _blocking_limit(tap, current, record, settlement, terms)
+    if limit is None:
+        return None
+    if response is not None:
+        return _refused_by_service(tap, response.verdict)
+    return _require_online_check(tap, settlement, CheckRequest(current.card, record_hash(current.encode()), limit))
+
+
+def _blocking_limit(
+    tap: TapRequest, current: WristbandRecord, record: WristbandRecord, settlement: SettlementStatus, terms: VenueTerms
+) -> Limit | None:
+    """Return the limit that keeps a tap without an approval from replacing `current` by `record`."""
+    if tap.operation is Operation.TOP_UP:
+        # A till takes no money that the guest could not spend, either after an online check or offline.
+        if _can_check_online(current, settlement):
+            return None
+        return offline_limits.limit_blocking_top_up(record, tap.amount_minor, settlement, terms.limits)
+    if tap.operation in CREDITS:
+        return None
+    if tap.later_minor:
+        return _limit_blocking_last_part(tap, record, settlement, terms)
+    is_cash = tap.operation is Operation.PAYOUT
+    if is_cash and _needs_check_after_event(tap, settlement):
+        return Limit.CEILING  # A request must name a limit, and has no other value for this.
+    return offline_limits.limit_blocking_debit(record, tap.amount_minor, settlement, terms.limits, is_cash=is_cash)
+
+
+def _can_check_online(current: WristbandRecord, settlement: SettlementStatus) -> bool:
+    """Return True if a later online check would be answered: the service is reachable and knows the whole balance."""
+    if settlement.is_offline:
+        return False
+    was_refused = settlement.response is not None and not settlement.is_approved
+    if was_refused and not settlement.settled:
+        return False
+    if current.seq == FIRST_SEQ:  # Its entry may still be in transit to this device.
+        return True
+    usable_minor = current.balance - settlement.deducted_minor
+    return settlement.account_minor is None or settlement.account_minor >= usable_minor
+
+
+def _limit_blocking_last_part(
+    tap: TapRequest, first: WristbandRecord, settlement: SettlementStatus, terms: VenueTerms
+) -> Limit | None:
+    """Return the limit that a split sale would have exceeded by its last tap, if nothing is settled meanwhile."""
+    last = replace(
+        first,
+        seq=first.seq + tap.later_taps,
+        balance=first.balance - tap.later_minor,
+        offline_spent=first.offline_spent + tap.later_minor,
+    )
+    by_then = replace(
+        settlement,
+        recent_taps=settlement.recent_taps + tap.later_taps,
+        unsettled_taps=settlement.unsettled_taps + tap.later_taps,
+    )
+    return offline_limits.limit_blocking_debit(last, tap.total_minor, by_then, terms.limits, is_cash=False)
+
+
+def _needs_check_after_event(tap: TapRequest, settlement: SettlementStatus) -> bool:
+    """Return True if the office may have paid this balance by bank, so that a till could pay it a second time."""
+    # A manager's override never skips a check that the service can answer.
+    if tap.is_overridden and settlement.is_unanswerable:
+        return False
+    return settlement.may_be_paid_by_bank()
+
+
+def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueTerms) -> TapRefusal | None:
+    """Check the move of an old wristband's account to the presented one. Any online check is about the old one."""
+    old_card = decode_record(tap.about).card
+    if old_card == presented.card:  # A balance sync posts nothing (spec/money.md, "Replacements").
+        return None
+    may_show_forged_money = presented.settlement.may_be_forged and not presented.is_within_account
+    if presented.settlement.has_other_history or may_show_forged_money:
+        advice = _("Use a new wristband instead: this one shows more than its account has.")
+        return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, advice, _("One moment, please."))
+
+    old_status = presented.replaced
+    if not _reissue_needs_approval(tap, old_status, terms):
+        return None
+    response = old_status.response
+    if response is None:
+        return _require_online_check(tap, old_status, CheckRequest(old_card, record_hash(tap.about), Limit.CEILING))
+    if response.verdict in {CheckVerdict.HELD, CheckVerdict.NOT_COUNTED}:
+        # Only an older service, without approvals, responds so to a reissue. Such wristbands are the ones to replace.
+        return None
+    if response.verdict is CheckVerdict.ALLOWED:
+        return _check_approved_amount(tap, response.allowed_minor, old_status, terms)
+    return _refused_by_service(tap, response.verdict)
+
+
+def _reissue_needs_approval(tap: TapRequest, old_status: SettlementStatus, terms: VenueTerms) -> bool:
+    """The old wristband may have spent the money elsewhere, so a till moves at most the ceiling without asking."""
+    if old_status.omits_sales:  # A metered till never learns of such sales, so it asks for any amount.
+        return True
+    if _needs_check_after_event(tap, old_status):
+        return True
+    return tap.amount_minor > terms.limits.ceiling_minor
+
+
+def _check_approved_amount(
+    tap: TapRequest, approved_minor: int, settlement: SettlementStatus, terms: VenueTerms
+) -> TapRefusal | None:
+    if tap.amount_minor <= approved_minor:
+        return None
+    if settlement.reserved_minor:
+        text = decline_text.reserved_elsewhere(terms.currency.format(settlement.reserved_minor))
+    else:
+        text = decline_text.above_ledger_balance(
+            tap.operation, terms.currency.format(approved_minor), omits_sales=settlement.omits_sales
+        )
+    return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text.staff, text.attendee, detail=text.detail)
+
+
+def _refused_by_service(tap: TapRequest, verdict: CheckVerdict) -> TapRefusal:
+    text = decline_text.check_refused(tap.operation, verdict)
+    return TapRefusal(DeclineReason.CHECK_REFUSED, text.staff, text.attendee)
+
+
+def _require_online_check(tap: TapRequest, settlement: SettlementStatus, request: CheckRequest) -> TapRefusal:
+    """Decline a tap that lacks a response. Send the request once, even if the service seems unreachable."""
+    new_request = request if settlement.check_state is OnlineCheckState.NOT_YET else None
+
+    def decline(reason: DeclineReason, text: decline_text.DeclineText) -> TapRefusal:
+        return TapRefusal(reason, text.staff, text.attendee, check=new_request)
+
+    is_pending = settlement.check_state in {OnlineCheckState.NOT_YET, OnlineCheckState.WAITING}
+    if is_pending and settlement.is_reachable:
+        return decline(DeclineReason.CHECK_NEEDED, decline_text.check_pending(tap.operation, request.limit))
+
+    takes_balance = tap.operation in {Operation.PAYOUT, Operation.REISSUE} and not tap.is_top_up_void
+    if takes_balance and _needs_check_after_event(tap, settlement):
+        return decline(DeclineReason.CHECK_UNANSWERED, decline_text.UNCHECKED_AFTER_EVENT)
+
+    is_above_account = tap.amount_minor > (settlement.account_minor or 0)
+    if tap.operation is Operation.SALE and settlement.may_be_forged and is_above_account:
+        return decline(DeclineReason.UNVOUCHED, decline_text.UNCONFIRMED_BALANCE)
+
+    unanswered = decline_text.check_unanswered(tap.operation, request.limit, settlement)
+    return decline(DeclineReason.CHECK_UNANSWERED, unanswered)
