@@ -12,7 +12,8 @@ import trio
 from mesh.errors import LocalError
 from mesh.messages import message_of
 from mesh.office.payouts.claims import open_claims, open_with_views
-from mesh.office.payouts.code_list import read_codes, require_unguessable
+from mesh.office.payouts.code_list import read_codes
+from mesh.office.payouts.code_strength import require_unguessable
 from mesh.office.payouts.guest_page import CODES, GuestPageError, load_access_key, page_errors
 from mesh.office.payouts.planning import event_config
 from mesh.office.settings import SettingsChange, change_settings

@@ -4,7 +4,8 @@ import pytest
 
 from mesh.errors import LocalError
 from mesh.limits import TABLE_ROWS_MAX
-from mesh.office.payouts.code_list import read_codes, require_unguessable
+from mesh.office.payouts.code_list import read_codes
+from mesh.office.payouts.code_strength import require_unguessable
 from tests.support.supplier import random_code, random_uid
 from tests.support.workbooks import with_rows
 
