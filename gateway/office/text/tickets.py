@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, fields
 from typing import Any, Final
 
 from gateway.office.text.adjustments import Table
@@ -21,13 +20,6 @@ from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.wristbands.number import wristband_number
 
 _ROWS_MAX: Final = 50
-_TALLIES: Final = {
-    "paid": "Paid credit in this list",
-    "added": "To add",
-    "moved": "With a new code",
-    "withdrawn": "To withdraw",
-    "absent": "Absent from this list, and kept",
-}
 COLUMN_USES: Final = {UNCLEAR: "Not decided", IGNORED: "Not used", **{use: use.capitalize() for use in USES}} | {
     "shop product": "Product",
     "pseudonym": "Pseudonymization ID",
@@ -42,7 +34,13 @@ def column_tables(columns: Sequence[Column]) -> Iterator[Table]:
 
 def plan_tables(plan: ImportPlan) -> Iterator[Table]:
     money = plan.currency.format
-    tallies: dict[str, Tally] = {label: getattr(plan, name) for name, label in _TALLIES.items()}
+    tallies = {
+        "Paid credit in this list": plan.paid,
+        "To add": plan.added,
+        "With a new code": plan.moved,
+        "To withdraw": plan.withdrawn,
+        "Absent from this list, and kept": plan.absent,
+    }
     rows = [(label, f"{one.tickets:,}", money(one.amount_minor)) for label, one in tallies.items()]
     shown = [row for index, row in enumerate(rows) if index < 2 or row[1] != "0"]
     yield Table(f"Credit from {', '.join(plan.products) or 'every row'}", 1, [("", "Tickets", "Amount"), *shown])
@@ -82,11 +80,15 @@ def plan_document(plan: ImportPlan) -> dict[str, Any]:
     cancelled = [
         _place_fields(plan.orders.place_of(one), one) | {"amount_minor": minor} for one, minor in plan.cancelled.items()
     ]
-    tallies = {name: asdict(getattr(plan, name)) for name in (*_TALLIES, "restored")}
     return {
         "currency": plan.currency.code,
         "products": plan.products,
-        **tallies,
+        "paid": _tally_fields(plan.paid),
+        "added": _tally_fields(plan.added),
+        "moved": _tally_fields(plan.moved),
+        "withdrawn": _tally_fields(plan.withdrawn),
+        "absent": _tally_fields(plan.absent),
+        "restored": _tally_fields(plan.restored),
         "cancelled": cancelled,
         "notes": plan.notes,
     }
@@ -167,12 +169,19 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
 
 
 def books_document(books: TicketBooks) -> dict[str, Any]:
-    amounts = {one.name: getattr(books, one.name) for one in fields(books) if one.name.endswith("_minor")}
     return {
         "currency": books.currency.code,
         "exponent": books.currency.exponent,
         "tickets": books.tickets,
-        **amounts,
+        "imported_minor": books.imported_minor,
+        "loaded_minor": books.loaded_minor,
+        "withdrawn_minor": books.withdrawn_minor,
+        "never_loaded_minor": books.never_loaded_minor,
+        "unlisted_minor": books.unlisted_minor,
+        "unidentified_minor": books.unidentified_minor,
+        "duplicate_minor": books.duplicate_minor,
+        "open_minor": books.open_minor,
+        "lost_minor": books.lost_minor,
         "loading_tills": books.loading_tills,
         "outdated_tills": books.outdated_tills,
         "cancelled": [
@@ -226,5 +235,9 @@ def _name(place: Place, ticket: bytes) -> str:
     return f"{order} ({ticket_number(ticket)})" if order else ticket_number(ticket)
 
 
+def _tally_fields(tally: Tally) -> dict[str, int]:
+    return {"tickets": tally.tickets, "amount_minor": tally.amount_minor}
+
+
 def _place_fields(place: Place, ticket: bytes) -> dict[str, Any]:
-    return {**place._asdict(), "ticket": ticket_number(ticket)}
+    return {"order": place.order, "position": place.position, "ticket": ticket_number(ticket)}

@@ -9,7 +9,6 @@ import json
 import secrets
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -90,10 +89,10 @@ class ClaimStore:
     def payers(self) -> list[Payer]:
         """Return the current payer, then the earlier ones, which are needed to export their runs again."""
         rows = self._column("SELECT sealed FROM payer ORDER BY rowid DESC")
-        return [Payer(**json.loads(self.key.decrypt(sealed))) for sealed in rows]
+        return [_decode_payer(self.key.decrypt(sealed)) for sealed in rows]
 
     def set_payer(self, payer: Payer) -> None:
-        sealed = seal_for(json.dumps(asdict(payer)).encode(), self.key.public_key, secrets.token_bytes(SEED_BYTES))
+        sealed = seal_for(_encode_payer(payer), self.key.public_key, secrets.token_bytes(SEED_BYTES))
         self._write("INSERT INTO payer VALUES (?)", [(sealed,)])
 
     def unfinished_exports(self) -> set[bytes]:
@@ -147,3 +146,33 @@ def open_claim_store(venue: Path, key: ClaimKey) -> Iterator[ClaimStore]:
     with closing(StoreFile(venue / CLAIMS_FILE, "FULL", layout=_LAYOUT)) as file:
         file.db.execute("PRAGMA secure_delete=ON")
         yield ClaimStore(file, key)
+
+
+def _encode_payer(payer: Payer) -> bytes:
+    stored = {
+        "name": payer.name,
+        "iban": payer.iban,
+        "bic": payer.bic,
+        "street": payer.street,
+        "building": payer.building,
+        "postcode": payer.postcode,
+        "town": payer.town,
+        "country": payer.country,
+        "id": payer.id,
+    }
+    return json.dumps(stored).encode()
+
+
+def _decode_payer(data: bytes) -> Payer:
+    stored = json.loads(data)
+    return Payer(
+        name=stored["name"],
+        iban=stored["iban"],
+        bic=stored["bic"],
+        street=stored["street"],
+        building=stored["building"],
+        postcode=stored["postcode"],
+        town=stored["town"],
+        country=stored["country"],
+        id=stored["id"],
+    )

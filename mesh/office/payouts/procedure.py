@@ -44,15 +44,19 @@ class Office(Protocol):
 
     def holdings(self) -> AbstractContextManager[Holdings]:
         """Return the logs as they are now."""
+        ...
 
     def append(self, entries: Entries) -> None:
         """Sign and store control entries in order. A crash may leave only the first of them."""
+        ...
 
     def sync(self) -> None:
         """Exchange entries with the devices that can be reached."""
+        ...
 
     def ledger_heads(self) -> Heads:
         """Ask the ledger for the heads of the managers' control logs, or raise `LocalError`."""
+        ...
 
 
 @dataclass(frozen=True, slots=True)

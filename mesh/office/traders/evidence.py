@@ -26,16 +26,8 @@ from mesh.office.traders.bar_nights import Excerpt, count_missing
 from mesh.office.traders.documents import render_html
 from mesh.office.traders.figures import AppliedAdjustment, compute_figures
 from mesh.office.traders.spreadsheet import render_csv
-from mesh.office.traders.statement import (
-    BadStatement,
-    BarNight,
-    CloseReference,
-    Contents,
-    LogRange,
-    Statement,
-    decode_statement,
-    encode_statement,
-)
+from mesh.office.traders.statement import BadStatement, BarNight, CloseReference, Contents, LogRange, Statement
+from mesh.office.traders.statement_json import decode_statement, encode_statement
 from mesh.office.traders.top_up_credits import as_adjustment
 from mesh.payments.archive.container import ZipType, create_signed_zip, open_signed_zip
 from mesh.payments.archive.logs import archived_log_ids, log_member, read_log, read_range

@@ -26,6 +26,7 @@ from mesh.office.traders.drafts import Refused
 from mesh.office.traders.evidence import Documents, write_evidence
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatement, Statement
+from mesh.office.traders.statement_json import contents_digest
 from mesh.payments.entries.trader import Assignment, IssuedStatement, Payment
 from mesh.payments.formats.rules_history import INTRODUCED_IN, rules_of
 from mesh.payments.formatting.labels import format_time
@@ -106,7 +107,7 @@ class TraderOffice:
             contents = accounts.contents(account, self.config, number)
             issued = self.book.statements(account.trader, number)
             if traders or contents.bars or contents.payments or contents.corrections or issued:
-                if is_new := not issued or issued[-1].digest != contents.digest:
+                if is_new := not issued or issued[-1].digest != contents_digest(contents):
                     records.append(self._record(contents, next(numbers), day, issued[-1] if issued else None))
                     issued.append(records[-1])
                 issues.append(Issue(self._statement(issued, contents), is_new))
@@ -134,8 +135,16 @@ class TraderOffice:
                 "statement was issued. Sync first",
                 Publish().phrase(", or add --from with the ledger's directory", ""),
             )
-        header = number, contents.trader, contents.night, day, previous.number if previous else 0
-        return IssuedStatement(*header, contents.digest, contents.amounts, known)
+        return IssuedStatement(
+            number=number,
+            trader=contents.trader,
+            night=contents.night,
+            day=day,
+            previous=previous.number if previous else 0,
+            digest=contents_digest(contents),
+            amounts=contents.amounts,
+            known_entries=known,
+        )
 
     def _statement(self, issued: Sequence[IssuedStatement], contents: Contents) -> Statement:
         """Return the last of the issued statements."""

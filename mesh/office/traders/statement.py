@@ -1,27 +1,19 @@
-"""A statement as plain data, and its JSON form (docs/spec/statement.md). The HTML and the CSV are rendered from it."""
+"""A statement as plain data (docs/spec/statement.md). The JSON, the HTML and the CSV are rendered from it."""
 
 from __future__ import annotations
 
-import hashlib
-import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, is_dataclass
-from enum import Enum
-from functools import cache
-from types import NoneType, UnionType
-from typing import Any, Final, get_args, get_origin, get_type_hints
+from dataclasses import dataclass
+from typing import Final
 
 from mesh.errors import PeerError
 from mesh.office.traders.figures import AppliedAdjustment, Figures, night_amounts, sum_amounts
 from mesh.payments.entries.trader import Amounts, Commission
-from mesh.payments.formats.currency import CURRENCY_EXPONENT_MAX, Currency, is_currency_code
+from mesh.payments.formats.currency import Currency
 
 WHOLE_EVENT: Final = 0
 """The night of a statement for the whole event."""
-_OPTIONAL_KEYS: Final = frozenset({"adjustments", "unposted_minor", "corrections", "obsolete_corrections"})
-"""These are left out while empty, so that such a statement has the same bytes and digest in every release."""
-_hints: Final = cache(get_type_hints)
 
 
 class BadStatement(PeerError):
@@ -126,10 +118,6 @@ class Contents:
         total = sum_amounts(amounts_by_night(self.bars, self.commission, self.corrections).values())
         return total._replace(paid=sum(payment.applied_minor for payment in self.payments))
 
-    @property
-    def digest(self) -> bytes:
-        return hashlib.sha256(encode_statement(self)).digest()
-
 
 @dataclass(frozen=True, slots=True)
 class EarlierStatement:
@@ -166,43 +154,3 @@ def amounts_by_night(
         night: night_amounts(nights[night], commission)._replace(corrections=corrected[night])
         for night in sorted({*nights, *corrected})
     }
-
-
-def encode_statement(value: Statement | Contents) -> bytes:
-    return (json.dumps(asdict(value, dict_factory=_stored_fields), ensure_ascii=False, indent=1) + "\n").encode()
-
-
-def _stored_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
-    kept = ((key, value) for key, value in fields if value or key not in _OPTIONAL_KEYS)
-    return {key: value.stored() if isinstance(value, Amounts) else value for key, value in kept}
-
-
-def decode_statement(data: bytes) -> Statement:
-    """Parse the result of :func:`encode_statement`, or raise :class:`BadStatement`."""
-    try:
-        statement: Statement = _load(Statement, json.loads(data))
-    except (ValueError, TypeError, RecursionError) as error:
-        raise BadStatement(f"its data is malformed, or from a newer version of tapmesh ({error})") from error
-    currency = statement.contents.currency
-    if not (is_currency_code(currency.code) and 0 <= currency.exponent <= CURRENCY_EXPONENT_MAX):
-        raise BadStatement("its currency is invalid")
-    return statement
-
-
-def _load(hint: Any, value: Any) -> Any:
-    """Convert a JSON value to the annotated type, or raise `ValueError` or `TypeError`."""
-    if get_origin(hint) is UnionType:
-        return None if value is None else _load(next(one for one in get_args(hint) if one is not NoneType), value)
-    if get_origin(hint) is tuple and type(value) is list:
-        return tuple(_load(get_args(hint)[0], item) for item in value)
-    if hint is Amounts and type(value) is list and len(Amounts._fields) - len(value) in {0, 1}:
-        return Amounts(*(_load(int, item) for item in value))
-    if isinstance(hint, type) and is_dataclass(hint) and type(value) is dict:
-        members = _hints(hint)
-        if members.keys() - _OPTIONAL_KEYS <= value.keys() <= members.keys():
-            return hint(**{name: _load(members[name], item) for name, item in value.items()})
-    if isinstance(hint, type) and issubclass(hint, Enum):
-        return hint(value)
-    if type(value) is hint and (hint is not str or value.isprintable()):
-        return value
-    raise TypeError(f"expected {hint.__name__}")

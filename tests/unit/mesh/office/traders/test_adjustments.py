@@ -11,7 +11,7 @@ from mesh.core.kinds import Kind, Lane, Operation
 from mesh.office.traders.evidence import EVIDENCE
 from mesh.office.traders.figures import compute_figures
 from mesh.office.traders.spreadsheet import render_csv
-from mesh.office.traders.statement import decode_statement, encode_statement
+from mesh.office.traders.statement_json import decode_statement, encode_statement
 from mesh.payments.archive.container import create_signed_zip
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import NightEvent
