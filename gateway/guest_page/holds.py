@@ -6,7 +6,7 @@ from typing import Final
 
 from gateway.guest_page.claims import WristbandClaims
 from mesh.messages import _
-from mesh.office.payouts.planning import ClaimHold
+from mesh.office.payouts.holds import ClaimHold
 from mesh.payments.views.payable import Hold
 
 _UNCONFIRMED: Final = _(

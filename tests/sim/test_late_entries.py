@@ -15,7 +15,8 @@ from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_expiry
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction
 from mesh.office.adjustments.missing_taps import plan_missing_taps
-from mesh.office.payouts.planning import ClaimHold, plan_run
+from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.planning import plan_run
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import draft_assignment, name_trader
 from mesh.office.traders.text import Overview

@@ -12,9 +12,10 @@ from typing import Any, Final, NamedTuple
 from mesh.core.text import format_count, format_list
 from mesh.messages import capitalise
 from mesh.office.payouts.directory import Exported
+from mesh.office.payouts.holds import REASON_TEXTS, ClaimHold, HeldBack, Reason
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.payer import PAYER_FIELDS, Payer
-from mesh.office.payouts.planning import REASON_TEXTS, ClaimHold, HeldBack, Plan, Reason
+from mesh.office.payouts.planning import Plan
 from mesh.office.payouts.procedure import Correction, Export, Reversal
 from mesh.office.payouts.returns import Outcome, Returns
 from mesh.office.payouts.runs import SHORT_ID_DIGITS, Run, short_id, total_minor

@@ -1,4 +1,4 @@
-"""The check against paying guests again after a restore (docs/spec/payout-runs.md). No I/O.
+"""The check against paying guests again after a restore (spec/payout-runs.md, "Export"). No I/O.
 
 An office and a ledger that were lost together come back with the same gap, so neither can vouch for the other. Only the
 organiser's bank records can.
@@ -48,9 +48,11 @@ def check_earlier_runs(views: DeviceViews, run: Run, stated: str | None) -> None
             ". ",
             ask_about_payments_by_hand(views),
         )
-    exported = {one.id: one for one in find_runs(views) if _is_exported(one)}
+    exported = {known.id: known for known in find_runs(views) if _is_exported(known)}
     listed = {select_by_id(exported, name, "exported run", _LOAD_ADVICE).id for name in names if name != NO_RUNS}
-    if omitted := [one.name for one in exported.values() if one.id not in {run.id, *listed} and _has_transfers(one)]:
+    unlisted = [other for other in exported.values() if other.id != run.id and other.id not in listed]
+    omitted = [other.name for other in unlisted if _has_transfers(other)]  # Donations are in no bank's records.
+    if omitted:
         raise PayoutRefused(
             f"your list of earlier runs lacks {', '.join(omitted)}, so it may lack others too. No file was written. "
             "Check it against your bank's records, and include runs that were exported but not submitted yet"
@@ -59,8 +61,9 @@ def check_earlier_runs(views: DeviceViews, run: Run, stated: str | None) -> None
 
 def ask_about_payments_by_hand(views: DeviceViews) -> str:
     """Those that were recorded after the backup are lost too, and a run would pay the same money."""
-    paid = [-one.body.wristband_minor for one in views.cards.adjustments(Reason.PAID_BY_HAND)]
-    known = f"{format_count(sum(map(bool, paid)), 'payment')} by hand, {event_config(views).currency.format(sum(paid))}"
+    paid = [-adjustment.body.wristband_minor for adjustment in views.cards.adjustments(Reason.PAID_BY_HAND)]
+    count = sum(1 for amount_minor in paid if amount_minor)  # A cancelled adjustment has an amount of zero.
+    known = f"{format_count(count, 'payment')} by hand, {event_config(views).currency.format(sum(paid))}"
     return advise(
         f"This office knows of {known}. If your records show others, do not export, or those guests are paid twice: ",
         CancelRun().offer("cancel the run, "),
@@ -70,8 +73,11 @@ def ask_about_payments_by_hand(views: DeviceViews) -> str:
 
 def _is_exported(run: Run) -> bool:
     """Return True if the run's whole release is here, with all its payouts."""
-    return bool(run.releases) and sum(one.was_released for one in run.payouts) >= run.releases[0].body.count
+    if not run.releases:
+        return False
+    released = [payout for payout in run.payouts if payout.was_released]
+    return len(released) >= run.releases[0].body.count
 
 
 def _has_transfers(run: Run) -> bool:
-    return any(one.body.method is not PayoutMethod.DONATION for one in run.in_state(PayoutState.RELEASED))
+    return any(payout.body.method is not PayoutMethod.DONATION for payout in run.in_state(PayoutState.RELEASED))

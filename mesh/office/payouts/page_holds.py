@@ -11,7 +11,8 @@ from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
 from mesh.limits import GUEST_REQUEST_BYTES_MAX
-from mesh.office.payouts.planning import ClaimHold, Plan
+from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.planning import Plan
 from mesh.office.payouts.selection import StoredClaim
 
 _ABOUT_CLAIMS: Final = frozenset({ClaimHold.COMPETING, ClaimHold.NAME_NOT_LATIN, ClaimHold.INVALID_ACCOUNT})

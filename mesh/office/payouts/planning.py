@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import hashlib
-from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from enum import StrEnum
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.kinds import Kind, Lane
 from mesh.core.text import format_list
 from mesh.office.payouts.bank_files import SEPA_CURRENCY
 from mesh.office.payouts.claim import Claim
-from mesh.office.payouts.payee import find_fault
+from mesh.office.payouts.holds import HeldBack, HoldFinder
 from mesh.office.payouts.runs import PayoutRefused
-from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
+from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
@@ -32,59 +30,12 @@ from mesh.payments.views.missing_taps import ReadEntry
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
 from mesh.payments.views.night.holdings import Holdings, has_ledger
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.night.stale_adjustments import stale_adjustments
-from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
+from mesh.payments.views.payable import Payable, assess_payable
 from mesh.payments.views.ticket_tills import lost_tills
-from mesh.payments.views.tickets.duplicates import all_duplicates, holders_of
-from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
-from mesh.payments.views.wristbands.adjustments import expired_minor
-from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.replacements import paid_again, previous_wristbands
 
 _NAMES_SHOWN_MAX: Final = 10
-
-
-class ClaimHold(StrEnum):
-    """A reason to hold back a claim, whatever the state of its account."""
-
-    COMPETING = "competing_claims"
-    UNKNOWN_WRISTBAND = "unknown_wristband"
-    REPLACED_WRISTBAND = "replaced_wristband"
-    UNDECIDED_CHARGE = "undecided_charge"
-    OVERCHARGED = "overcharged"
-    NETTED_PURCHASES = "netted_purchases"
-    TICKET_OVERCHARGED = "ticket_overcharged"
-    STALE_ADJUSTMENT = "stale_adjustment"
-    REISSUED_AGAIN = "reissued_again"
-    UNFINISHED_TOP_UP = "unfinished_top_up"
-    EXPIRED = "expired"
-    NAME_NOT_LATIN = "name_not_latin"
-    INVALID_ACCOUNT = "invalid_account"
-    ABOVE_LIMIT = "above_limit"
-    WITHDRAWN = "claim_ended"
-    """Only for a signed payout."""
-
-
-Reason: TypeAlias = Hold | ClaimHold
-REASON_TEXTS: Final[dict[Reason, str]] = {
-    **{hold: HOLD_TEXTS[hold] for hold in Hold},
-    ClaimHold.COMPETING: "there are competing claims",
-    ClaimHold.UNKNOWN_WRISTBAND: "the office has no taps of this wristband",
-    ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
-    ClaimHold.UNDECIDED_CHARGE: "this part of the balance was already spent with a previous wristband",
-    ClaimHold.OVERCHARGED: "a charge for a previous wristband has become too high, so the guest may be owed this too",
-    ClaimHold.NETTED_PURCHASES: "a previous wristband's purchases may be a finder's, so the guest may be owed this too",
-    ClaimHold.TICKET_OVERCHARGED: "ticket credit that was charged has become valid, so the guest is owed this too",
-    ClaimHold.STALE_ADJUSTMENT: "later entries have put an adjustment of this balance in doubt",
-    ClaimHold.REISSUED_AGAIN: "an older till moved money here that the first replacement had already used",
-    ClaimHold.UNFINISHED_TOP_UP: "a top-up or refund was interrupted, and the guest may be owed this amount too",
-    ClaimHold.EXPIRED: "this amount expired before it was claimed",
-    ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
-    ClaimHold.INVALID_ACCOUNT: "the account number is not valid",
-    ClaimHold.ABOVE_LIMIT: "the balance alone is above the limit for a run",
-    ClaimHold.WITHDRAWN: "the claim was corrected or rejected, or an earlier transfer was returned",
-}
+_IN_FORCE: Final = frozenset({ClaimStatus.ACTIVE, ClaimStatus.COMPETING})
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,13 +43,6 @@ class Payment:
     claim: Claim
     payable: Payable
     method: PayoutMethod
-
-
-@dataclass(frozen=True, slots=True)
-class HeldBack:
-    wristband: bytes
-    amount_minor: int
-    reasons: tuple[Reason, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,92 +64,84 @@ class Plan:
 
 
 def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing_taps: bool = False) -> Plan:
-    """Decide what a run without limits would pay now. There is at most one payment per wristband."""
-    views, read_entry = holdings.views, entry_reader(holdings)
-    currency, known = event_config(views).currency, views.cards.known_cards()
-    payments, held, nothing_due = list[Payment](), list[HeldBack](), 0
-    unfinished = Counter[bytes]()
-    for top_up in unfinished_top_ups(views):
-        unfinished[top_up.tap.card] += top_up.tap.amount_minor
-    stale = {one.body.card for one in stale_adjustments(views, holdings.batches, views.tickets)}
-    overcharged = Counter[bytes]()
-    for one in (one for one in all_duplicates(views.tickets) if one.open_minor < 0):
-        overcharged[holders_of(views.cards, one.load.body.card)[-1]] += one.refundable_minor
-    groups = by_wristband(claims)
-    allowed = groups.keys() - {one.card for one in _estimates(holdings, groups)} if allow_missing_taps else set()
-    for wristband, group in groups.items():
+    """Decide what a run without limits would pay now (spec/payout-runs.md, "Signing").
+
+    A claimed wristband gets one payment of its whole payable balance, or none. `allow_missing_taps` lifts that one
+    hold, except where a manager has yet to confirm an estimate of the missing taps.
+    """
+    views = holdings.views
+    read_entry = entry_reader(holdings)
+    currency = event_config(views).currency
+    finder = HoldFinder(holdings)
+    claimed = by_wristband(claims)
+    may_lack_taps: set[bytes] = set()
+    if allow_missing_taps:
+        may_lack_taps = claimed.keys() - {draft.card for draft in _estimates(holdings, claimed)}
+
+    payments: list[Payment] = []
+    held: list[HeldBack] = []
+    nothing_due = 0
+    for wristband, its_claims in claimed.items():
         payable = assess_payable(views, wristband, read_entry)
-        statuses = classify_claims(group, payable.payouts)
-        live = [one.claim for one in group if statuses[one.claim.id] in {ClaimStatus.ACTIVE, ClaimStatus.COMPETING}]
-        if not live:
+        statuses = classify_claims(its_claims, payable.payouts)
+        in_force = [stored for stored in its_claims if statuses[stored.claim.id] in _IN_FORCE]
+        if not in_force:
             continue
-        claim, method = live[0], payout_method(live[0], currency)
-        is_paid = any(payout.debit_minor for payout in payable.payouts)
-        # Whoever found a lost wristband has its code, and must not get the money that reaches its account later.
-        is_vouched_for = any(one.decision is Decision.CHOSEN for one in group if one.claim is claim)
-        previous = previous_wristbands(views.cards, wristband)
-        replaced = [] if payable.is_replaced else [one for _, one in previous.values()]
-        applies: dict[Reason, bool] = {
-            **{hold: not (wristband in allowed and hold is Hold.MISSING_TAPS) for hold in payable.holds},
-            ClaimHold.COMPETING: statuses[claim.id] is ClaimStatus.COMPETING,
-            ClaimHold.UNKNOWN_WRISTBAND: wristband not in known,
-            ClaimHold.REPLACED_WRISTBAND: payable.is_replaced and not (payable.amount_minor and is_vouched_for),
-            ClaimHold.STALE_ADJUSTMENT: not stale.isdisjoint((wristband, *previous)),
-            ClaimHold.REISSUED_AGAIN: any(new in paid_again(views.cards, old) for old, (new, _) in previous.items()),
-            **dict.fromkeys(payee_holds(claim), True),
-        }
-        reasons = tuple(reason for reason, is_true in applies.items() if is_true)
-        accounts = inherited_accounts(views.cards, wristband)
-        further = {
-            ClaimHold.UNDECIDED_CHARGE: payable.held_back_minor,
-            ClaimHold.OVERCHARGED: sum(one.overcharged_minor for one in replaced),
-            # A credit that arrives after a charge causes both holds, for the same money.
-            ClaimHold.NETTED_PURCHASES: sum(
-                max(0, one.undecided_netted_minor - one.overcharged_minor) for one in replaced
-            ),
-            ClaimHold.TICKET_OVERCHARGED: overcharged[wristband],
-            ClaimHold.UNFINISHED_TOP_UP: unfinished[wristband],
-            ClaimHold.EXPIRED: max(0, sum(expired_minor(one) + min(0, one.balance_minor) for one in accounts)),
-        }
-        if reasons and (payable.amount_minor or not is_paid):
-            held.append(HeldBack(wristband, payable.amount_minor, reasons))
+        stored = in_force[0]  # If there are several, they compete, and none is paid.
+        holds = finder.find(stored, statuses[stored.claim.id], payable, allow_missing_taps=wristband in may_lack_taps)
+        has_payout = any(payout.debit_minor for payout in payable.payouts)
+        is_paid_in_full = has_payout and not payable.amount_minor
+        if holds.reasons and not is_paid_in_full:
+            held.append(HeldBack(wristband, payable.amount_minor, holds.reasons))
         elif payable.amount_minor:
-            payments.append(Payment(claim, payable, method))
-        elif not any(further.values()):
+            payments.append(Payment(stored.claim, payable, payout_method(stored.claim, currency)))
+        elif not holds.further:
             nothing_due += 1
-        held += [HeldBack(wristband, minor, (reason,)) for reason, minor in further.items() if minor]
+        held += holds.further
+
+    runs = [payments] if payments else []
     obstacles = [*run_obstacles(holdings), *_replacement_obstacles(holdings)]
-    return Plan(currency, [payments] if payments else [], held, nothing_due, obstacles)
+    return Plan(currency=currency, runs=runs, held=held, nothing_due=nothing_due, obstacles=obstacles)
 
 
 def _estimates(holdings: Holdings, cards: Iterable[bytes] | None = None) -> list[ManagerAdjustment]:
     """Draft the gaps whose amounts a manager must confirm before anything is paid."""
     if not rules_of(holdings.views.money_rules()).has_adjustments:
         return []
-    found = TapSearch(holdings.views, entry_reader(holdings)).find(cards)
-    return [one.draft for one in found if one.is_estimate and one.doubt not in {None, Doubt.IN_SERVICE}]
+    gaps = TapSearch(holdings.views, entry_reader(holdings)).find(cards)
+    return [gap.draft for gap in gaps if gap.is_estimate and gap.doubt not in {None, Doubt.IN_SERVICE}]
 
 
 def _replacement_obstacles(holdings: Holdings) -> Iterator[str]:
     """Only a lost till's disk names the wristbands that it replaced, so any claim could be for one of them."""
     if not rules_of(holdings.views.money_rules()).recognises_cashless_credits or not lost_tills(holdings.views):
         return
-    if numbers := sorted({wristband_number(one.card) for one in _estimates(holdings) if one.may_be_replacement}):
+    numbers = sorted({wristband_number(draft.card) for draft in _estimates(holdings) if draft.may_be_replacement})
+    if numbers:
         cause = f"a lost till may have issued {format_list(numbers, _NAMES_SHOWN_MAX)} as a replacement"
         yield advise(cause, ", so the old wristband could be paid too. First ", SettleMissingTaps())
 
 
 def assume_posted(holdings: Holdings, cards: Iterable[bytes]) -> list[tuple[Kind, bytes]]:
     """Return the entries that post these wristbands' proven taps, and change the snapshot as if they were signed."""
-    views, manager = holdings.views, holdings.certificate
-    logs = (log for log, one in holdings.geneses.items() if one.certificate == manager and one.lane is Lane.CONTROL)
-    if not rules_of(views.money_rules()).has_adjustments or (log_id := next(logs, None)) is None:
+    views = holdings.views
+    if not rules_of(views.money_rules()).has_adjustments:
         return []
-    found = assign_nights(holdings, TapSearch(views, entry_reader(holdings)).find(cards))
-    entries = [(Kind.MANAGER_ADJUSTMENT, one.draft.encode()) for one in found if one.doubt is None]
+    log_id = _own_control_log(holdings)
+    if log_id is None:
+        return []
+    gaps = assign_nights(holdings, TapSearch(views, entry_reader(holdings)).find(cards))
+    entries = [(Kind.MANAGER_ADJUSTMENT, gap.draft.encode()) for gap in gaps if gap.doubt is None]
     for kind, body in entries:
-        views.cards.fold_decision(log_id, 0, hashlib.sha256(body).digest(), manager.roles, body, kind)
+        views.cards.fold_decision(log_id, 0, hashlib.sha256(body).digest(), holdings.certificate.roles, body, kind)
     return entries
+
+
+def _own_control_log(holdings: Holdings) -> bytes | None:
+    for log_id, genesis in holdings.geneses.items():
+        if genesis.certificate == holdings.certificate and genesis.lane is Lane.CONTROL:
+            return log_id
+    return None
 
 
 def payout_method(claim: Claim, currency: Currency) -> PayoutMethod:
@@ -213,13 +149,6 @@ def payout_method(claim: Claim, currency: Currency) -> PayoutMethod:
         return PayoutMethod.DONATION
     is_sepa = claim.payee.is_sepa and currency.code == SEPA_CURRENCY
     return PayoutMethod.TRANSFER if is_sepa else PayoutMethod.OTHER_TRANSFER
-
-
-def payee_holds(claim: Claim) -> tuple[ClaimHold, ...]:
-    """The form and the import refuse such details, but an earlier version may have stored them."""
-    if claim.payee is None or (fault := find_fault(claim.payee)) is None:
-        return ()
-    return (ClaimHold.NAME_NOT_LATIN if fault.field == "name" else ClaimHold.INVALID_ACCOUNT,)
 
 
 def event_config(views: DeviceViews) -> VenueConfig:
@@ -264,7 +193,7 @@ def closing_obstacles(holdings: Holdings) -> Iterator[str]:
         yield advise("the event has not ended. After the last night, ", EndEvent())
     nights = measure_nights(holdings, find_nights(views))
     if awaited := awaited_devices(nights):
-        listed = format_list(sorted(one.part.device.name for one in awaited), _NAMES_SHOWN_MAX)
-        first = next(one.night.number for one in nights if awaited_devices([one]))
+        listed = format_list(sorted(progress.part.device.name for progress in awaited), _NAMES_SHOWN_MAX)
+        first = next(progress.night.number for progress in nights if awaited_devices([progress]))
         report = ShowNight(night=first).phrase("; see '{}'", "")
         yield advise(f"a night is still waiting for {listed}. Close and sync each, or write it off", report)

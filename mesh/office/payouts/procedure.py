@@ -17,7 +17,8 @@ from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind
 from mesh.messages import join
 from mesh.office.payouts.commitments import Commitments
-from mesh.office.payouts.planning import HeldBack, Plan, entry_reader, event_config, signing_obstacle
+from mesh.office.payouts.holds import HeldBack
+from mesh.office.payouts.planning import Plan, entry_reader, event_config, signing_obstacle
 from mesh.office.payouts.release import BankFiles, Exporter
 from mesh.office.payouts.returns import Outcome, Return, Returns, match_returns
 from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id, select_run

@@ -1,10 +1,10 @@
-"""The release of a payout run, and the bank files that it stands for (docs/spec/payout-runs.md)."""
+"""The release of a payout run, and the bank files that it stands for (spec/payout-runs.md, "Export")."""
 
 from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import date
@@ -16,9 +16,10 @@ from mesh.office.payouts.bank_files import Transfer, encode_pain001, encode_tran
 from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.first_terms import as_released
+from mesh.office.payouts.holds import ClaimHold, HeldBack, Reason, payee_holds
 from mesh.office.payouts.payee import Payee
 from mesh.office.payouts.payer import Payer, require_complete
-from mesh.office.payouts.planning import ClaimHold, HeldBack, Reason, entry_reader, event_config, payee_holds
+from mesh.office.payouts.planning import entry_reader, event_config
 from mesh.office.payouts.runs import FILE_METHODS, PayoutRefused, Run, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.payments.entries.bank_payout import (
@@ -113,22 +114,30 @@ class Exporter:
     def __init__(self, claims: Sequence[StoredClaim], commitments: Commitments, options: ExportOptions) -> None:
         self._claims = {stored.claim.id: stored for stored in claims}
         self._by_wristband = by_wristband(claims)
-        self._commitments, self._options = commitments, options
+        self._commitments = commitments
+        self._options = options
 
     def review(self, holdings: Holdings, run: Run) -> tuple[list[SignedPayout], dict[SignedPayout, HeldBack]]:
         """Split the pending payouts into those to release and those to cancel, given what has arrived since."""
-        views, read_entry = holdings.views, entry_reader(holdings)
-        payable, left_out = [], {}
+        read_entry = entry_reader(holdings)
+        payable: list[SignedPayout] = []
+        left_out: dict[SignedPayout, HeldBack] = {}
         for payout in run.in_state(PayoutState.PENDING):
-            reasons: tuple[Reason, ...] = release_holds(views, payout, read_entry)
-            reasons += (ClaimHold.WITHDRAWN,) if self._has_claim_ended(views, payout) else ()
-            reasons += (ClaimHold.COMPETING,) if self._has_competing_claims(views, payout.body.card) else ()
-            reasons += payee_holds(stored.claim) if (stored := self._claims.get(payout.body.claim)) else ()
+            account_holds = release_holds(holdings.views, payout, read_entry)
+            reasons: tuple[Reason, ...] = (*account_holds, *self._claim_holds(holdings.views, payout))
             if reasons:
                 left_out[payout] = HeldBack(payout.body.card, payout.body.amount_minor, reasons)
             else:
                 payable.append(payout)
         return payable, left_out
+
+    def _claim_holds(self, views: DeviceViews, payout: SignedPayout) -> Iterator[ClaimHold]:
+        if self._has_claim_ended(views, payout.body.card, payout.body.claim):
+            yield ClaimHold.WITHDRAWN
+        if self._has_competing_claims(views, payout.body.card):
+            yield ClaimHold.COMPETING
+        if stored := self._claims.get(payout.body.claim):
+            yield from payee_holds(stored.claim)
 
     def _has_competing_claims(self, views: DeviceViews, card: bytes) -> bool:
         claims = self._by_wristband.get(card, ())
@@ -136,14 +145,14 @@ class Exporter:
             return False
         return ClaimStatus.COMPETING in classify_claims(claims, views.cards.payouts.of(card)).values()
 
-    def _has_claim_ended(self, views: DeviceViews, payout: SignedPayout) -> bool:
-        claim_id, card = payout.body.claim, payout.body.card
-        if any(
-            one.body.claim == claim_id and one.state is PayoutState.RETURNED for one in views.cards.payouts.of(card)
-        ):
+    def _has_claim_ended(self, views: DeviceViews, card: bytes, claim_id: bytes) -> bool:
+        """Return True if a transfer for the claim came back, or if the claim was rejected or corrected."""
+        its_payouts = (payout for payout in views.cards.payouts.of(card) if payout.body.claim == claim_id)
+        if any(payout.state is PayoutState.RETURNED for payout in its_payouts):
             return True
         claims = [stored.claim for stored in self._by_wristband.get(card, ())]
-        if (stored := self._claims.get(claim_id)) is None:
+        stored = self._claims.get(claim_id)
+        if stored is None:
             return any(claim.corrects == claim_id for claim in claims)
         return stored.decision is Decision.REJECTED or stored.claim not in without_corrected(claims)
 
@@ -158,19 +167,26 @@ class Exporter:
         terms = Terms(day, options.decimal_comma, event_config(views).name, b"")
         payer = next(iter(self._payers(payouts)), None)
         if payer is not None:
-            require_complete(payer, [one.payee for one in self._transfers(terms, payouts)[PayoutMethod.TRANSFER]])
+            sepa_transfers = self._transfers(terms, payouts)[PayoutMethod.TRANSFER]
+            require_complete(payer, [transfer.payee for transfer in sepa_transfers])
             terms = replace(terms, payer=self._commitments.payer(run.id, payer))
         return _draft(run, terms, self._render(views, run.id, run.signed_ms, terms, payer, payouts))
 
     def draft_missing_parts(self, views: DeviceViews, run: Run) -> list[PayoutRelease]:
         """Return the bodies that complete an interrupted release, if the run still has exactly its payouts."""
-        signed, first = {release.body for release in run.releases}, run.releases[0].body
+        signed_parts = {release.body for release in run.releases}
+        first_part = run.releases[0].body
         payouts = run.in_state(PayoutState.PENDING, PayoutState.RELEASED)
-        if sum(len(body.payouts) for body in signed) >= first.count or len(payouts) != first.count:
+        is_complete = sum(len(part.payouts) for part in signed_parts) >= first_part.count
+        if is_complete or len(payouts) != first_part.count:
             return []
         files = self._render_again(views, run, payouts)
-        bodies = [] if files is None else _draft(run, Terms.decode(first.terms), files)
-        return [body for body in bodies if body not in signed] if signed <= set(bodies) else []
+        if files is None:
+            return []
+        all_parts = _draft(run, Terms.decode(first_part.terms), files)
+        if not signed_parts.issubset(all_parts):
+            return []
+        return [part for part in all_parts if part not in signed_parts]
 
     def files(self, views: DeviceViews, run: Run) -> BankFiles:
         """Return exactly the files that were released and not cancelled, or raise :class:`PayoutRefused`."""
@@ -178,12 +194,15 @@ class Exporter:
         cancelled = {suffix: method for suffix, method in FILE_METHODS.items() if run.is_file_cancelled(suffix)}
         payouts = [payout for payout in listed if payout.body.method not in cancelled.values()]
         _require_no_rivals(views, run, payouts)
-        if (files := self._render_again(views, run, listed)) is None:
+        files = self._render_again(views, run, listed)  # The digest covers a cancelled file too.
+        if files is None:
             raise PayoutRefused(
                 f"the files of run {run.name} would differ from those that were released. Use the first export, or "
                 f"the payer's details and the version of tapmesh that made it. {_NO_FILE}"
             )
-        xml, csv = (b"" if "xml" in cancelled else files.xml), (b"" if "csv" in cancelled else files.csv)
+        # A later run pays the guests of a cancelled file, so it must not be written again.
+        xml = b"" if "xml" in cancelled else files.xml
+        csv = b"" if "csv" in cancelled else files.csv
         return BankFiles(payouts, files.execution_date, xml, csv)
 
     def _render_again(self, views: DeviceViews, run: Run, payouts: Sequence[SignedPayout]) -> BankFiles | None:
@@ -196,8 +215,8 @@ class Exporter:
                 option("--date", "the execution date"),
                 f". {_NO_FILE}",
             )
-        known = (version for one in self._payers(payouts) for version in (one, replace(one, bic="")))
-        payers = [one for one in known if self._commitments.payer(run.id, one) == terms.payer]
+        known = (version for payer in self._payers(payouts) for version in (payer, replace(payer, bic="")))
+        payers = [payer for payer in known if self._commitments.payer(run.id, payer) == terms.payer]
         if terms.payer and not payers:
             raise PayoutRefused(
                 f"run {run.name} was released with another ",
@@ -228,25 +247,33 @@ class Exporter:
         payer: Payer | None,
         payouts: Sequence[SignedPayout],
     ) -> BankFiles:
-        transfers, xml, csv = self._transfers(terms, payouts), b"", b""
-        if payer is not None and (sepa := transfers[PayoutMethod.TRANSFER]):
-            payer = Payer(payer.name, payer.iban, payer.bic) if terms.version == 1 else payer
+        transfers = self._transfers(terms, payouts)
+        xml = csv = b""
+        sepa = transfers[PayoutMethod.TRANSFER]
+        if payer is not None and sepa:
+            if terms.version == 1:  # Those files had no address or id (spec/payout-runs.md, "Export").
+                payer = Payer(payer.name, payer.iban, payer.bic)
             xml = encode_pain001(run_id.hex(), created_ms, terms.execution_date, payer, sepa)
         if others := transfers[PayoutMethod.OTHER_TRANSFER]:
             csv = encode_transfers_csv(others, event_config(views).currency, decimal_comma=terms.decimal_comma)
         return BankFiles(payouts, terms.execution_date, xml, csv)
 
     def _transfers(self, terms: Terms, payouts: Sequence[SignedPayout]) -> dict[PayoutMethod, list[Transfer]]:
-        transfers, missing = defaultdict[PayoutMethod, list[Transfer]](list), list[SignedPayout]()
-        for payout in (payout for payout in payouts if payout.body.method is not PayoutMethod.DONATION):
+        transfers = defaultdict[PayoutMethod, list[Transfer]](list)
+        missing: list[SignedPayout] = []
+        for payout in payouts:
             body = payout.body
-            if payee := self._signed_payee(body):
-                reference = f"Wristband {wristband_number(body.card)}, {terms.event_name}"
-                transfer = Transfer(payout.id, payee, body.amount_minor, reference)
-                is_xml = body.method is PayoutMethod.TRANSFER
-                transfers[body.method].append(as_released(transfer, is_xml=is_xml) if terms.version == 1 else transfer)
-            else:
+            if body.method is PayoutMethod.DONATION:
+                continue
+            payee = self._signed_payee(body)
+            if payee is None:
                 missing.append(payout)
+                continue
+            reference = f"Wristband {wristband_number(body.card)}, {terms.event_name}"
+            transfer = Transfer(payout.id, payee, body.amount_minor, reference)
+            if terms.version == 1:
+                transfer = as_released(transfer, is_xml=body.method is PayoutMethod.TRANSFER)
+            transfers[body.method].append(transfer)
         if missing:
             first = missing[0]
             otherwise = "use the first export" if first.was_released else "cancel the run and sign a new one"
@@ -259,12 +286,14 @@ class Exporter:
         return transfers
 
     def _signed_payee(self, body: BankPayout) -> Payee | None:
-        """The claim may have gained a BIC or separators since the payout was signed."""
+        """Return the details that the payout commits to. Its claim may have gained a BIC or separators since."""
         stored = self._claims.get(body.claim)
-        if stored is None or (payee := stored.claim.payee) is None:
+        if stored is None or stored.claim.payee is None:
             return None
-        versions = (replace(stored.claim, payee=one) for one in (payee, payee.canonical()))
-        return next((one.payee for one in versions if self._commitments.payee(body.run, one) == body.payee), None)
+        for payee in (stored.claim.payee, stored.claim.payee.canonical()):
+            if self._commitments.payee(body.run, replace(stored.claim, payee=payee)) == body.payee:
+                return payee
+        return None
 
 
 def _draft(run: Run, terms: Terms, files: BankFiles) -> list[PayoutRelease]:
@@ -275,11 +304,11 @@ def _draft(run: Run, terms: Terms, files: BankFiles) -> list[PayoutRelease]:
 def _released_payouts(run: Run) -> list[SignedPayout]:
     """Return the payouts of the run's only release, in file order."""
     release = run.releases[0].body
-    listed = {reference.id for one in run.releases for reference in one.body.payouts}
+    listed = {reference.id for part in run.releases for reference in part.body.payouts}
     payouts = [payout for payout in run.payouts if payout.id in listed]
     if run.is_cancelled:
         raise PayoutRefused(f"run {run.name} was cancelled, so its files must not be submitted. {_NO_FILE}")
-    if len({(one.body.digest, one.body.count) for one in run.releases}) > 1:
+    if len({(part.body.digest, part.body.count) for part in run.releases}) > 1:
         raise PayoutRefused(
             f"two offices have released run {run.name} with different contents. If one of them wrote the files, use "
             f"those. Otherwise run '{withdrawal_command(run.id)}'. {_NO_FILE}"
@@ -298,6 +327,7 @@ def _released_payouts(run: Run) -> list[SignedPayout]:
 
 
 def _require_no_rivals(views: DeviceViews, run: Run, payouts: Sequence[SignedPayout]) -> None:
+    """Refuse if another office has released the same money (spec/money.md, "Bank payouts")."""
     for payout in payouts:
         for rival in released_rivals(views, payout):
             advice = (

@@ -1,4 +1,7 @@
-"""Which of the returns that a file or the organiser reports are recorded (docs/spec/payout-runs.md). No I/O."""
+"""Which of the returns that a file or the organiser reports are recorded (spec/payout-runs.md, "Returns").
+
+Recording a return restores the balance, so a false one lets a guest be paid twice. No I/O.
+"""
 
 from __future__ import annotations
 
@@ -41,39 +44,66 @@ class Outcome(IntEnum):
     """Only a new return is recorded. Of several reports of one payout, the lowest value counts."""
 
     REVERSED = auto()
+    """The bank has taken its credit back."""
     KNOWN = auto()
+    """The return is already recorded."""
     CANCELLED = auto()
     CORRECTED = auto()
+    """The organiser has corrected the payout's state, which a file must not undo."""
     NEW = auto()
     OTHER_AMOUNT = auto()
     PENDING = auto()
     UNMARKED = auto()
+    """A credit has the payout's id, but too little shows that it is a return."""
+
+
+class Match(NamedTuple):
+    outcome: Outcome
+    report: Return
 
 
 @dataclass(frozen=True, slots=True)
 class Returns:
-    matches: Mapping[SignedPayout, tuple[Outcome, Return]]
+    matches: Mapping[SignedPayout, Match]
     currency: Currency
     whole_runs: Sequence[bytes]
     """The runs of which every transfer is said to have come back. That suggests the wrong list, or a rejected file."""
 
     def payouts(self, outcome: Outcome) -> list[SignedPayout]:
-        return [payout for payout, (its_outcome, _) in self.matches.items() if its_outcome is outcome]
+        return [payout for payout, match in self.matches.items() if match.outcome is outcome]
 
 
 def match_returns(views: DeviceViews, reported: Iterable[str | Return]) -> Returns:
-    """Raises `PayoutRefused` if the organiser names anything but an exported transfer."""
-    known = {one.id: one for one in views.cards.payouts.all() if one.body.method is not PayoutMethod.DONATION}
-    exported = {one.id.hex(): one for one in known.values() if one.was_released}
-    currency, matches = event_config(views).currency, dict[SignedPayout, tuple[Outcome, Return]]()
-    for one in reported:
-        report = Return(one) if isinstance(one, str) else one
-        payout = exported.get(report.payment.lower()) if report.in_statement else _select(known, report.payment)
-        if payout is not None:
-            match = _judge(payout, report, currency, is_typed=isinstance(one, str)), report
-            matches[payout] = min(matches.get(payout, match), match, key=lambda match: (match[0], not match[1].reason))
-    listed, sizes = Counter(one.body.run for one in matches), Counter(one.body.run for one in exported.values())
-    return Returns(matches, currency, [run_id for run_id, count in listed.items() if count == sizes[run_id] > 1])
+    """Judge each report. A string is an id that the organiser typed.
+
+    Raises `PayoutRefused` if the organiser names anything but an exported transfer.
+    """
+    payouts = views.cards.payouts.all()
+    transfers = {payout.id: payout for payout in payouts if payout.body.method is not PayoutMethod.DONATION}
+    exported = {payout.id.hex(): payout for payout in transfers.values() if payout.was_released}
+    currency = event_config(views).currency
+    matches: dict[SignedPayout, Match] = {}
+    for item in reported:
+        report = Return(item) if isinstance(item, str) else item
+        if report.in_statement:
+            payout = exported.get(report.payment.lower())
+        else:
+            payout = _select(transfers, report.payment)
+        if payout is None:
+            continue
+        match = Match(_judge(payout, report, currency, is_typed=isinstance(item, str)), report)
+        if payout not in matches or _takes_precedence(match, matches[payout]):
+            matches[payout] = match
+    reported_by_run = Counter(payout.body.run for payout in matches)
+    exported_by_run = Counter(payout.body.run for payout in exported.values())
+    whole_runs = [run_id for run_id, count in reported_by_run.items() if count > 1 and count == exported_by_run[run_id]]
+    return Returns(matches, currency, whole_runs)
+
+
+def _takes_precedence(match: Match, earlier: Match) -> bool:
+    if match.outcome is not earlier.outcome:
+        return match.outcome < earlier.outcome
+    return bool(match.report.reason) and not earlier.report.reason
 
 
 def _select(known: Mapping[bytes, SignedPayout], text: str) -> SignedPayout:
@@ -87,18 +117,30 @@ def _select(known: Mapping[bytes, SignedPayout], text: str) -> SignedPayout:
 
 
 def _judge(payout: SignedPayout, report: Return, currency: Currency, *, is_typed: bool) -> Outcome:
-    """Another amount may be due to a fee, but a guest can also send a cent with the reference."""
-    if report.is_reversal and (payout.state is PayoutState.RETURNED or not payout.correction):
+    """Decide what a report means for its payout. What is already recorded comes before the report's amount."""
+    if payout.state is PayoutState.RETURNED:
+        return Outcome.REVERSED if report.is_reversal else Outcome.KNOWN
+    if report.is_reversal and not payout.correction:
         return Outcome.REVERSED
-    if payout.is_reversed:
-        return Outcome.KNOWN if payout.state is PayoutState.RETURNED else Outcome.CANCELLED
+    if payout.state is PayoutState.CANCELLED:
+        return Outcome.CANCELLED
     if payout.correction and not is_typed:
         return Outcome.CORRECTED
     if report.is_pending:
         return Outcome.PENDING
-    amount = Decimal(payout.body.amount_minor).scaleb(-currency.exponent)
-    names = {currency.code, *map(str.upper, CURRENCY_SYMBOLS.get(currency.code, ()))}
-    agrees = amount in report.amounts and names.issuperset(report.currency.split())
-    if not report.is_marked and (report.is_quoted or (report.amounts and not agrees)):
+    if report.is_quoted and not report.is_marked:
         return Outcome.UNMARKED
-    return Outcome.NEW if agrees or not (report.amounts or report.in_statement) else Outcome.OTHER_AMOUNT
+    if _has_exact_amount(report, payout, currency):
+        return Outcome.NEW
+    if not report.amounts:
+        # A typed id or a row of a list rests on the organiser's word. A bank statement must show the amount.
+        return Outcome.OTHER_AMOUNT if report.in_statement else Outcome.NEW
+    # Another amount may be due to a fee, but a guest can also send a cent with the reference.
+    return Outcome.OTHER_AMOUNT if report.is_marked else Outcome.UNMARKED
+
+
+def _has_exact_amount(report: Return, payout: SignedPayout, currency: Currency) -> bool:
+    """Return True if the report has the payout's amount, and names no other currency than the event's."""
+    amount = Decimal(payout.body.amount_minor).scaleb(-currency.exponent)
+    currency_names = {currency.code, *map(str.upper, CURRENCY_SYMBOLS.get(currency.code, ()))}
+    return amount in report.amounts and currency_names.issuperset(report.currency.split())

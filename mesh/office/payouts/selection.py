@@ -1,4 +1,4 @@
-"""Which of a wristband's claims is paid.
+"""Which of a wristband's claims is paid (spec/claims.md, "Several claims on one wristband").
 
 * A correction replaces the claim that it corrects.
 * A returned transfer ends its claim for good. It also ends the claims that were made before the transfer, unless the
@@ -60,17 +60,29 @@ def classify_claims(claims: Sequence[StoredClaim], payouts: Sequence[SignedPayou
     decisions = {stored.claim.id: stored.decision for stored in claims}
     returns = [payout for payout in payouts if payout.state is PayoutState.RETURNED]
     returned_ids = {payout.body.claim for payout in returns}
-    ended_ms = max((payout.time_ms for payout in returns), default=-1)
-    statuses = dict.fromkeys(decisions, ClaimStatus.REPLACED)
-    statuses |= {one: ClaimStatus.REJECTED for one, decision in decisions.items() if decision is Decision.REJECTED}
-    statuses |= dict.fromkeys(returned_ids & decisions.keys(), ClaimStatus.RETURNED)
-    live = [
-        claim
-        for claim in without_corrected(stored.claim for stored in claims)
-        if statuses[claim.id] is ClaimStatus.REPLACED
-        and (claim.time_ms > ended_ms or decisions[claim.id] is Decision.CHOSEN)
-    ]
-    newest = {destination(claim): claim for claim in live}
-    is_contested = any(claim.contested and decisions[claim.id] is None for claim in live)
-    status = ClaimStatus.COMPETING if len(newest) > 1 or is_contested else ClaimStatus.ACTIVE
-    return statuses | {claim.id: status for claim in newest.values()}
+    last_returned_payout_ms = max((payout.time_ms for payout in returns), default=-1)
+
+    ended: dict[bytes, ClaimStatus] = {}
+    for claim_id, decision in decisions.items():
+        if claim_id in returned_ids:
+            ended[claim_id] = ClaimStatus.RETURNED
+        elif decision is Decision.REJECTED:
+            ended[claim_id] = ClaimStatus.REJECTED
+
+    candidates: list[Claim] = []  # Oldest first.
+    for claim in without_corrected(stored.claim for stored in claims):
+        if claim.id in ended:
+            continue
+        is_newer_than_returned_payouts = claim.time_ms > last_returned_payout_ms
+        if is_newer_than_returned_payouts or decisions[claim.id] is Decision.CHOSEN:
+            candidates.append(claim)
+
+    newest_by_account = {destination(claim): claim for claim in candidates}
+    # The guest page dropped a claim to make room for a contested one, and that may have named another account.
+    has_unseen_competitor = any(claim.contested and decisions[claim.id] is None for claim in candidates)
+    are_competing = len(newest_by_account) > 1 or has_unseen_competitor
+
+    statuses = dict.fromkeys(decisions, ClaimStatus.REPLACED) | ended
+    for claim in newest_by_account.values():
+        statuses[claim.id] = ClaimStatus.COMPETING if are_competing else ClaimStatus.ACTIVE
+    return statuses

@@ -10,7 +10,8 @@ from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.summary_text import verdict
 from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_restoration
-from mesh.office.payouts.planning import ClaimHold, event_config, plan_run
+from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.planning import event_config, plan_run
 from mesh.office.payouts.selection import ClaimStatus, classify_claims
 from mesh.office.tickets.books import Fate
 from mesh.office.traders.accounts import Accounts

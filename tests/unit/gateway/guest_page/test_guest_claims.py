@@ -8,9 +8,10 @@ from mesh.limits import CLAIM_VERSIONS_MAX, CLAIMS_PER_WRISTBAND_MAX
 from mesh.office.payouts import guest_page as client_module
 from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.guest_page import GuestPageClient, GuestPageError, claim_key
+from mesh.office.payouts.holds import REASON_TEXTS, HeldBack
 from mesh.office.payouts.page_holds import encode_holds
 from mesh.office.payouts.payee import Payee
-from mesh.office.payouts.planning import REASON_TEXTS, HeldBack, Plan
+from mesh.office.payouts.planning import Plan
 from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.shell.identity.authority import create_authority

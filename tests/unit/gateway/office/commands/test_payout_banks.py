@@ -124,7 +124,7 @@ def test_missing_address_is_asked_for_and_a_later_payer_changes_no_released_file
 def test_run_with_the_first_terms_is_exported_again_after_a_restore(desk, bands, monkeypatch):
     rows = f"Νίκος;{BRITISH};NWBKGB2L", f"Deb;{AMERICAN};CHASUS33;1 Main St"
     with monkeypatch.context() as earlier_version:
-        for module in ("claim_import", "planning"):
+        for module in ("claim_import", "holds"):
             earlier_version.setattr(f"mesh.office.payouts.{module}.find_fault", lambda payee: None)
         earlier_version.setattr(release, "require_complete", lambda *_: None)
         earlier_version.setattr(release, "Terms", partial(release.Terms, version=1))
