@@ -53,6 +53,7 @@ PURE: Final = tuple(
     mesh.office.planning.analysis mesh.office.planning.changes mesh.office.planning.clone mesh.office.planning.exposure
     mesh.office.planning.figures mesh.office.planning.plan mesh.office.planning.stolen mesh.office.spreadsheets
     mesh.office.traders.accounts mesh.office.traders.bar_nights mesh.office.traders.book mesh.office.traders.drafts
+    mesh.office.traders.excerpts mesh.office.traders.late_refunds
     mesh.office.traders.figures mesh.office.traders.statement mesh.office.traders.statement_json
     mesh.payments.device mesh.payments.entries
     mesh.payments.formats mesh.payments.views mesh.redaction mesh.replication reader.bank_cards.caisse_ap

@@ -6,7 +6,6 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import product
 from typing import NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
@@ -40,27 +39,22 @@ class Accounts:
     """The accounts of some traders, or by default of all and of the organiser's own bars."""
 
     def __init__(self, reader: BarNightReader, book: TraderBook, names: Collection[str] | None = None) -> None:
-        self._reader, self._book = reader, book
+        self._reader = reader
+        self._book = book
         self._last_night = current_night(reader.nights).number
         self.own_bars: list[BarNight] = []
         """The organiser's. Incomplete if only some traders were read."""
         self.namesakes: list[UnassignedNamesake] = []
-        bars = defaultdict[str, list[BarNight]](list)
+        self._bars_by_trader = defaultdict[str, list[BarNight]](list)
         for register in reader.registers:
-            places = product((one.number for one in reader.nights), ("", *book.bars.history(register.name)))
-            if names is None or any(self._likely_holder(register, *place) in names for place in places):
-                for name, bar in reader.read(register, partial(self._holder, register)):
-                    holder = self._holder(register, bar.night, name)
-                    likely = self._likely_holder(register, bar.night, name)
-                    (bars[holder] if holder else self.own_bars).append(bar)
-                    if holder is None and bar.figures.lines and likely:
-                        self.namesakes.append(UnassignedNamesake(register, min(bar.night, self._last_night), likely))
+            if names is None or self._may_belong_to(register, names):
+                self._add_register(register)
         self.traders = [
             TraderAccount(
-                trader,
-                sorted(bars[trader.name], key=lambda bar: bar.night),
-                book.payments(trader),
-                self._corrections(trader),
+                trader=trader,
+                bars=sorted(self._bars_by_trader[trader.name], key=lambda bar: bar.night),
+                payments=book.payments(trader),
+                corrections=self._corrections(trader),
             )
             for trader in book.traders()
             if names is None or trader.name in names
@@ -69,8 +63,11 @@ class Accounts:
     def contents(self, account: TraderAccount, config: VenueConfig, night: int = WHOLE_EVENT) -> Contents:
         """Return the present contents of the account's statement for a night, or for the whole event."""
         bars = tuple(bar for bar in account.bars if night in {WHOLE_EVENT, bar.night})
-        corrections = tuple(one for one in account.corrections if night in {WHOLE_EVENT, one.night})
-        last = max([night, *(bar.night for bar in bars), *(one.night for one in corrections)])
+        corrections = tuple(
+            correction for correction in account.corrections if night in {WHOLE_EVENT, correction.night}
+        )
+        newest_night = max([night, *(bar.night for bar in bars), *(correction.night for correction in corrections)])
+        extends_past_event = newest_night > self._last_night
         return Contents(
             event=config.name,
             seller_name=config.seller_name,
@@ -80,36 +77,72 @@ class Accounts:
             trader=account.trader.name,
             commission=account.trader.commission,
             night=night,
-            corrections_night=self._last_night + 1 if last > self._last_night else None,
+            corrections_night=self._last_night + 1 if extends_past_event else None,
             is_event_open=night == WHOLE_EVENT and self._reader.holdings.views.closes.last_night() is None,
             bars=bars,
             payments=_payments_for(account, night),
             corrections=corrections,
         )
 
+    def _may_belong_to(self, register: DeviceCertificate, traders: Collection[str]) -> bool:
+        bars = ("", *self._book.bars.history(register.name))  # The empty name is for sales at no bar.
+        holders = (self._likely_holder(register, night.number, bar) for night in self._reader.nights for bar in bars)
+        return any(holder in traders for holder in holders)
+
+    def _add_register(self, register: DeviceCertificate) -> None:
+        """Give each of its bar nights to the trader who had that bar then, or else to the organiser."""
+        for bar, bar_night in self._reader.read(register, partial(self._holder, register)):
+            holder = self._holder(register, bar_night.night, bar)
+            if holder:
+                self._bars_by_trader[holder].append(bar_night)
+                continue
+            self.own_bars.append(bar_night)
+            has_unassigned_takings = holder is None and bool(bar_night.figures.lines)
+            likely_holder = self._likely_holder(register, bar_night.night, bar)
+            if has_unassigned_takings and likely_holder:  # This only warns: no money moves without an assignment.
+                night = min(bar_night.night, self._last_night)
+                self.namesakes.append(UnassignedNamesake(register, night, likely_holder))
+
     def _corrections(self, trader: Trader) -> list[AppliedAdjustment]:
-        corrections = (one for one in self._reader.adjustments if one.body.trader_minor)
-        return [AppliedAdjustment.of(one) for one in corrections if self._book.get(one.body.trader) == trader]
+        return [
+            AppliedAdjustment.of(adjustment)
+            for adjustment in self._reader.adjustments
+            if adjustment.body.trader_minor and self._book.get(adjustment.body.trader) == trader
+        ]
 
     def _holder(self, register: DeviceCertificate, night: int, bar: str) -> str | None:
         """Corrections after the event belong to the trader of the last night."""
         return self._book.holder(register.serial, night, self._last_night, bar)
 
     def _likely_holder(self, register: DeviceCertificate, night: int, bar: str) -> str | None:
-        if (holder := self._holder(register, night, bar)) is not None:
+        """Return the holder, or for an unassigned register the trader of another with its name."""
+        holder = self._holder(register, night, bar)
+        if holder is not None:
             return holder
-        namesakes = (one for one in self._reader.registers if same_device_name(one.name, register.name))
-        return next(filter(None, (self._holder(one, night, bar) for one in namesakes)), None)
+        namesakes = (other for other in self._reader.registers if same_device_name(other.name, register.name))
+        for namesake in namesakes:
+            if trader := self._holder(namesake, night, bar):
+                return trader
+        return None
 
 
 def _payments_for(account: TraderAccount, night: int) -> tuple[AppliedPayment, ...]:
+    """Return the payments with a part that settles this night or the whole event (spec/statement.md, "Amounts")."""
+    shares = apply_payments([payment.amount_minor for payment in account.payments], _due_by_night(account))
+    applied = []
+    for payment, by_night in zip(account.payments, shares, strict=True):
+        applied_minor = payment.amount_minor if night == WHOLE_EVENT else by_night.get(night, 0)
+        if applied_minor:
+            applied.append(AppliedPayment(payment.day.isoformat(), payment.amount_minor, applied_minor))
+    return tuple(applied)
+
+
+def _due_by_night(account: TraderAccount) -> dict[int, int]:
+    """Return what is due before payments, for each night with takings or corrections."""
     with_takings = (bar for bar in account.bars if bar.figures.lines)
     totals = amounts_by_night(with_takings, account.trader.commission, account.corrections)
-    due = {one: amount_due(total) for one, total in totals.items()}
-    first_night = account.bars[0].night if account.bars else 1
-    shares = apply_payments([payment.amount_minor for payment in account.payments], due or {first_night: 0})
-    return tuple(
-        AppliedPayment(payment.day.isoformat(), payment.amount_minor, applied_minor)
-        for payment, by_night in zip(account.payments, shares, strict=True)
-        if (applied_minor := payment.amount_minor if night == WHOLE_EVENT else by_night.get(night, 0))
-    )
+    if not totals:
+        # An advance needs a night too, so that the nights sum to the event.
+        first_night = account.bars[0].night if account.bars else 1
+        return {first_night: 0}
+    return {night: amount_due(total) for night, total in totals.items()}

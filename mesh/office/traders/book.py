@@ -52,7 +52,7 @@ class Trader:
 
 
 class TraderBook:
-    """A set of records. `ignored` are those that a revocation has cut off."""
+    """A set of records (spec/statement.md, "Entries"). `ignored` are those that a revocation has cut off."""
 
     def __init__(
         self,
@@ -61,7 +61,8 @@ class TraderBook:
         bars: Bars = NO_BARS,
         devices: Iterable[DeviceCertificate] = (),
     ) -> None:
-        self.bars, self._bar_names = bars, {bar_serial(bar.name): bar.name for bar in bars.records}
+        self.bars = bars
+        self._bar_names = {bar_serial(bar.name): bar.name for bar in bars.records}
         self._names = {device.serial: device.name for device in devices if device.roles & SELLING}
         self._namesakes = defaultdict[str, list[int]](list)
         for serial, name in self._names.items():
@@ -71,18 +72,22 @@ class TraderBook:
         assignments = (record for record in self._records if isinstance(record, Assignment))
         self._assignments = sorted(assignments, key=lambda assignment: assignment.revision)
         # A payment stays visible even if the entry that introduced its trader is cut off.
-        self._traders = {folded_name(one.trader): Trader(one.trader, Commission()) for one in self._records}
-        self._traders |= {folded_name(one.trader): Trader(one.trader, one.commission) for one in self._assignments}
+        self._traders = {folded_name(record.trader): Trader(record.trader, Commission()) for record in self._records}
+        for assignment in self._assignments:  # A trader's last one sets its commission for the whole event.
+            self._traders[folded_name(assignment.trader)] = Trader(assignment.trader, assignment.commission)
 
     @classmethod
     def read(cls, *sources: Holdings) -> TraderBook:
-        """Collect the records that any of the sources stores."""
+        """Collect the records that any of the sources stores. One that any of them knows to be cut off is ignored."""
         counted: dict[bytes, Record] = {}
         ignored: dict[bytes, Record] = {}
         if any(rules_of(source.views.money_rules()).has_traders for source in sources):
             for source in sources:
                 for entry_id, record, is_cut_off in _read_records(source):
-                    (ignored if is_cut_off else counted)[entry_id] = record
+                    if is_cut_off:
+                        ignored[entry_id] = record
+                    else:
+                        counted[entry_id] = record
         records = (counted[entry_id] for entry_id in counted.keys() - ignored.keys())
         devices = (device for source in sources for device in source.views.devices.all())
         return cls(records, ignored.values(), sources[0].views.venue.bars(), devices)
@@ -117,18 +122,23 @@ class TraderBook:
         """Return the name of a register's trader in a night; `ORGANISER` if it was taken back, None if unassigned.
 
         At a `bar` (:meth:`Bars.stated`), only that bar's assignments count. `serial` may also be a :func:`bar_serial`.
-        After `last_night`, the trader stays the same.
+        After `last_night`, the trader stays the same (spec/bars.md, "Traders").
         """
-        night, name, bar = min(night, last_night), self._names.get(serial, ""), self._bar_names.get(serial, bar)
-        if bar and not same_device_name(bar, name):
+        night = min(night, last_night)
+        register_name = self._names.get(serial, "")
+        if serial in self._bar_names:
+            bar = self._bar_names[serial]
+        if bar and not same_device_name(bar, register_name):
             return self.bar_holder(bar, night)
-        return self._holder({serial, bar_serial(name)}, night)
+        # A register also has the assignments of a bar with its name.
+        return self._holder({serial, bar_serial(register_name)}, night)
 
     def bar_holder(self, bar: str, night: int) -> str | None:
         """Like :meth:`holder`. A bar also has the assignments of a register with its name."""
         return self._holder({bar_serial(bar), *self._namesakes[folded_name(bar)]}, night)
 
     def _holder(self, serials: Collection[int], night: int) -> str | None:
+        """Return the trader of the newest assignment that has this night and any of the serials."""
         for assignment in reversed(self._assignments):
             if night in assignment.nights and not assignment.serials.isdisjoint(serials):
                 return self._traders[folded_name(assignment.trader)].name
@@ -156,11 +166,14 @@ class TraderBook:
         return self._assignments[-1].revision + 1 if self._assignments else 1
 
     def payments(self, trader: Trader, *, with_cancelled: bool = False) -> list[Payment]:
-        """Return a trader's payments, oldest first."""
-        records = (one for one in self._records_of(trader) if isinstance(one, Payment))
-        by_id = {payment_id(one): one for one in sorted(records, key=lambda one: one.is_cancelled)}
-        payments = (one for one in by_id.values() if with_cancelled or not one.is_cancelled)
-        return sorted(payments, key=lambda one: (one.day, one.amount_minor, one.repeat))
+        """Return a trader's payments, oldest first. Equal entries are one payment, and a cancellation is final."""
+        records = [record for record in self._records_of(trader) if isinstance(record, Payment)]
+        recorded = {payment_id(record): record for record in records if not record.is_cancelled}
+        cancelled = {payment_id(record): record for record in records if record.is_cancelled}
+        payments = list((recorded | cancelled).values())
+        if not with_cancelled:
+            payments = [payment for payment in payments if not payment.is_cancelled]
+        return sorted(payments, key=lambda payment: (payment.day, payment.amount_minor, payment.repeat))
 
     def statements(self, trader: Trader, night: int | None = None) -> list[IssuedStatement]:
         """Return a trader's statements, oldest first: all, or those for a night. Night 0 is the whole event."""

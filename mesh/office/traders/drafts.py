@@ -58,10 +58,11 @@ def find_outlets(
     """Select bars by name, also removed ones, and registers as :func:`find_registers` does."""
     named = {query: bar for query in queries for bar in bars.records if same_device_name(bar.name, plain_name(query))}
     registers = find_registers(known, [query for query in queries if query not in named])
-    for name in sorted(
-        {one.name for one in registers} - {one.name for one in registers if is_outlet(views, bars, one)}
-    ):
-        if not same_device_name(bar := bars.group_of(name), name):
+    assignable_names = {register.name for register in registers if is_outlet(views, bars, register)}
+    for name in sorted({register.name for register in registers} - assignable_names):
+        # Inside a bar, a register's own assignment counts only if it has the bar's name (spec/bars.md, "Traders").
+        bar = bars.group_of(name)
+        if not same_device_name(bar, name):
             raise Refused(f"{name} is a register of {bar}: assign that bar, or move it. Nothing was changed")
     outlets = [Outlet(bar.name, bar_serial(bar.name)) for bar in dict.fromkeys(named.values())]
     return outlets + [Outlet(label, serial) for serial, label in register_labels(registers).items()]
@@ -103,26 +104,37 @@ def draft_assignment(
 
     Without `nights`, the assignment is for the whole event, and must not take a bar from another trader by accident.
     """
-    name, commission = (ORGANISER, Commission()) if trader is None else (trader.name, trader.commission)
-    holders = [(one, holder) for one in registers for _, holder in book.periods(one.serial, nights or ALL_NIGHTS)]
+    new_holder = trader or Trader(ORGANISER, Commission())
+    period = nights or ALL_NIGHTS
+    holders = [(register, holder) for register in registers for _, holder in book.periods(register.serial, period)]
     for register, holder in holders:
-        if nights is None and holder and holder != name:
+        has_other_trader = holder not in {None, ORGANISER, new_holder.name}
+        if nights is None and has_other_trader:
             raise Refused(
                 f"{register.name} belongs to {holder}; nothing was changed. If it changes hands, ",
                 option("add --from-night", "fill in 'From night'"),
                 " with the first night after the change. To correct a mistake for all nights, ",
                 option("add --from-night 1", "enter 1 there"),
             )
-    if all(holder == name for _, holder in holders) and (trader is None or trader == book.get(name)):
+    is_assigned_already = all(holder == new_holder.name for _, holder in holders)
+    has_same_terms = trader is None or trader == book.get(trader.name)
+    if is_assigned_already and has_same_terms:
         return None
-    serials = frozenset(register.serial for register in registers)
-    return Assignment(book.next_revision(), name, commission, nights or ALL_NIGHTS, serials)
+    return Assignment(
+        revision=book.next_revision(),
+        trader=new_holder.name,
+        commission=new_holder.commission,
+        nights=period,
+        serials=frozenset(register.serial for register in registers),
+    )
 
 
 def find_equal_payment(book: TraderBook, trader: Trader, amount_minor: int, day: date | None) -> Payment | None:
     """Return the payment that a command would repeat. Without a day, any day matches: it may be repeated tomorrow."""
-    payments = reversed(book.payments(trader))
-    return next((one for one in payments if one.amount_minor == amount_minor and day in {None, one.day}), None)
+    for payment in reversed(book.payments(trader)):
+        if payment.amount_minor == amount_minor and day in {None, payment.day}:
+            return payment
+    return None
 
 
 def draft_payment(book: TraderBook, trader: Trader, amount_minor: int, day: date) -> Payment:
@@ -130,8 +142,10 @@ def draft_payment(book: TraderBook, trader: Trader, amount_minor: int, day: date
     if not amount_minor:
         raise Refused("the amount must be above 0; nothing was changed")
     recorded = book.payments(trader, with_cancelled=True)
-    repeats = (one.repeat + 1 for one in recorded if (one.day, one.amount_minor) == (day, amount_minor))
-    return Payment(trader.name, day, amount_minor, max(repeats, default=0))
+    # Equal entries are one payment (spec/statement.md, "Entries"), so a further one needs a number of its own.
+    equal = [payment for payment in recorded if payment.day == day and payment.amount_minor == amount_minor]
+    repeat = max((payment.repeat + 1 for payment in equal), default=0)
+    return Payment(trader.name, day, amount_minor, repeat)
 
 
 def draft_cancellation(book: TraderBook, wanted_id: str) -> tuple[Payment, bool]:

@@ -22,8 +22,8 @@ from mesh.core.device_name import same_device_name
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.signing import Domain
 from mesh.errors import PeerError
-from mesh.office.traders.bar_nights import Excerpt, count_missing
 from mesh.office.traders.documents import render_html
+from mesh.office.traders.excerpts import Excerpt, count_missing
 from mesh.office.traders.figures import AppliedAdjustment, compute_figures
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import BadStatement, BarNight, CloseReference, Contents, LogRange, Statement

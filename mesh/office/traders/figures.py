@@ -1,4 +1,4 @@
-"""The money rules of a statement. They group the postings of the sales model (docs/spec/sales.md).
+"""The money rules of a statement (spec/statement.md, "Amounts"). They group the sales model's postings.
 
 The organiser and the trader's verification both compute every amount here.
 """
@@ -90,9 +90,17 @@ class AppliedAdjustment:
 
     @classmethod
     def of(cls, adjustment: NightAdjustment) -> AppliedAdjustment:
-        night, log_id, seq, entry_id, body = adjustment
-        amounts = body.sales_minor, body.top_ups_minor, body.trader_minor
-        return cls(log_id.hex(), seq, entry_id.hex(), night, *amounts, body.note)
+        body = adjustment.body
+        return cls(
+            log=adjustment.log_id.hex(),
+            seq=adjustment.seq,
+            id=adjustment.entry_id.hex(),
+            night=adjustment.night,
+            sales_minor=body.sales_minor,
+            top_ups_minor=body.top_ups_minor,
+            trader_minor=body.trader_minor,
+            note=body.note,
+        )
 
     def takings(self) -> Iterator[tuple[Item, PaymentMethod, int]]:
         """Yield what it adds to its bar. Wristband records do not say how a top-up was paid, so that counts as cash."""
@@ -114,16 +122,24 @@ def compute_figures(entries: Iterable[Fields], adjustments: Sequence[AppliedAdju
 
 
 def group_postings(postings: Tally, adjustments: Sequence[AppliedAdjustment] = ()) -> Figures:
-    totals, takings = defaultdict[tuple[Item, int | None, PaymentMethod], SalesTotal](SalesTotal), Takings()
+    """Sum postings and adjustments into one line for each item, VAT rate and payment method."""
+    totals = defaultdict[tuple[Item, int | None, PaymentMethod], SalesTotal](SalesTotal)
+    takings = Takings()
     for posting, times in postings.items():
         takings.add(posting, times)
-        # The ticket shop took the money for a ticket's credit, so the trader does not owe it.
-        if (item := _ITEMS.get(posting.account)) is not None and posting.method is not PaymentMethod.TICKET:
+        if posting.method is PaymentMethod.TICKET:
+            continue  # The ticket shop took the money for a ticket's credit, so the trader does not owe it.
+        item = _ITEMS.get(posting.account)
+        if item is not None:
             totals[item, posting.rate, posting.method].credit(posting, times)
-    for item, method, amount_minor in (part for one in adjustments for part in one.takings()):
-        totals[item, None, method].add(0, amount_minor, None)
-    owed_minor = takings.owed_minor + sum(one.sales_minor for one in adjustments)
-    lines = (Line(*key, total.gross_minor, total.vat_minor) for key, total in totals.items())
+    for adjustment in adjustments:
+        for item, method, amount_minor in adjustment.takings():
+            totals[item, None, method].add(0, amount_minor, None)
+    owed_minor = takings.owed_minor + sum(adjustment.sales_minor for adjustment in adjustments)
+    lines = (
+        Line(item=item, rate=rate, method=method, gross_minor=total.gross_minor, vat_minor=total.vat_minor)
+        for (item, rate, method), total in totals.items()
+    )
     return Figures(sort_lines(line for line in lines if line.gross_minor or line.vat_minor), owed_minor)
 
 
@@ -145,14 +161,25 @@ def sort_lines(lines: Iterable[Line]) -> tuple[Line, ...]:
 
 
 def night_amounts(bars: Sequence[Figures], commission: Commission) -> Amounts:
-    """Return a trader's totals for one night, before payments. Rounding is per night, so nights sum to the event."""
+    """Return a trader's totals for one night, before payments. Rounding is per night, so nights sum to the event.
+
+    Sales of 119.00 include 19.00 of VAT. A commission of 10 % on net sales is 10.00, plus 1.90 of VAT at 19 %:
+
+    >>> sales = Line(Item.SALES, 1900, PaymentMethod.WRISTBAND, gross_minor=11900, vat_minor=1900)
+    >>> commission = Commission(rate=1000, vat_rate=1900, is_on_net=True)
+    >>> amounts = night_amounts([Figures((sales,), owed_minor=11900)], commission)
+    >>> amounts.commission, amounts.commission_vat, amount_due(amounts)
+    (1000, 190, 10710)
+    """
     lines = [line for bar in bars for line in bar.lines]
 
     def gross(*items: Item) -> int:
         return sum(line.gross_minor for line in lines if line.item in items)
 
-    sales, sales_vat = gross(*SALES_ITEMS), sum(line.vat_minor for line in lines if line.item in SALES_ITEMS)
-    fee = percentage(sales - sales_vat if commission.is_on_net else sales, commission.rate)
+    sales = gross(*SALES_ITEMS)
+    sales_vat = sum(line.vat_minor for line in lines if line.item in SALES_ITEMS)
+    commission_base = sales - sales_vat if commission.is_on_net else sales
+    fee = percentage(commission_base, commission.rate)
     return Amounts(
         sales=sales,
         sales_vat=sales_vat,
@@ -186,13 +213,22 @@ def settlement(amounts: Amounts) -> dict[str, int]:
 
     Deposits and top-ups belong to the organiser however the guest paid, and the organiser bears returned deposits and
     payouts however the guest received them. The trader has the cash and card payments of its registers.
+
+    A bar sold goods for 100.00 and charged deposits of 10.00. Wristbands paid 80.00, so the trader already has 30.00:
+
+    >>> amounts = Amounts(sales=10000, deposits_charged=1000, owed=8000)
+    >>> {term: minor for term, minor in settlement(amounts).items() if minor}
+    {'sales': 10000, 'deposits_less_returns': 1000, 'cash_and_card': -3000, 'deposits_charged': -1000}
+    >>> amount_due(amounts)
+    7000
     """
     takings = amounts.sales + amounts.tips + amounts.deposits_charged - amounts.deposits_returned
+    collected_by_trader = takings - amounts.owed
     return {
         "sales": amounts.sales,
         "tips": amounts.tips,
         "deposits_less_returns": amounts.deposits_charged - amounts.deposits_returned,
-        "cash_and_card": amounts.owed - takings,
+        "cash_and_card": -collected_by_trader,
         "deposits_charged": -amounts.deposits_charged,
         "deposits_returned": amounts.deposits_returned,
         "top_ups": -amounts.top_ups,
@@ -215,12 +251,29 @@ def apply_payments(payments: Sequence[int], due: Mapping[int, int]) -> list[dict
     >>> apply_payments([70, 50], {1: 100, 2: -5, 3: 10})
     [{1: 70}, {1: 30, 3: 20}]
     """
-    remaining, shares = dict(sorted(due.items())), []
-    for amount in payments:
-        left, by_night = amount, {}
-        for night, open_minor in remaining.items():
-            share = left if night == max(remaining) else sorted((0, left, open_minor))[1]
-            if share:
-                by_night[night], remaining[night], left = share, open_minor - share, left - share
+    remaining = dict(due)
+    nights = sorted(due)
+    shares = []
+    for payment_minor in payments:
+        unapplied_minor = payment_minor
+        by_night = {}
+        for night in nights:
+            if night == nights[-1]:
+                share_minor = unapplied_minor
+            else:
+                share_minor = _settled_minor(unapplied_minor, remaining[night])
+            if share_minor:
+                by_night[night] = share_minor
+                remaining[night] -= share_minor
+                unapplied_minor -= share_minor
         shares.append(by_night)
     return shares
+
+
+def _settled_minor(payment_minor: int, due_minor: int) -> int:
+    """Return the part of a debt that a payment settles. A payment in the other direction settles none of it."""
+    if payment_minor > 0 and due_minor > 0:  # The organiser pays the trader.
+        return min(payment_minor, due_minor)
+    if payment_minor < 0 and due_minor < 0:  # The trader pays the organiser.
+        return max(payment_minor, due_minor)
+    return 0

@@ -10,8 +10,8 @@ import pytest
 
 from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.office.traders.bar_nights import Excerpt
 from mesh.office.traders.evidence import EVIDENCE
+from mesh.office.traders.excerpts import Excerpt
 from mesh.office.traders.figures import compute_figures
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement_json import decode_statement, encode_statement
