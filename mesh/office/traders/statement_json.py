@@ -127,8 +127,8 @@ def _load(hint: Any, value: Any) -> Any:
         return None if value is None else _load(next(arg for arg in get_args(hint) if arg is not NoneType), value)
     if get_origin(hint) is tuple and type(value) is list:
         return tuple(_load(get_args(hint)[0], item) for item in value)
-    if hint is Amounts and type(value) is list and len(Amounts._fields) - len(value) in {0, 1}:
-        return Amounts(*(_load(int, item) for item in value))
+    if hint is Amounts and type(value) is list and len(value) in {11, 12}:  # The twelfth is `corrections`.
+        return Amounts.from_stored([_load(int, item) for item in value])
     members = _SCHEMA.get(hint)
     if members and type(value) is dict and members.keys() - _OPTIONAL_KEYS <= value.keys() <= members.keys():
         return hint(**{name: _load(members[name], item) for name, item in value.items()})
