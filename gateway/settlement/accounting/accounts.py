@@ -37,6 +37,7 @@ from mesh.payments.views.wristbands.claims import signed_adjustments
 PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""
 _COLUMN: Final = {account: column for column, account in enumerate(SUMMED_ACCOUNTS)}
+_LIABILITY_COLUMN: Final = _COLUMN[ledger.Account.CARD_LIABILITY]
 _OVERDRAFTS_EXAMINED_MAX: Final = 16
 """Overdrawn wristbands that one upload recomputes, to find and announce a double spend at a missing tap. In a backlog
 most overdrafts are top-ups that come later, and the next tap of a copy brings its wristband up again.
@@ -74,7 +75,9 @@ class WristbandAccounts:
 
     def add_new_taps(self) -> None:
         """Add independent new taps to the running sums. Mark the wristbands of all other new taps dirty."""
-        ingest, dirty, checked = self._ingest, self._ingest.dirty, self._checks.wristbands()
+        ingest = self._ingest
+        dirty = ingest.dirty
+        checked = self._checks.wristbands()
         ingest.invalidate_aborted_taps()
         dirty.update(
             wristband
@@ -84,22 +87,24 @@ class WristbandAccounts:
         wristbands = sorted(ingest.new_taps.keys() - dirty)
         stored = {sums[0]: sums for sums in self._rows.sums(wristbands)}
         added: list[WristbandSums] = []
-        overdrafts, rules = 0, self._logs.rules_version()
+        overdrafts = 0
+        rules = self._logs.rules_version()
         for wristband in wristbands:
             _, sums, fingerprints = stored.get(wristband) or (wristband, [0] * len(SUMMED_ACCOUNTS), b"")
-            if fingerprints is None:
+            if fingerprints is None:  # It is stored as posting lines.
                 dirty.add(wristband)
                 continue
             for tx in ingest.new_taps[wristband]:
                 if is_premature(tx.operation, rules) or not ledger.is_independent(tx, fingerprints, ingest.aborts):
                     dirty.add(wristband)
                     break
-                contra, debit = ledger.contra_line(tx)
-                sums[_COLUMN[contra]] += debit
-                sums[0] -= debit  # Column 0 is card liability.
+                contra, debit_minor = ledger.contra_line(tx)
+                sums[_COLUMN[contra]] += debit_minor
+                sums[_LIABILITY_COLUMN] -= debit_minor
                 fingerprints += ledger.tap_fingerprint(tx)
-            else:
-                if sums[0] > 0 and overdrafts < _OVERDRAFTS_EXAMINED_MAX:
+            else:  # All its new taps are independent.
+                is_overdrawn = sums[_LIABILITY_COLUMN] > 0  # What a guest is owed is a credit, and so negative.
+                if is_overdrawn and overdrafts < _OVERDRAFTS_EXAMINED_MAX:
                     overdrafts += 1
                     dirty.add(wristband)
                 else:
@@ -109,7 +114,8 @@ class WristbandAccounts:
 
     def recompute_dirty(self) -> set[bytes]:
         """Recompute the postings and online check decisions of all dirty wristbands, and return their ids."""
-        dirty, checked = self._ingest.dirty, self._checks.wristbands()
+        dirty = self._ingest.dirty
+        checked = self._checks.wristbands()
         cap_minor = tap_minor_max(self._logs.document.document())
         for record in self._ingest.aborted_records:
             dirty.update(self._replaced_by_record.get(record, ()))
@@ -135,11 +141,14 @@ class WristbandAccounts:
     def with_linked(self, wristbands: Collection[bytes]) -> set[bytes]:
         """Add the wristbands whose balances depend on these, or the reverse, because reissues connect them."""
         found = set(wristbands)
-        pending = sorted(found) if rules_of(self._logs.rules_version()).carries_over else []
+        if not rules_of(self._logs.rules_version()).carries_over:
+            return found
+        pending = sorted(found)
         while pending:
-            taps = (tx for one in self._rows.prefetch_taps(pending) for tx in self._rows.taps(one))
+            taps = (tx for wristband in self._rows.prefetch_taps(pending) for tx in self._rows.taps(wristband))
             reissues = [self._logs.tap(tx) for tx in taps if has_reissue([tx])]
-            ends = {decode_record(one[:RECORD_BYTES]).card for tap in reissues for one in (tap.about, tap.written)}
+            records = (record for reissue in reissues for record in (reissue.about, reissue.written))
+            ends = {decode_record(record[:RECORD_BYTES]).card for record in records}
             pending = sorted(ends - found)
             found |= ends
         return found
@@ -150,31 +159,43 @@ class WristbandAccounts:
                 self._replaced_by_record[record].add(wristband)
 
     def _write(self, wristband: bytes, transactions: Sequence[Transaction], postings: ledger.WristbandPostings) -> None:
-        sums, fingerprints = [0] * len(SUMMED_ACCOUNTS), None
-        lines = postings.lines
-        is_linked = rules_of(self._logs.rules_version()).carries_over and has_reissue(transactions)
-        if postings.is_plain and not is_linked:
-            fingerprints = b"".join(map(ledger.tap_fingerprint, transactions))
-            for (_, account), amount in postings.lines.items():
-                if account in _COLUMN:
-                    sums[_COLUMN[account]] += amount
-            lines = {key: amount for key, amount in lines.items() if key[1] not in _COLUMN}
-        self._rows.write_books((wristband, sums, fingerprints), lines, postings.conflicts)
+        """Store a wristband as running sums if possible, and otherwise as lines. No amount is in both."""
+        sums = [0] * len(SUMMED_ACCOUNTS)
+        may_carry_over = rules_of(self._logs.rules_version()).carries_over and has_reissue(transactions)
+        if may_carry_over or not postings.is_plain:
+            self._rows.write_books((wristband, sums, None), postings.lines, postings.conflicts)
+            return
+        other_lines: ledger.PostingLines = {}
+        for (entry_id, account), amount_minor in postings.lines.items():
+            if account in _COLUMN:
+                sums[_COLUMN[account]] += amount_minor
+            else:
+                other_lines[entry_id, account] = amount_minor
+        fingerprints = b"".join(map(ledger.tap_fingerprint, transactions))
+        self._rows.write_books((wristband, sums, fingerprints), other_lines, postings.conflicts)
 
     # -- Reading ---------------------------------------------------------------------------------------------------
 
     def accounts(self) -> dict[ledger.Account, int]:
-        """Return the balance of every ledger account."""
+        """Return the balance of every ledger account.
+
+        An overdraft is not a guest's debt, so it must not reduce card liability. It is a loss, or in suspense while a
+        gap may hide a top-up (spec/money.md, "Postings").
+        """
         accounts = dict.fromkeys(ledger.Account, 0) | self._rows.balances()
         overdrafts = dict(self._rows.debtors())
         for wristband in self._rows.prefetch_taps(overdrafts):
-            adjustments = self.account(wristband).adjustments if wristband in self._ingest.claims else ()
-            has_gaps = ledger.history_has_gaps(
-                self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap, adjustments
-            )
-            accounts[ledger.Account.SUSPENSE if has_gaps else ledger.Account.LOSS] += overdrafts[wristband]
+            bearer = ledger.Account.SUSPENSE if self._has_gaps(wristband) else ledger.Account.LOSS
+            accounts[bearer] += overdrafts[wristband]
             accounts[ledger.Account.CARD_LIABILITY] -= overdrafts[wristband]
         return accounts
+
+    def _has_gaps(self, wristband: bytes) -> bool:
+        # Adjustments fill gaps. They are among the claims, so no other account needs to be computed.
+        adjustments = self.account(wristband).adjustments if wristband in self._ingest.claims else ()
+        return ledger.history_has_gaps(
+            self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap, adjustments
+        )
 
     def account(self, wristband: bytes) -> WristbandAccount:
         """Compute a wristband's account from all its taps."""
@@ -208,17 +229,20 @@ class WristbandAccounts:
         wristbands = [
             wristband
             for wristband, claims in self._ingest.claims.items()
-            if any(one.body.sales_minor or one.body.top_ups_minor for one in signed_adjustments(claims))
+            if any(signed.body.sales_minor or signed.body.top_ups_minor for signed in signed_adjustments(claims))
         ]
         accounts = map(self.account, self._rows.prefetch_taps(sorted(wristbands)))
         return [signed.body for account in accounts for signed in account.adjustments]
 
     def _own_history(self, wristband: bytes) -> tuple[list[Transaction], ledger.WristbandPostings]:
-        ingest, rules, transactions = self._ingest, self._logs.rules_version(), self._transactions(wristband)
-        claims, payouts = ingest.claims.get(wristband, ()), ingest.payouts.of(wristband)
-        return transactions, ledger.compute_postings(
-            transactions, self._logs.contexts, ingest.aborts, self._logs.tap, claims, rules, payouts
+        transactions = self._transactions(wristband)
+        claims = self._ingest.claims.get(wristband, ())
+        payouts = self._ingest.payouts.of(wristband)
+        rules = self._logs.rules_version()
+        postings = ledger.compute_postings(
+            transactions, self._logs.contexts, self._ingest.aborts, self._logs.tap, claims, rules, payouts
         )
+        return transactions, postings
 
     def _transactions(self, wristband: bytes) -> list[Transaction]:
         logs = self._logs.contexts

@@ -24,7 +24,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from gateway.settlement.accounting.ledger import CLOSING_ACCOUNT
 from mesh.limits import AMOUNT_MINOR_MAX
@@ -44,6 +44,9 @@ from mesh.payments.views.wristbands.witnesses import Wristbands
 class CheckDecision:
     verdict: CheckVerdict
     allowed_minor: int = 0
+
+
+_NOTHING_ALLOWED: Final = CheckDecision(CheckVerdict.ALLOWED, allowed_minor=0)
 
 
 class CheckRow(NamedTuple):
@@ -73,12 +76,16 @@ class CheckRow(NamedTuple):
     def granted(self) -> Approval | None:
         """The approval, if it is granted and not released."""
         approval = self.approval
-        return approval if approval is not None and approval.is_granted(self.verdict, self.allowed_minor) else None
+        if approval is not None and approval.is_granted(self.verdict, self.allowed_minor):
+            return approval
+        return None
 
     @property
     def is_final(self) -> bool:
         """True for an approval that is granted, and so may have been used, or can no longer be used."""
-        return self.approval is not None and (self.granted is not None or self.verdict == CheckVerdict.SPENT)
+        if self.approval is None:
+            return False
+        return self.granted is not None or self.verdict == CheckVerdict.SPENT
 
 
 def find_writer(record_hash: bytes, transactions: Sequence[Transaction]) -> Transaction | None:
@@ -98,36 +105,68 @@ def decide_check(
     reserved_minor: int = 0,
     is_aborted: bool = False,
 ) -> CheckDecision | None:
-    """Apply the table in the module docstring. Return None if the check is undecided.
+    """Apply the table in the module docstring (spec/check.md). Return None if the check is undecided.
 
     `tap_minor_max` enforces the caps on older tills that do not know them, so that a balance forged by a stolen till
     cannot be paid out at once. `reserved_minor` is the sum of the wristband's open approvals.
+
+    Suppose that a record shows 50.00, its account has 30.00, and 12.00 is reserved. If the history has a gap, the check
+    is undecided, because a top-up of 20.00 may be missing. Otherwise it allows 18.00.
     """
     presented = record_hash[:HASH_PREFIX_BYTES]
     if blocking_conflicts(account) or is_reissued_twice or presented in rejected_records(account):
         return CheckDecision(CheckVerdict.HELD)
     if paid_out_minor(account.payouts):
-        return CheckDecision(CheckVerdict.ALLOWED)
+        return _NOTHING_ALLOWED
     if any(tx.consumed == presented for tx in account.counted):
         return CheckDecision(CheckVerdict.SPENT)
-    adjustments = [signed.body for signed in account.adjustments]
-    is_closed = any(one.reason in CLOSING_ACCOUNT and one.wristband_minor for one in adjustments)
-    undecided = CheckDecision(CheckVerdict.ALLOWED) if is_closed else None
-    settled = {one.subject for one in adjustments if one.gap is not None} | settled_records(account)
-    if not (is_aborted or presented in settled or any(tx.written == presented for tx in account.counted)):
-        is_known = find_writer(record_hash, account.uncounted) is not None
-        return CheckDecision(CheckVerdict.NOT_COUNTED) if is_known else undecided
-    if account.balance_minor < record_balance_minor and has_gaps:
-        return undecided
+    is_explained = is_aborted or _is_settled(presented, account) or _has_valid_writer(presented, account)
+    if not is_explained:
+        has_invalid_writer = find_writer(record_hash, account.uncounted) is not None
+        if has_invalid_writer:
+            return CheckDecision(CheckVerdict.NOT_COUNTED)
+        return _undecided_unless_closed(account)
+    may_lack_top_up = has_gaps and account.balance_minor < record_balance_minor
+    if may_lack_top_up:
+        return _undecided_unless_closed(account)
     if account.balance_minor < 0:
         return CheckDecision(CheckVerdict.OVERDRAWN)
-    return CheckDecision(CheckVerdict.ALLOWED, max(0, min(account.balance_minor - reserved_minor, tap_minor_max)))
+    return _allow_unreserved(account.balance_minor, reserved_minor, cap_minor=tap_minor_max)
+
+
+def _has_valid_writer(record: bytes, account: WristbandAccount) -> bool:
+    return any(tx.written == record for tx in account.counted)
+
+
+def _is_settled(record: bytes, account: WristbandAccount) -> bool:
+    """True if a manager's adjustment stands in for the tap that wrote a record (spec/money.md, "Adjustments")."""
+    ends_posted_gap = any(
+        signed.body.gap is not None and signed.body.subject == record for signed in account.adjustments
+    )
+    return ends_posted_gap or record in settled_records(account)
+
+
+def _undecided_unless_closed(account: WristbandAccount) -> CheckDecision | None:
+    """Wait for the missing entries, unless the balance was paid by hand or has expired.
+
+    The record still shows that money, and a till that gets no decision may fall back on it.
+    """
+    for signed in account.adjustments:
+        if signed.body.reason in CLOSING_ACCOUNT and signed.body.wristband_minor:
+            return _NOTHING_ALLOWED
+    return None
+
+
+def _allow_unreserved(balance_minor: int, reserved_minor: int, *, cap_minor: int) -> CheckDecision:
+    """Allow what the open approvals leave, since a till may be paying those (spec/check.md, "Approvals")."""
+    unreserved_minor = balance_minor - reserved_minor
+    return CheckDecision(CheckVerdict.ALLOWED, max(0, min(unreserved_minor, cap_minor)))
 
 
 def decide_reissue(cards: Wristbands, card: bytes, reserved_minor: int) -> CheckDecision:
-    """Decide how much of an account a till may move to a new wristband."""
+    """Decide how much of an account a till may move to a new wristband (spec/money.md, "Balances")."""
     movable_minor = account_statement(cards, card, ()).movable_minor
-    return CheckDecision(CheckVerdict.ALLOWED, max(0, min(movable_minor - reserved_minor, AMOUNT_MINOR_MAX)))
+    return _allow_unreserved(movable_minor, reserved_minor, cap_minor=AMOUNT_MINOR_MAX)
 
 
 def tap_minor_max(config: VenueConfig | None) -> int:

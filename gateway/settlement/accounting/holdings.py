@@ -36,7 +36,9 @@ class LedgerHoldings:
     """Valid until the ledger changes. Call either :meth:`fold_closes` or :meth:`fold_all` before reading `views`."""
 
     def __init__(self, rows: LedgerRows, logs: LedgerLogs, quotas: Quotas, tables: Tables | None = None) -> None:
-        self._rows, self._logs, self.quotas = rows, logs, quotas
+        self._rows = rows
+        self._logs = logs
+        self.quotas = quotas
         self.geneses = {log_id: log.genesis for log_id, log in logs.by_id.items()}
         self.views = DeviceViews(logs.root, tables=tables)
         self._folded: Table[list[tuple[int, bytes]]] = self.views.tables.open("folded ledger heads")
@@ -61,7 +63,8 @@ class LedgerHoldings:
 
     def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
         """Yield each stored entry in a range of seqs once."""
-        log, seen = self._logs.by_id[log_id], set[bytes]()
+        log = self._logs.by_id[log_id]
+        seen = set[bytes]()
         for tip in sorted(head.position for head in log.heads):
             end = min(last_seq, tip.seq) + 1
             for start in range(first_seq, end, BATCH_ENTRIES_MAX):
@@ -93,7 +96,8 @@ class LedgerHoldings:
 
     def fold_activity(self) -> None:
         """After :meth:`fold_closes`, add when each device was running."""
-        last_ms, telemetry = self.last_ms, (log for log in self._logs.by_id.values() if log.lane is Lane.TELEMETRY)
+        last_ms = self.last_ms
+        telemetry = (log for log in self._logs.by_id.values() if log.lane is Lane.TELEMETRY)
         self._rows.prefetch_entries(self._tails(telemetry, _RECENT_TELEMETRY_ENTRIES))
         for log_id, genesis in self.geneses.items():
             if genesis.certificate.roles & SELLING:
@@ -105,15 +109,19 @@ class LedgerHoldings:
 
     def fold_tickets(self, tickets: TicketsView) -> set[bytes]:
         """After :meth:`fold_closes`, add managers' entries and ticket loads. Return tap ids known to be committed."""
-        logs, written = self._logs.by_id.values(), set[bytes]()
+        logs = self._logs.by_id.values()
         for log in (log for log in logs if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles):
             for batch in self.batches(log.log_id, 1, ENTRY_SEQ_MAX):
                 self.views.fold_control(batch, log.genesis)
-        tills = (log for log in logs if log.lane is Lane.MONEY and Role.TILL in log.certificate.roles)
-        for batch in (one for log in tills if tickets.is_used for one in self.batches(log.log_id, 1, ENTRY_SEQ_MAX)):
-            tickets.fold_loads(batch)
-            with suppress(PeerError):
-                written.update(decode_tap(one[BODY]).tap_id for one in batch.fields if one[KIND] == Kind.TAP)
+        if not tickets.is_used:
+            return set()
+        written = set[bytes]()
+        till_logs = (log for log in logs if log.lane is Lane.MONEY and Role.TILL in log.certificate.roles)
+        for log in till_logs:
+            for batch in self.batches(log.log_id, 1, ENTRY_SEQ_MAX):
+                tickets.fold_loads(batch)
+                with suppress(PeerError):
+                    written.update(decode_tap(entry[BODY]).tap_id for entry in batch.fields if entry[KIND] == Kind.TAP)
         return written
 
     def count_unfolded(self) -> int | None:
@@ -131,7 +139,8 @@ class LedgerHoldings:
 
     def fold_all(self, after_log: Callable[[int], None] = lambda entries: None) -> None:
         """Fold the entries that the tables lack. `after_log` gets the number for each log, and may save the tables."""
-        views, coverage = self.views, Coverage(self.views)
+        views = self.views
+        coverage = Coverage(views)
         for log_id in self._folded:
             views.open_log(log_id, self.geneses[log_id])
         for log_id, entry in coverage.retained():
@@ -155,9 +164,13 @@ class LedgerHoldings:
         for log_id, log in self._logs.by_id.items():
             heads = sorted((head.position.seq, head.position.id) for head in log.heads)
             folded = [(seq, tip) for seq, tip in self._folded.get(log_id) or ()]
-            if heads != folded:
-                # Folding is idempotent, so a forked log can be read again from its genesis.
-                yield log, folded[0][0] + 1 if folded and not log.is_forked else 0, heads
+            if heads == folded:
+                continue
+            if folded and not log.is_forked:
+                folded_seq, _ = folded[0]
+                yield log, folded_seq + 1, heads
+            else:  # Folding is idempotent, so a forked log can be read again from its genesis.
+                yield log, 0, heads
 
     def _copy_revocations(self) -> None:
         revocations = self._logs.trust.revocations

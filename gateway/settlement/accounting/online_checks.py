@@ -80,22 +80,32 @@ class OnlineCheckTable:
 
         Only the logs of managers, and of the devices that have an open approval, are read.
         """
-        devices = set[bytes]()
-        for wristband in self._rows.prefetch_taps(self._by_wristband):
-            contexts = self._logs.contexts
-            taps = [tx._replace(author=contexts[tx.log].author.key_id) for tx in self._rows.taps(wristband)]
-            rows = self._by_wristband[wristband].values()
-            pending = filter(None, (row.approval for row in rows if row.granted or not row.is_final))
-            devices.update(one.device for one in pending if one.amount_minor and not is_used(one, taps))
+        devices = self._devices_with_open_approvals()
+        if not devices:
+            return
         logs = [
             log
-            for log in (self._logs.by_id.values() if devices else ())
+            for log in self._logs.by_id.values()
             if log.lane is Lane.CONTROL
             and (log.context.author.key_id in devices or Role.MANAGER in log.certificate.roles)
         ]
         for log, entry in self._logs.entries_of(logs, {Kind.APPROVAL_RELEASE}):
             with suppress(InvalidEntry):
                 yield APPROVAL_RELEASE.read_valid(entry.body, log.genesis, self._logs.root), log.number
+
+    def _devices_with_open_approvals(self) -> set[bytes]:
+        """Return the key ids of the devices with an approval that reserves money, or will once it is granted."""
+        devices = set[bytes]()
+        contexts = self._logs.contexts
+        for wristband in self._rows.prefetch_taps(self._by_wristband):
+            taps = [tx._replace(author=contexts[tx.log].author.key_id) for tx in self._rows.taps(wristband)]
+            for row in self._by_wristband[wristband].values():
+                approval = row.approval
+                if approval is None or row.verdict == CheckVerdict.SPENT:
+                    continue
+                if approval.amount_minor and not is_used(approval, taps):
+                    devices.add(approval.device)
+        return devices
 
     def add_request(self, request: CheckRequest, log: int) -> bool:
         """Store a request. Return False if it exceeds its log's limit and must be quarantined."""
@@ -130,9 +140,11 @@ class OnlineCheckTable:
 
     def adopt(self, response: CheckResponse, body: bytes, log: int) -> bool:
         """Take over a published grant that this ledger lacks, as after a restore. Return True if it did."""
-        granted = CheckRow(response.card, response.record_hash, log, response.verdict, response.allowed_minor)
+        published = CheckRow(response.card, response.record_hash, log, response.verdict, response.allowed_minor)
         row = self._by_wristband.get(response.card, {}).get(response.record_hash)
-        if granted.granted is None or (row is not None and row.is_final):
+        if published.granted is None:
+            return False
+        if row is not None and row.is_final:
             return False
         try:
             signer = verify_check_response(body, self._logs.root).signer
@@ -140,7 +152,7 @@ class OnlineCheckTable:
             return False
         if signer.serial in self._logs.trust.revocations:
             return False
-        self._decide(row or granted, CheckDecision(response.verdict, response.allowed_minor))
+        self._decide(row or published, CheckDecision(response.verdict, response.allowed_minor))
         return True
 
     def update_decisions(
@@ -155,7 +167,11 @@ class OnlineCheckTable:
         tap_minor_max: int,
         is_aborted: Callable[[bytes], bool],
     ) -> None:
-        """Decide a wristband's checks again after its account was recomputed."""
+        """Decide a wristband's checks again after its account was recomputed (spec/check.md, "Approvals").
+
+        Each grant reduces what the later checks get. If two tills each ask for 30.00 of an account of 50.00, the first
+        is granted. The second is allowed only 20.00, which is no grant, and so reserves nothing.
+        """
         self._index_consumed(wristband, transactions)
         self._announce_block(wristband, account)
         rows = self._by_wristband.get(wristband, {})
@@ -178,28 +194,34 @@ class OnlineCheckTable:
                     reserved_minor=reserved_minor,
                     is_aborted=is_aborted(row.record_hash[:HASH_PREFIX_BYTES]),
                 )
-            is_obsolete = row.verdict is not None and decision is not None and decision.verdict is CheckVerdict.SPENT
-            if decision is None or decision == row.judgement or is_obsolete:
-                continue
-            reserved_minor += self._reserved_minor(self._decide(row, decision), transactions)
+            if decision is not None and _needs_update(row, decision):
+                decided = self._decide(row, decision)
+                reserved_minor += self._reserved_minor(decided, transactions)
 
     def _reserved_minor(self, row: CheckRow, transactions: Sequence[Transaction]) -> int:
         approval = row.granted
-        return 0 if approval is None or is_used(approval, transactions) else approval.amount_minor
+        if approval is None or is_used(approval, transactions):
+            return 0
+        return approval.amount_minor
 
     def _announce_block(self, wristband: bytes, account: WristbandAccount) -> None:
         """Tell all readers when a wristband is blocked or unblocked. Some get acknowledgements, but not its taps."""
-        row, conflicts = self._by_wristband.get(wristband, {}).get(WHOLE_WRISTBAND), blocking_conflicts(account)
-        if row is None and conflicts:
-            row = CheckRow(wristband, WHOLE_WRISTBAND, conflicts[0].facts[0].log)
+        conflicts = blocking_conflicts(account)
+        notice = self._by_wristband.get(wristband, {}).get(WHOLE_WRISTBAND)
+        if notice is None:
+            if not conflicts:
+                return
+            notice = CheckRow(wristband, WHOLE_WRISTBAND, conflicts[0].facts[0].log)
         decision = CheckDecision(CheckVerdict.HELD if conflicts else CheckVerdict.ALLOWED)
-        if row is not None and row.judgement != decision:
-            self._decide(row, decision)
+        if notice.judgement != decision:
+            self._decide(notice, decision)
 
     def _decide(self, row: CheckRow, decision: CheckDecision) -> CheckRow:
-        entries, changed = self._logs.count_entries(), self.last_change() + 1
-        row = CheckRow(
-            row.card, row.record_hash, row.log, int(decision.verdict), decision.allowed_minor, entries, changed
+        row = row._replace(
+            verdict=int(decision.verdict),
+            allowed_minor=decision.allowed_minor,
+            entries=self._logs.count_entries(),
+            changed=self.last_change() + 1,
         )
         self._write(row)
         return row
@@ -238,3 +260,11 @@ class OnlineCheckTable:
         if writer is None:
             return 0
         return decode_record(self._logs.tap(writer).written[:RECORD_BYTES]).balance
+
+
+def _needs_update(row: CheckRow, decision: CheckDecision) -> bool:
+    if row.verdict is None:
+        return True
+    if decision.verdict is CheckVerdict.SPENT:
+        return False  # A tap has consumed the record, so the reader no longer needs a decision.
+    return decision != row.judgement

@@ -74,11 +74,29 @@ def place_adjustments(adjustments: Iterable[ManagerAdjustment], views: DeviceVie
     """Look up the device and night of those with sales or top-ups. A night that has not begun means the latest."""
     devices: dict[int | None, DeviceCertificate] = {device.serial: device for device in views.devices.all()}
     latest = find_nights(views)[-1].number
-    relevant = ((one, devices.get(one.serial)) for one in adjustments if one.sales_minor or one.top_ups_minor)
-    return [
-        PlacedAdjustment(one, device, min(one.night, latest), adjusted_bar(views, device, one) if device else "")
-        for one, device in relevant
-    ]
+    placed = []
+    for adjustment in adjustments:
+        if adjustment.sales_minor or adjustment.top_ups_minor:
+            device = devices.get(adjustment.serial)
+            bar = adjusted_bar(views, device, adjustment) if device else ""
+            placed.append(PlacedAdjustment(adjustment, device, min(adjustment.night, latest), bar))
+    return placed
+
+
+def _adjustment_takings(adjustment: ManagerAdjustment) -> Takings:
+    """Divide an adjustment's two signed amounts into sales, refunds, top-ups and payouts."""
+    takings = Takings()
+    takings.sold_minor = max(0, adjustment.sales_minor)
+    takings.refunded_minor = max(0, -adjustment.sales_minor)
+    # Negative top-ups of these two reasons reverse a top-up. Any others are payouts.
+    corrects_top_ups = adjustment.reason in {Reason.CORRECTION, Reason.DUPLICATE_CREDIT}
+    if adjustment.top_ups_minor > 0 or corrects_top_ups:
+        takings.topped_up_minor = adjustment.top_ups_minor
+    else:
+        takings.paid_out_minor = -adjustment.top_ups_minor
+    if adjustment.reason is Reason.DUPLICATE_CREDIT:  # It reverses a load (spec/money.md, "Ticket credit").
+        takings.ticket_top_ups_minor = adjustment.top_ups_minor
+    return takings
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +110,8 @@ class ProductTotals:
         if posting.account in LINE_KINDS:
             name = product_label(posting, name_of)
         elif posting.account in _WITHOUT_LINES:
-            name, posting = _WITHOUT_LINES[posting.account], posting._replace(quantity=0)
+            name = _WITHOUT_LINES[posting.account]
+            posting = posting._replace(quantity=0)
         else:
             return
         self.by_name[name].credit(posting, times)
@@ -122,34 +141,28 @@ class TakingsReport:
 
     def add_hour(self, register: DeviceCertificate, start_ms: int, bar: str, takings: Takings) -> None:
         """Add a register's takings, which must not be modified afterwards."""
-        self.devices[register.serial], hour, key = (
-            register,
-            (register.serial, start_ms),
-            (register.serial, start_ms, bar),
-        )
+        self.devices[register.serial] = register
+        hour = register.serial, start_ms
+        key = register.serial, start_ms, bar
         self.hours[hour] = sum_takings([self.hours[hour], takings]) if hour in self.hours else takings
         self.bar_hours[key] = sum_takings([self.bar_hours[key], takings]) if key in self.bar_hours else takings
 
     def add_adjustments(self, adjustments: Iterable[PlacedAdjustment], night: int | None) -> None:
         """Add the sales and top-ups of a night's adjustments, or of all. They have no products and no VAT rate."""
-        self.placed.extend(selected := [placed for placed in adjustments if night in {None, placed.night}])
-        for one, device, _, bar in selected:
+        selected = [placed for placed in adjustments if night is None or placed.night == night]
+        self.placed.extend(selected)
+        for adjustment, device, _, bar in selected:
+            serial = None
             if device is not None:
-                self.devices[device.serial] = device
-            serial, takings = None if device is None else device.serial, Takings()
-            takings.sold_minor += max(0, one.sales_minor)
-            takings.refunded_minor += max(0, -one.sales_minor)
-            if one.top_ups_minor > 0 or one.reason in {Reason.CORRECTION, Reason.DUPLICATE_CREDIT}:
-                takings.topped_up_minor += one.top_ups_minor
-                takings.ticket_top_ups_minor += one.top_ups_minor if one.reason is Reason.DUPLICATE_CREDIT else 0
-            else:
-                takings.paid_out_minor -= one.top_ups_minor
+                serial = device.serial
+                self.devices[serial] = device
+            takings = _adjustment_takings(adjustment)
             key = serial, None, bar
             self.adjusted[serial] = sum_takings([self.adjusted[serial], takings])
             self.bar_hours[key] = sum_takings([self.bar_hours[key], takings])
-            if one.sales_minor:
-                self.products.by_name[ADJUSTED_LABEL].add(0, one.sales_minor, None)
-                self.products.by_rate[None].add(0, one.sales_minor, None)
+            if adjustment.sales_minor:
+                self.products.by_name[ADJUSTED_LABEL].add(0, adjustment.sales_minor, None)
+                self.products.by_rate[None].add(0, adjustment.sales_minor, None)
 
     def total(self) -> Takings:
         return sum_takings([*self.hours.values(), *self.adjusted.values()])
@@ -164,24 +177,29 @@ class TakingsReport:
 
     def by_bar(self) -> list[tuple[str, Takings]]:
         """Return the takings of each bar, and of each register while it was on its own, sorted by label."""
-        labels, rows = register_labels(self.devices.values()), defaultdict[tuple[str, int, str], list[Takings]](list)
+        labels = register_labels(self.devices.values())
+        rows = defaultdict[tuple[str, int, str], list[Takings]](list)
         for (serial, _, bar), takings in self.bar_hours.items():
-            if serial is not None:
-                rows[(bar, 0, bar) if bar else (self.devices[serial].name, serial, labels[serial])].append(takings)
+            if serial is None:
+                continue
+            if bar:
+                rows[bar, 0, bar].append(takings)
+            else:
+                rows[self.devices[serial].name, serial, labels[serial]].append(takings)
         return [(key[2], sum_takings(rows[key])) for key in sorted(rows)]
 
     def sold_by_device(self) -> list[DeviceSales]:
         """Return the amounts of each device that sold or refunded something, sorted by name."""
         return [
             DeviceSales(
-                device.name,
-                device.serial,
-                takings.sold_minor,
-                takings.refunded_minor,
-                takings.by_method[PaymentMethod.VOUCHER],
-                takings.deposits_charged_minor,
-                takings.deposits_returned_minor,
-                takings.tips_minor,
+                name=device.name,
+                serial=device.serial,
+                sold_minor=takings.sold_minor,
+                back_minor=takings.refunded_minor,
+                vouchers_minor=takings.by_method[PaymentMethod.VOUCHER],
+                deposits_charged_minor=takings.deposits_charged_minor,
+                deposits_returned_minor=takings.deposits_returned_minor,
+                tips_minor=takings.tips_minor,
             )
             for device, takings in self.by_device()
             if takings.sold_minor or takings.refunded_minor or takings.by_method or takings.deposits_charged_minor
@@ -207,7 +225,7 @@ class TakingsReport:
         due = Counter[int]()
         for register, day, _ in self.shifts:
             due[register.serial] += day.card_refunds_due_minor
-        return dict(+due)
+        return {serial: due_minor for serial, due_minor in due.items() if due_minor > 0}
 
     def adjustments(self) -> list[tuple[DeviceCertificate, AdjustmentGroup, SalesTotal]]:
         """Return the voids of top-ups and the credits without a receipt, by device, cashier and reason."""
@@ -226,15 +244,18 @@ def compute_takings(
     bars: Bars = NO_BARS,
 ) -> TakingsReport:
     """Build the report in one pass. `hour_of` rounds Unix milliseconds down to the hour."""
-    report, all_postings = TakingsReport(bars=bars), Counter[Posting]()
+    report = TakingsReport(bars=bars)
+    all_postings = Counter[Posting]()
     for register, day, signed, records in shifts:
         report.devices[register.serial] = register
         report.shifts.append(ShiftTotals(register, day, signed))
-        for bar, of_bar in (groups := group_by_bar(filter(attrgetter("postings"), records))).items():
+        groups = group_by_bar(filter(attrgetter("postings"), records))
+        for bar, of_bar in groups.items():
             part = sum_receipts(of_bar) if len(groups) > 1 else day
             report.bar_receipts[register.serial, bar] += sum(part.cashiers.values(), CashierTotal())
             for start_ms, of_hour in group_by_hour(of_bar, hour_of).items():
-                add_records(takings := Takings(), of_hour)
+                takings = Takings()
+                add_records(takings, of_hour)
                 report.add_hour(register, start_ms, bar, takings)
             all_postings.update(add_days(report.days[register.serial], of_bar, bar))
     for posting, times in all_postings.items():
@@ -254,8 +275,10 @@ def add_days(days: dict[SalesDay, Postings], records: Iterable[JournalRecord], b
     total = Counter[Posting]()
     for day, of_day in group_by_hour(records, local_date).items():
         for (night, is_detached), part in groupby(of_day, attrgetter("night", "is_detached")):
-            total.update(postings := tally(part))
-            postings.update(days.get(key := SalesDay(night, day, bar, is_detached), ()))
+            postings = tally(part)
+            total.update(postings)
+            key = SalesDay(night, day, bar, is_detached)
+            postings.update(days.get(key, ()))
             days[key] = merge_postings(postings)
     return total
 
