@@ -21,7 +21,7 @@ from mesh.payments.views.register.voucher_number import group_digits
 from mesh.payments.views.unfinished_top_ups import listed_top_ups, unfinished_top_ups
 from mesh.payments.views.wristbands.losses import REASON_TEXTS, LossAccount, LossReason
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.replacements import assess_replaced, paid_again
+from mesh.payments.views.wristbands.replacements import ReplacedAccount, assess_replaced, paid_again
 from mesh.payments.views.wristbands.statement import wristband_statement
 
 ITEMS_PER_REASON_MAX: Final = 50
@@ -73,7 +73,8 @@ def list_losses(holdings: Holdings, of_wristbands: Iterable[AttributedLoss]) -> 
 
 
 def _item(account: LossAccount, reason: LossReason, amount_minor: int, card: bytes, names: Iterable[str]) -> Loss:
-    wristband, device = wristband_number(card) if card else None, " and ".join(sorted(set(names))) or None
+    wristband = wristband_number(card) if card else None
+    device = " and ".join(sorted(set(names))) or None
     place = " at ".join(filter(None, (wristband and f"Wristband {wristband}", device)))
     return Loss(account.value, reason.value, f"{place}: {REASON_TEXTS[reason]}.", amount_minor, wristband, device)
 
@@ -81,10 +82,10 @@ def _item(account: LossAccount, reason: LossReason, amount_minor: int, card: byt
 def _unfinished_taps(holdings: Holdings) -> Iterator[Loss]:
     top_ups = listed_top_ups(holdings.views)  # These are money paid in, and have problems of their own.
     for stopped in holdings.views.ends.ended(holdings.views.trust.counts):
-        for tap in (one for one in stopped.unfinished if one.tap_id not in top_ups):
-            yield _item(
-                LossAccount.UNPOSTED, LossReason.UNFINISHED_TAP, tap.amount_minor, tap.card, [stopped.device.name]
-            )
+        names = [stopped.device.name]
+        for tap in stopped.unfinished:
+            if tap.tap_id not in top_ups:
+                yield _item(LossAccount.UNPOSTED, LossReason.UNFINISHED_TAP, tap.amount_minor, tap.card, names)
 
 
 def _reused_vouchers(holdings: Holdings) -> Iterator[Loss]:
@@ -117,33 +118,47 @@ def loss_problems(
     losses: Iterable[Loss], cases: Sequence[Case], wording: Wording, rules: int, untrusted_top_ups_minor: int = 0
 ) -> Iterator[Problem]:
     """Yield one problem for each reason. Credits, and the losses of resolved cases, need no action."""
-    resolved = {case.wristband for case in cases} - {case.wristband for case in cases if case.resolution is None}
+    with_open_case = {case.wristband for case in cases if case.resolution is None}
+    resolved = {case.wristband for case in cases} - with_open_case
     undecided = (loss for loss in losses if loss.account != LossAccount.LOSS or loss.wristband not in resolved)
     for reason, group in _by_reason(undecided).items():
-        if group[0].account == LossAccount.BORNE_BY_VENUE:
+        account = group[0].account
+        if account == LossAccount.BORNE_BY_VENUE:
             continue
-        first, device, amount_minor = group[0], _only_device(group), _total(group)
-        if len(group) == 1:
-            subject, detail = first.wristband or device or "", first.text
-        else:
-            subject = device or f"{len(group):,} items"
-            detail = f"{len(group):,} times{f' at {device}' if device else ''}: {REASON_TEXTS[reason]}."
-        text = f"{wording.money(amount_minor)} {_HEADINGS[first.account]}. {detail}"
+        amount_minor = _total(group)
+        subject, detail = _describe_group(reason, group)
+        text = f"{wording.money(amount_minor)} {_HEADINGS[account]}. {detail}"
         if reason is LossReason.REVOKED_DEVICE and untrusted_top_ups_minor:
-            top_ups, rest = map(wording.money, (untrusted_top_ups_minor, amount_minor + untrusted_top_ups_minor))
+            # Top-ups are negative in suspense, so adding them back leaves the other taps.
+            rest = wording.money(amount_minor + untrusted_top_ups_minor)
+            top_ups = wording.money(untrusted_top_ups_minor)
             text = f"{rest} is in suspense, besides {top_ups} in top-ups after a revoked till's cutoff. {detail}"
         remedy = _REMEDIES[reason]
         if rules_of(rules).has_adjustments and reason in _SETTLE_WHEN:
             remedy = advise(remedy, _SETTLE_WHEN[reason], at_office(SettleMissingTaps()))
-        yield Problem(f"{first.account}_{reason}", Severity.WARNING, subject, text, remedy, amount_minor)
+        yield Problem(f"{account}_{reason}", Severity.WARNING, subject, text, remedy, amount_minor)
+
+
+def _describe_group(reason: LossReason, group: Sequence[Loss]) -> tuple[str, str]:
+    """Return the subject and the detail of the problem for one reason."""
+    device = _only_device(group)
+    if len(group) == 1:
+        return group[0].wristband or device or "", group[0].text
+    if device:
+        return device, f"{len(group):,} times at {device}: {REASON_TEXTS[reason]}."
+    return f"{len(group):,} items", f"{len(group):,} times: {REASON_TEXTS[reason]}."
 
 
 def top_up_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
-    for one in unfinished_top_ups(holdings.views):
-        tap, name = one.tap, "refund" if one.is_refund else "top-up"
-        number, amount = wristband_number(tap.card), wording.money(tap.amount_minor)
-        text = f"A {name} of {amount} for wristband {number} was interrupted at {one.till.name}, and is not credited."
-        question = "the guest got it in another way" if one.is_refund else "the till kept the money"
+    for unfinished in unfinished_top_ups(holdings.views):
+        tap = unfinished.tap
+        name = "refund" if unfinished.is_refund else "top-up"
+        number = wristband_number(tap.card)
+        text = (
+            f"A {name} of {wording.money(tap.amount_minor)} for wristband {number} was interrupted at "
+            f"{unfinished.till.name}, and is not credited."
+        )
+        question = "the guest got it in another way" if unfinished.is_refund else "the till kept the money"
         remedy = advise(f"Check whether {question}. To accept or reject it, ", at_office(SettleMissingTaps()))
         yield Problem("unfinished_top_up", Severity.WARNING, number, text, remedy, tap.amount_minor, tap.tap_id.hex())
 
@@ -154,36 +169,49 @@ def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Word
         if has_stale_correction(holdings.views, card):
             continue  # The correction may be all that overdraws it, and is reported with its own remedy.
         for new, amount_minor in paid_again(holdings.views.cards, card).items():
-            number, amount = wristband_number(new), wording.money(amount_minor)
+            number = wristband_number(new)
+            amount = wording.money(amount_minor)
             text = f"Wristband {wristband_number(card)} was replaced again, by {number}, which paid {amount} twice."
             remedy = advise("Update that till. To credit the overdrawn first replacement, ", at_office(CorrectAmount()))
             yield Problem("reissued_again", Severity.WARNING, number, text, remedy, amount_minor)
-        if (one := assess_replaced(holdings.views.cards, card)) and one.needs_decision:
-            number, suggested = wristband_number(card), wording.money(one.suggested_minor)
-            text = f"Wristband {number} was replaced, and the guest may have received {suggested} twice."
-            if one.overcharged_minor:
-                excess = wording.money(one.overcharged_minor)
-                text = f"Wristband {number} was replaced, and the guest may have been charged {excess} too much."
-            elif one.undecided_netted_minor:
-                netted = wording.money(one.undecided_netted_minor)
-                text = f"Wristband {number} was replaced, and a late credit pays for {netted} that may be a finder's."
-            elif one.charged_minor or not one.suggested_minor:
-                text = f"The accounts of wristband {number} and its replacement have changed since the last decision."
-            remedy = advise("Decide what to charge. For the times and amounts, ", at_office(ShowCase(number)))
-            amount_minor = one.overcharged_minor or one.undecided_netted_minor or one.suggested_minor
-            yield Problem("undecided_charge", Severity.WARNING, number, text, remedy, amount_minor)
-        elif one and (left_minor := _left_behind_minor(holdings, card)):
-            number, successors = wristband_number(card), " and ".join(map(wristband_number, one.kept))
+        assessment = assess_replaced(holdings.views.cards, card)
+        if assessment is None:
+            continue
+        if assessment.needs_decision:
+            yield _undecided_charge(wristband_number(card), assessment, wording)
+        elif left_minor := _left_behind_minor(holdings, card):
+            number = wristband_number(card)
+            successors = " and ".join(map(wristband_number, assessment.kept))
             text = f"Wristband {number} was replaced by {successors}, but still has {wording.money(left_minor)}."
             remedy = advise(f"To move it, type 'reissue {number}' at a till, or ", at_office(CorrectAmount()))
             yield Problem("left_on_replaced", Severity.WARNING, number, text, remedy, left_minor)
+
+
+def _undecided_charge(number: str, assessment: ReplacedAccount, wording: Wording) -> Problem:
+    """Report the first reason that a manager must decide, with its amount (spec/money.md, "Charges")."""
+    replaced = f"Wristband {number} was replaced"
+    if assessment.overcharged_minor:
+        amount_minor = assessment.overcharged_minor
+        text = f"{replaced}, and the guest may have been charged {wording.money(amount_minor)} too much."
+    elif assessment.undecided_netted_minor:
+        amount_minor = assessment.undecided_netted_minor
+        text = f"{replaced}, and a late credit pays for {wording.money(amount_minor)} that may be a finder's."
+    elif assessment.suggested_minor and not assessment.charged_minor:
+        amount_minor = assessment.suggested_minor
+        text = f"{replaced}, and the guest may have received {wording.money(amount_minor)} twice."
+    else:
+        amount_minor = assessment.suggested_minor
+        text = f"The accounts of wristband {number} and its replacement have changed since the last decision."
+    remedy = advise("Decide what to charge. For the times and amounts, ", at_office(ShowCase(number)))
+    return Problem("undecided_charge", Severity.WARNING, number, text, remedy, amount_minor)
 
 
 def outdated_till_problems(views: DeviceViews) -> Iterator[Problem]:
     """Nothing can stop a till on older rules from moving a balance that has been carried over, so warn the staff."""
     if not rules_of(views.money_rules()).carries_over:
         return
-    for till in (one for one in views.devices.all() if Role.TILL in one.roles and is_in_service(views, one)):
+    tills = (device for device in views.devices.all() if Role.TILL in device.roles and is_in_service(views, device))
+    for till in tills:
         supported = rules_of(views.rules.known(till.serial))
         if not supported.is_initial and not supported.carries_over:
             text = f"{till.name} runs an older version, and pays twice if it replaces a wristband again."

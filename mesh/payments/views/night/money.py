@@ -83,9 +83,13 @@ class EventMoney:
     """Reads every wristband and register once, for the sections of any night. All money must have been folded."""
 
     def __init__(self, holdings: Holdings, nights: Sequence[Night], cases: Sequence[Case], wording: Wording) -> None:
-        self._holdings, self._nights, self._cases, self._wording = holdings, nights, cases, wording
-        reader, index = TapReader(holdings), NightIndex(nights)
-        self._index, self.wristbands = index, examine_wristbands(holdings, reader)
+        self._holdings = holdings
+        self._nights = nights
+        self._cases = cases
+        self._wording = wording
+        self._index = index = NightIndex(nights)
+        reader = TapReader(holdings)
+        self.wristbands = examine_wristbands(holdings, reader)
         self.unposted = self.wristbands.unposted
         registers = read_registers(holdings, self.unposted, index)
         logs = {log.log_id: log for of_register in registers.values() for log in of_register}
@@ -95,42 +99,34 @@ class EventMoney:
         self.adjustments = night_adjustments(holdings.views, nights)
         stored += adjusted_takings(holdings, self.adjustments)
         self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
-        shifts = [shift for one in registers.values() for shift in drawer_shifts(holdings, one, index)]
+        shifts = [shift for register in registers.values() for shift in drawer_shifts(holdings, register, index)]
         self.shifts = adjust_drawers(shifts, self.adjustments, nights, holdings.views.money_rules())
         self._losses = list_losses(holdings, self.wristbands.losses)
         self._other_unposted_minor = self._untrusted_top_ups_minor = 0
         if rules_of(holdings.views.money_rules()).reports_all_missing_taps:
-            sales_minor = sum(found.spent_minor for found in _of_readers(holdings, missing))
-            self._other_unposted_minor = sum_unposted_changes(reader.source, self.wristbands.uncertain()) + sales_minor
+            # Missing sales lower the balances, and are reported separately. Adding them back leaves the other taps.
+            missing_sales_minor = sum(found.spent_minor for found in _of_readers(holdings, missing))
+            balance_change_minor = sum_unposted_changes(reader.source, self.wristbands.uncertain())
+            self._other_unposted_minor = balance_change_minor + missing_sales_minor
             self._untrusted_top_ups_minor = self.wristbands.untrusted_top_ups_minor
 
     def section(self, number: int, *, night_only: bool = False) -> MoneySection:
         """Return the amounts for a night. With `night_only`, the sales and top-ups of other nights are left out."""
-        holdings, wording, wristbands, event = self._holdings, self._wording, self.wristbands, self._amounts
+        holdings = self._holdings
+        wording = self._wording
+        wristbands = self.wristbands
+        event = self._amounts
         amounts = _restrict(event, self._index, number) if night_only else event
         drawers = drawers_of_night(self.shifts, number)
-        closed = {  # A close can arrive before the count that preceded it.
-            str(part.device.serial)
-            for part in self._nights[number - 1].devices
-            if part.close is not None
-            and (part.write_off or all(holdings.held_seq(log) >= seq for log, seq in part.known.items()))
-        }
+        closed = _closed_devices(holdings, self._nights[number - 1])
         places = _places(holdings, amounts, wristbands.balance_minor)
         doubted = doubted_devices(event.missing, self._index)
-        unposted, rules = dict(self._unposted_problems(doubted)), holdings.views.money_rules()
-        other_nights_minor = 0
-        if rules_of(rules).reports_all_missing_taps:
-            other_nights_minor = event.unsettled_missing_minor - amounts.unsettled_missing_minor
+        unposted = dict(self._unposted_problems(doubted))
+        rules = holdings.views.money_rules()
         return MoneySection(
             devices=_money_by_device(holdings, amounts),
             places=places,
-            totals=replace(
-                _totals(_sum_stored(amounts.stored), places, self._losses, self._cases),
-                bank_payouts_minor=wristbands.bank_payouts_minor,
-                donations_minor=wristbands.donations_minor,
-                other_unposted_minor=self._other_unposted_minor - other_nights_minor,
-                untrusted_top_ups_minor=self._untrusted_top_ups_minor,
-            ),
+            totals=self._totals(amounts, places),
             drawers=tuple(drawers),
             losses=tuple(shorten_losses(self._losses)),
             problems=(
@@ -146,6 +142,33 @@ class EventMoney:
             adjusted=sum_adjustments(self.adjustments, number if night_only else None),
         )
 
+    def _totals(self, amounts: _Amounts, places: MoneyPlaces) -> EventTotals:
+        stored = _sum_stored(amounts.stored)
+        sales_minor = places.at_bars_minor + places.on_phones_minor + places.at_gateway_minor + places.in_ledger_minor
+        balances_minor = Counter[str]()
+        for loss in self._losses:
+            balances_minor[loss.account] += loss.amount_minor
+        # Guests paid these in, so they are not lost (spec/money.md, "At risk and lost").
+        credited_minor = sum(loss.amount_minor for loss in self._losses if loss.reason in TOP_UP_REASONS)
+        risk = assess_event((case.at_risk_minor for case in self._cases), balances_minor, credited_minor)
+        other_unposted_minor = self._other_unposted_minor
+        if rules_of(self._holdings.views.money_rules()).reports_all_missing_taps:
+            # Balances are always those of the event, so they are also lower by the missing sales of other nights.
+            other_nights_minor = self._amounts.unsettled_missing_minor - amounts.unsettled_missing_minor
+            other_unposted_minor -= other_nights_minor
+        return EventTotals(
+            at_risk_minor=risk.at_risk_minor,
+            lost_minor=risk.lost_minor,
+            suspense_minor=balances_minor[LossAccount.SUSPENSE],
+            credited_top_ups_minor=credited_minor,
+            other_sales_minor=stored.other_sales_minor,
+            missing_sales_minor=sales_minor - stored.sales_minor,
+            bank_payouts_minor=self.wristbands.bank_payouts_minor,
+            donations_minor=self.wristbands.donations_minor,
+            other_unposted_minor=other_unposted_minor,
+            untrusted_top_ups_minor=self._untrusted_top_ups_minor,
+        )
+
     def _unposted_problems(self, doubted: Mapping[int, int]) -> Iterator[tuple[int, Problem]]:
         """Yield the serial and the problem of each device with missing taps that nobody waits for."""
         views = self._holdings.views
@@ -157,17 +180,34 @@ class EventMoney:
             if part.write_off and night.number >= min(part.current_night, doubted.get(part.device.serial, 0))
         }
         for device in views.devices.all():
-            if (amount := amounts[device.serial]) and (
-                device.serial in written_off or device.serial in views.trust.revocations
-            ):
+            amount = amounts[device.serial]
+            is_given_up = device.serial in written_off or device.serial in views.trust.revocations
+            if amount and is_given_up:
                 text = f"Wristbands show at least {self._wording.money(amount)} in unposted taps of {device.name}."
                 remedy = advise("If its entries are lost, ", at_office(SettleMissingTaps()))
                 problem = Problem("unposted_taps", Severity.WARNING, device.name, text, remedy, amount)
                 yield device.serial, replace(problem, serial=str(device.serial))
 
 
+def _closed_devices(holdings: Holdings, night: Night) -> set[str]:
+    """Return the serials of the devices from which no further drawer count can arrive for a night."""
+    closed = set()
+    for part in night.devices:
+        if part.close is None:
+            continue
+        # A close can arrive before the count that preceded it.
+        if part.write_off or all(holdings.held_seq(log) >= seq for log, seq in part.known.items()):
+            closed.add(str(part.device.serial))
+    return closed
+
+
 def _restrict(amounts: _Amounts, index: NightIndex, number: int) -> _Amounts:
-    """Keep one night's amounts. Wristband records and unknown logs name no night, so they count in the newest."""
+    """Keep one night's amounts (spec/sales.md, "One night").
+
+    Acknowledged sales that are not stored count in their log's last night. Wristband records and unknown logs name no
+    night, so they count in the newest.
+    """
+    is_newest = number == index.newest
 
     def in_night(found: MissingMoney) -> MissingMoney:
         settled = {
@@ -175,12 +215,14 @@ def _restrict(amounts: _Amounts, index: NightIndex, number: int) -> _Amounts:
             for log_id, amount_minor in found.settled.items()
             if index.night_of(log_id, ENTRY_SEQ_MAX) == number
         }
-        return replace(found if number == index.newest else MissingMoney(), settled=settled)
+        if is_newest:
+            return replace(found, settled=settled)
+        return MissingMoney(settled=settled)
 
     return _Amounts(
-        [part for part in amounts.stored if part.night == number],
-        {serial: in_night(found) for serial, found in amounts.missing.items()},
-        amounts.unsettled_missing_minor if number == index.newest else 0,
+        stored=[part for part in amounts.stored if part.night == number],
+        missing={serial: in_night(found) for serial, found in amounts.missing.items()},
+        unsettled_missing_minor=amounts.unsettled_missing_minor if is_newest else 0,
     )
 
 
@@ -216,13 +258,17 @@ def _device_money(parts: Sequence[LogTotals], missing: MissingMoney) -> DeviceMo
 
 
 def _places(holdings: Holdings, amounts: _Amounts, on_wristbands_minor: int) -> MoneyPlaces:
-    """Only a gateway knows what it has. Elsewhere, those sales count as being at bars or on phones."""
-    parts = amounts.stored
-    settled, unsettled = add_up(part.settled for part in parts), add_up(part.unsettled for part in parts)
+    """Count each sale once, at the furthest place that it has reached (spec/sales.md, "The night report").
+
+    Only a gateway knows what it has. Elsewhere, those sales count as being at bars or on phones.
+    """
+    settled = add_up(part.settled for part in amounts.stored)
+    unsettled = add_up(part.unsettled for part in amounts.stored)
+    on_phones_minor = at_gateway_minor = 0
     if Role.GATEWAY in holdings.certificate.roles:
-        on_phones_minor, at_gateway_minor = 0, unsettled.sales_minor
+        at_gateway_minor = unsettled.sales_minor
     else:
-        on_phones_minor, at_gateway_minor = sum(part.carried.sales_minor for part in parts), 0
+        on_phones_minor = sum(part.carried.sales_minor for part in amounts.stored)
     at_bars_minor = unsettled.sales_minor - on_phones_minor - at_gateway_minor
     return MoneyPlaces(
         on_wristbands_minor=on_wristbands_minor,
@@ -235,21 +281,6 @@ def _places(holdings: Holdings, amounts: _Amounts, on_wristbands_minor: int) -> 
     )
 
 
-def _totals(stored: Totals, places: MoneyPlaces, losses: Sequence[Loss], cases: Iterable[Case]) -> EventTotals:
-    sales_minor = places.at_bars_minor + places.on_phones_minor + places.at_gateway_minor + places.in_ledger_minor
-    balances_minor = Counter[str]()
-    for loss in losses:
-        balances_minor[loss.account] += loss.amount_minor
-    credited_minor = sum(loss.amount_minor for loss in losses if loss.reason in TOP_UP_REASONS)
-    return EventTotals(
-        *assess_event((case.at_risk_minor for case in cases), balances_minor, credited_minor),
-        credited_top_ups_minor=credited_minor,
-        suspense_minor=balances_minor[LossAccount.SUSPENSE],
-        other_sales_minor=stored.other_sales_minor,
-        missing_sales_minor=sales_minor - stored.sales_minor,
-    )
-
-
 def _of_readers(holdings: Holdings, missing: Mapping[int | None, MissingMoney]) -> list[MissingMoney]:
     readers = {device.serial for device in holdings.views.devices.all() if Role.READER in device.roles}
     return [found for serial, found in missing.items() if serial in readers]
@@ -258,7 +289,9 @@ def _of_readers(holdings: Holdings, missing: Mapping[int | None, MissingMoney]) 
 def _unsettled_missing_sales(holdings: Holdings, missing: Mapping[int | None, MissingMoney]) -> int:
     """Return the spending that wristbands show, less any that the ledger may have. A till's debits are payouts."""
     spent_minor = sum(max(0, found.spent_minor - found.settled_minor) for found in _of_readers(holdings, missing))
-    return max(0, spent_minor - missing.get(None, MissingMoney()).settled_minor)
+    # An acknowledged log whose device is unknown here may contain any of those sales.
+    unknown_logs = missing.get(None, MissingMoney())
+    return max(0, spent_minor - unknown_logs.settled_minor)
 
 
 def _unattributed_problems(
@@ -270,10 +303,14 @@ def _unattributed_problems(
 ) -> Iterator[Problem]:
     """Yield one problem for the taps that no device's `missing_minor` includes, unless the ledger may have them."""
     amounts = Counter[str]()
-    for device in (one for one in holdings.views.devices.all() if one.serial not in given_up):
+    for device in holdings.views.devices.all():
+        if device.serial in given_up:
+            continue
         amounts[device.name] += before_reissues[device.serial]
-        if (found := missing.get(device.serial)) is not None and not found.settled_minor:
-            amounts[device.name] += found.shown_minor - found.debits_minor - found.credits_minor
+        found = missing.get(device.serial)
+        if found is not None and not found.settled_minor:
+            attributed_minor = found.debits_minor + found.credits_minor
+            amounts[device.name] += found.shown_minor - attributed_minor
     if names := [name for name, amount in amounts.most_common() if amount]:
         subject = names[0] if len(names) == 1 else f"{names[0]} and {len(names) - 1} more"
         text = (

@@ -1,13 +1,14 @@
 """The sales journal: a register's signed entries as balanced postings, tagged with shift, cashier and time.
 
 A wristband payment is signed twice, as a TAP and as a tender of a SALE. The receipt posts it. A tap that has no receipt
-when its shift ends is posted then, and reversed if a later shift has the receipt or an abort.
+when its shift ends is posted then, and reversed if a later shift has the receipt or an abort
+(spec/sales.md, "Postings").
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -68,8 +69,29 @@ class JournalRecord(NamedTuple):
 
 _Place = tuple[int, str]
 """A night and a bar."""
-_Unmatched = tuple[SalesAccount, int, int, int, int, int, _Place]
-"""A tap without a receipt: (account, amount, quantity, reason, cashier, time, place)."""
+
+
+@dataclass(slots=True)
+class _UnmatchedTap:
+    """A wristband payment without a receipt. Its amount is negative for a void or refund."""
+
+    account: SalesAccount
+    amount_minor: int
+    quantity: int
+    reason: int
+    cashier: int
+    time_ms: int
+    place: _Place
+
+
+class _UnpostedTender(NamedTuple):
+    """The amount by which the tenders that name a tap exceed it, with the tags of the last of them."""
+
+    excess_minor: int
+    shift: Shift
+    cashier: int
+    time_ms: int
+    place: _Place
 
 
 class Journal:
@@ -94,35 +116,36 @@ class Journal:
     ) -> None:
         self._backdates_refunds = backdates_refunds
         self._shift = Shift(bar, register, 1)
-        self._night_of, self._bars = night_of, bars or {}
+        self._night_of = night_of
+        self._bars = bars or {}
         self._place: _Place = 0, ""
         self.signed_in = signed_in
-        self._supplement: tuple[bytes, int, Supplement] | None = None
-        """The latest supplement, after the log id and seq of the entry that it describes."""
-        self._adjustment: tuple[bytes, int, Adjustment] | None = None
-        """The latest adjustment, likewise."""
+        self._supplement: dict[tuple[bytes, int], Supplement] = {}
+        """Only the latest supplement, by the log id and seq of the entry that it describes."""
+        self._adjustment: dict[tuple[bytes, int], Adjustment] = {}
+        """The latest adjustment, likewise. It precedes the supplement of its tap."""
         self._seen: set[bytes] = set()
         """The bodies of taps, the nonces of sales, and the steps of card refunds."""
         self._remember: Callable[[bytes], None] = self._seen.add if deduplicate else lambda key: None
         self._aborted: set[bytes] = set()
-        self._unmatched: dict[bytes, _Unmatched] = {}
+        self._unmatched: dict[bytes, _UnmatchedTap] = {}
         """By tap id, until :meth:`flush` posts them."""
-        self._flushed: dict[bytes, _Unmatched] = {}
-        self._reversals: list[_Unmatched] = []
-        self._unposted: dict[bytes, tuple[int, Shift, int, int, _Place]] = {}
-        """By tap id: the amount by which tenders exceed the tap, and the last one's shift, cashier, time and place."""
+        self._flushed: dict[bytes, _UnmatchedTap] = {}
+        self._reversals: list[_UnmatchedTap] = []
+        self._unposted: dict[bytes, _UnpostedTender] = {}
+        """By tap id."""
 
     def post(self, entry: Fields) -> tuple[JournalRecord, ...]:
         """Return the records that the next entry adds. A count also flushes the journal, and is the last record."""
         _, log_id, seq, _, time_ms, kind, body = entry
-        self._place = 0 if self._night_of is None else self._night_of(log_id, seq), self._bars.get(log_id, "")
+        night = 0 if self._night_of is None else self._night_of(log_id, seq)
+        self._place = night, self._bars.get(log_id, "")
         supplement = None
-        if self._supplement is not None:
-            supplement = self._supplement[2] if self._supplement[:2] == (log_id, seq) else None
-            self._supplement = None
+        if self._supplement:
+            supplement = self._supplement.get((log_id, seq))
+            self._supplement = {}
         if kind == _TAP:
-            latest = self._adjustment
-            adjustment = latest[2] if supplement and latest and latest[:2] == (log_id, seq) else None
+            adjustment = None if supplement is None else self._adjustment.get((log_id, seq))
             return self._post_tap(body, time_ms, supplement, adjustment)
         if kind == _SALE:
             return self._post_sale(body, time_ms, supplement)
@@ -131,34 +154,34 @@ class Journal:
         if kind == Kind.CARD_REFUND:
             return self._post_card_refund(decode_card_refund(body), time_ms)
         if kind in SUPPLEMENT_KINDS:
-            self._supplement = log_id, seq + 1, decode_supplement(body, kind)
+            self._supplement = {(log_id, seq + 1): decode_supplement(body, kind)}
         elif kind == Kind.ADJUSTMENT:
-            self._adjustment = log_id, seq + 2, decode_adjustment(body)
+            self._adjustment = {(log_id, seq + 2): decode_adjustment(body)}
         elif kind == Kind.ABORT:
-            self._aborted.add(tap_id := decode_abort(body).tap_id)
+            tap_id = decode_abort(body).tap_id
+            self._aborted.add(tap_id)
             self._withdraw_tap(tap_id, time_ms)
         return ()
 
     def flush(self) -> tuple[JournalRecord, ...]:
         """Return the records of the taps that have no receipt so far."""
-        method, taps = PaymentMethod.WRISTBAND, (*self._reversals, *self._unmatched.values())
-        records = tuple(
-            _record(self._shift, cashier, time_ms, transfer(method, amount, account, count, reason), place)
-            for account, amount, count, reason, cashier, time_ms, place in taps
-        )
+        records = []
+        for tap in (*self._reversals, *self._unmatched.values()):
+            postings = transfer(PaymentMethod.WRISTBAND, tap.amount_minor, tap.account, tap.quantity, tap.reason)
+            records.append(_record(self._shift, tap.cashier, tap.time_ms, postings, tap.place))
         self._flushed |= self._unmatched
         self._unmatched.clear()
         self._reversals.clear()
-        return records
+        return tuple(records)
 
     def unposted(self) -> list[JournalRecord]:
         """Return the records that cancel tenders without a tap. Call this last: a later refund may cancel them too."""
-        method = PaymentMethod.WRISTBAND
-        return [
-            _record(shift, cashier, time_ms, transfer(method, -excess, SalesAccount.UNPOSTED), place)
-            for tap_id, (excess, shift, cashier, time_ms, place) in self._unposted.items()
-            if excess and tap_id not in self._aborted
-        ]
+        records = []
+        for tap_id, tender in self._unposted.items():
+            if tender.excess_minor and tap_id not in self._aborted:
+                postings = transfer(PaymentMethod.WRISTBAND, -tender.excess_minor, SalesAccount.UNPOSTED)
+                records.append(_record(tender.shift, tender.cashier, tender.time_ms, postings, tender.place))
+        return records
 
     def _post_tap(
         self, body: bytes, time_ms: int, supplement: Supplement | None, adjustment: Adjustment | None
@@ -167,16 +190,24 @@ class Journal:
             return ()
         self._remember(body)
         tap_id, operation, amount_minor = peek_tap(body)
-        cashier = (self.signed_in or 0) if supplement is None else supplement.cashier
+        cashier = self.signed_in or 0
+        if supplement is not None:
+            cashier = supplement.cashier
         if operation in _PAYMENT_OPERATIONS:
             account, sign, quantity = _PAYMENT_OPERATIONS[operation]
-            earlier_minor = self._unmatched[tap_id][1] if tap_id in self._unmatched else 0  # The id was used twice.
-            total_minor = earlier_minor + sign * amount_minor
+            total_minor = sign * amount_minor
+            if tap_id in self._unmatched:  # The id was used twice.
+                total_minor += self._unmatched[tap_id].amount_minor
             reason = 0 if adjustment is None else adjustment.credit_reason
-            self._unmatched[tap_id] = account, total_minor, quantity, reason, cashier, time_ms, self._place
+            self._unmatched[tap_id] = _UnmatchedTap(
+                account, total_minor, quantity, reason, cashier, time_ms, self._place
+            )
+            return ()  # Its receipt posts it, or else `flush`.
+        voids_top_up = adjustment is not None and bool(adjustment.top_up)
+        postings = tap_postings(operation, amount_minor, supplement, voids_top_up)
+        if not postings:
             return ()
-        postings = tap_postings(operation, amount_minor, supplement, bool(adjustment and adjustment.top_up))
-        return (_record(self._shift, cashier, time_ms, postings, self._place),) if postings else ()
+        return (_record(self._shift, cashier, time_ms, postings, self._place),)
 
     def _post_sale(self, body: bytes, time_ms: int, supplement: Supplement | None) -> tuple[JournalRecord, ...]:
         number, nonce, cashier, is_refund, taps, postings, total_minor = read_sale(body)
@@ -184,26 +215,46 @@ class Journal:
             return ()
         self._remember(nonce)
         if supplement is not None:
-            cashier = supplement.cashier if is_refund else cashier
             postings += rounding_postings(supplement.rounding_minor)
-        elif is_refund and self.signed_in is not None:
-            cashier = self.signed_in  # Earlier releases copied the original sale's cashier.
-        place = self._place
-        if taps and (first_tap := self._unmatched.get(taps[0][0])) is not None:
-            place = first_tap[-1]  # A restart may have come between the tap and its receipt.
-        elif self._backdates_refunds and taps and taps[0][1] == total_minor and taps[0][0] in self._unposted:
-            place = self._unposted[taps[0][0]][-1]  # This refund aborted the sale's tap, so that night lost the money.
+        if is_refund:  # It belongs to the cashier who made it (spec/sales.md, "Tags").
+            if supplement is not None:
+                cashier = supplement.cashier
+            elif self.signed_in is not None:
+                cashier = self.signed_in  # Earlier releases copied the original sale's cashier.
+        place = self._place_receipt(taps, total_minor)
         is_detached = place != self._place
-        for tap_id, amount_minor in taps:
-            is_detached |= tap_id not in self._unmatched
-            if excess_minor := amount_minor - self._withdraw_tap(tap_id, time_ms):
-                earlier_minor = self._unposted.get(tap_id, (0,))[0]
-                self._unposted[tap_id] = earlier_minor + excess_minor, self._shift, cashier, time_ms, place
-        receipt = postings, number, total_minor, is_refund
-        return (JournalRecord(self._shift, cashier, time_ms, *receipt, None, *place, is_detached),)
+        for tap_id, tendered_minor in taps:
+            if tap_id not in self._unmatched:
+                is_detached = True
+            # The venue owes the bar only what was tapped, so `unposted` cancels any excess.
+            excess_minor = tendered_minor - self._withdraw_tap(tap_id, time_ms)
+            if excess_minor:
+                if tap_id in self._unposted:
+                    excess_minor += self._unposted[tap_id].excess_minor
+                self._unposted[tap_id] = _UnpostedTender(excess_minor, self._shift, cashier, time_ms, place)
+        night, bar = place
+        # This runs for every sale, and keyword arguments are slower.
+        record = JournalRecord(
+            self._shift, cashier, time_ms, postings, number, total_minor, is_refund, None, night, bar, is_detached
+        )
+        return (record,)
+
+    def _place_receipt(self, taps: Sequence[tuple[bytes, int]], total_minor: int) -> _Place:
+        """Return where a receipt counts, given the tap id and amount of each of its wristband tenders."""
+        if not taps:
+            return self._place
+        tap_id, tendered_minor = taps[0]
+        if tap_id in self._unmatched:
+            return self._unmatched[tap_id].place  # A restart may have come between the tap and its receipt.
+        # A refund that aborted its sale's tap names that tap again. It is the sale's night that lost the money.
+        is_aborting_refund = tap_id in self._unposted and tendered_minor == total_minor
+        if is_aborting_refund and self._backdates_refunds:
+            return self._unposted[tap_id].place
+        return self._place
 
     def _post_card_refund(self, refund: CardRefund, time_ms: int) -> tuple[JournalRecord, ...]:
-        if (key := refund.void + bytes([refund.is_due])) in self._seen:
+        key = refund.void + bytes([refund.is_due])
+        if key in self._seen:
             return ()
         self._remember(key)
         sign = 1 if refund.is_due else -1
@@ -226,13 +277,17 @@ class Journal:
 
     def _withdraw_tap(self, tap_id: bytes, time_ms: int) -> int:
         """Stop treating a tap as one without a receipt, and return its signed amount; 0 if there is no such tap."""
-        if (tap := self._unmatched.pop(tap_id, None)) is not None:
-            return tap[1]
-        if (tap := self._flushed.pop(tap_id, None)) is None:
+        tap = self._unmatched.pop(tap_id, None)
+        if tap is not None:
+            return tap.amount_minor
+        tap = self._flushed.pop(tap_id, None)
+        if tap is None:
             return 0
-        account, amount_minor, quantity, reason, cashier, _, _ = tap
-        self._reversals.append((account, -amount_minor, -quantity, reason, cashier, time_ms, self._place))
-        return amount_minor
+        # It has been posted already, so the current shift reverses it, under the same cashier.
+        self._reversals.append(
+            replace(tap, amount_minor=-tap.amount_minor, quantity=-tap.quantity, time_ms=time_ms, place=self._place)
+        )
+        return tap.amount_minor
 
 
 def _record(shift: Shift, cashier: int, time_ms: int, postings: Postings, place: _Place) -> JournalRecord:
@@ -247,15 +302,17 @@ def tap_postings(
     if operation in _PAYMENT_OPERATIONS:
         account, sign, quantity = _PAYMENT_OPERATIONS[operation]
         return transfer(PaymentMethod.WRISTBAND, sign * amount_minor, account, quantity)
-    facts = supplement or Supplement(0)
+    payment = supplement or Supplement(cashier=0)  # The default is cash, without rounding.
     if operation in CASH_IN_OPERATIONS:
-        postings = transfer(facts.method, amount_minor, SalesAccount.TOP_UPS, 1)
+        postings = transfer(payment.method, amount_minor, SalesAccount.TOP_UPS, quantity=1)
+    elif operation == Operation.PAYOUT and is_correction:
+        # The void of a top-up is signed as a payout, but reports state top-ups net of their voids.
+        postings = transfer(payment.method, -amount_minor, SalesAccount.TOP_UPS, quantity=-1)
     elif operation == Operation.PAYOUT:
-        account, quantity = (SalesAccount.TOP_UPS, -1) if is_correction else (SalesAccount.PAYOUTS, 1)
-        postings = transfer(facts.method, -amount_minor, account, quantity)
+        postings = transfer(payment.method, -amount_minor, SalesAccount.PAYOUTS, quantity=1)
     else:
         return ()
-    return postings + rounding_postings(facts.rounding_minor)
+    return postings + rounding_postings(payment.rounding_minor)
 
 
 def till_postings(action: TillAction, amount_minor: int) -> Postings:
@@ -266,11 +323,13 @@ def till_postings(action: TillAction, amount_minor: int) -> Postings:
 
 def post_shifts(entries: Iterable[Fields], journal: Journal | None = None) -> Iterator[list[JournalRecord]]:
     """Yield the records of each shift of a register. Each but the last ends with its count; the last may be empty."""
-    journal, records = journal or Journal(), list[JournalRecord]()
+    journal = journal or Journal()
+    records: list[JournalRecord] = []
     for entry in entries:
         if posted := journal.post(entry):
             records += posted
-            if (till := posted[-1].till) is not None and till.closing is not None:
+            till = posted[-1].till
+            if till is not None and till.closing is not None:
                 yield records
                 records = []
     yield [*records, *journal.flush()]

@@ -108,22 +108,34 @@ def sale_postings(sale: SaleBody, rounding_minor: int = 0) -> Postings:
 def receipt_postings(
     catalogue: bytes, lines: Sequence[OrderLine], payments: Sequence[tuple[PaymentMethod, int]], *, is_refund: bool
 ) -> Postings:
-    """Debit each payment, and credit each line once for each method that paid for it."""
+    """Debit each payment, and credit each line once for each method that paid for it (spec/sales.md, "Postings")."""
     postings = [Posting(PAYMENT_ACCOUNTS[method], amount, method, is_tender=True) for method, amount in payments]
     for line, method, (quantity, gross, net) in split_lines(lines, payments):
-        account = SalesAccount.REFUNDS if is_refund and line.kind is LineKind.GOODS else _ACCOUNT_OF_LINE[line.kind]
+        account = _ACCOUNT_OF_LINE[line.kind]
+        if is_refund and account is SalesAccount.GOODS:
+            account = SalesAccount.REFUNDS
         net_minor = None if net is None else -net
         postings.append(Posting(account, -gross, method, quantity, net_minor, line.rate, catalogue, line.product))
     return (*postings, *_discount_postings(catalogue, lines))
 
 
 def _discount_postings(catalogue: bytes, lines: Sequence[OrderLine]) -> Iterator[Posting]:
+    """Record each discount outside the turnover, which has only what was charged. Returning the item reverses it."""
     for line in lines:
-        if line.discount_minor:
-            amount = line.discount_minor if line.quantity > 0 else -line.discount_minor
-            tags = (line.quantity, None, line.rate, catalogue, line.product, line.reason)
-            yield Posting(SalesAccount.GIFTS, amount, PaymentMethod.GIVEN, *tags)
-            yield Posting(SalesAccount.WAIVED, -amount, PaymentMethod.GIVEN, *tags)
+        if not line.discount_minor:
+            continue
+        given_minor = line.discount_minor if line.quantity > 0 else -line.discount_minor
+        for account, debit_minor in ((SalesAccount.GIFTS, given_minor), (SalesAccount.WAIVED, -given_minor)):
+            yield Posting(
+                account,
+                debit_minor,
+                PaymentMethod.GIVEN,
+                quantity=line.quantity,
+                rate=line.rate,
+                catalogue=catalogue,
+                product=line.product,
+                reason=line.reason,
+            )
 
 
 def transfer(

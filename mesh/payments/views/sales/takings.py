@@ -69,8 +69,10 @@ class Takings:
                 self.tips_minor -= debit_minor
             case SalesAccount.TOP_UPS:
                 self.topped_up_minor -= debit_minor
-                self.card_top_ups_minor -= debit_minor if posting.method is PaymentMethod.CARD else 0
-                self.ticket_top_ups_minor -= debit_minor if posting.method is PaymentMethod.TICKET else 0
+                if posting.method is PaymentMethod.CARD:
+                    self.card_top_ups_minor -= debit_minor
+                elif posting.method is PaymentMethod.TICKET:
+                    self.ticket_top_ups_minor -= debit_minor
             case SalesAccount.PAYOUTS:
                 self.paid_out_minor += debit_minor
             case SalesAccount.ROUNDING:
