@@ -447,11 +447,11 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "mesh.payments.views.register.day": {
         "Amount": "VatTotal",
-        "CASH_IN_OPERATIONS": "mesh.payments.views.sales.journal:CASH_IN_OPERATIONS",
+        "CASH_IN_OPERATIONS": "mesh.payments.views.sales.postings:CASH_IN_OPERATIONS",
         "Day": "BusinessDay",
         "Drawer": "DrawerTotals",
         "OwnLog": "mesh.payments.views.sales.log_order:RegisterLog",
-        "PUTS_IN": "mesh.payments.views.sales.journal:CASH_IN_OPERATIONS",
+        "PUTS_IN": "mesh.payments.views.sales.postings:CASH_IN_OPERATIONS",
         "Reduced": "DiscountTotal",
         "RegisterLog": "mesh.payments.views.sales.log_order:RegisterLog",
         "Served": "CashierTotal",

@@ -13,7 +13,7 @@ from mesh.payments.entries.sale import decode_sale
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
-from mesh.payments.views.sales.journal import CASH_IN_OPERATIONS
+from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
 
 
 def unfounded_entries(after_cutoff: Iterable[Fields], accepted: Container[bytes] = ()) -> Iterator[Fields]:

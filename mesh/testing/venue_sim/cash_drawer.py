@@ -16,7 +16,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import SaleBody, decode_sale
 from mesh.payments.entries.tap_body import decode_abort, decode_tap
 from mesh.payments.views.register.day import BusinessDay, add_entry
-from mesh.payments.views.sales.journal import CASH_IN_OPERATIONS
+from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
 from reader.orders.intent import Intent
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SavedOrder

@@ -23,7 +23,7 @@ from mesh.payments.entries.tap_body import TAP_ID_BYTES, decode_tap, peek_tap
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.sales.journal import CASH_IN_OPERATIONS
+from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
 
 WITHIN_MINUTES: Final = 15
 MATCHES_SHOWN: Final = 20

@@ -9,30 +9,28 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from mesh.core.chain import Fields
 from mesh.core.entry import ENTRY_VERSION, Entry
-from mesh.core.kinds import Kind, Operation
+from mesh.core.kinds import Kind
 from mesh.payments.entries.adjustment import Adjustment, decode_adjustment
 from mesh.payments.entries.card_refund import CardRefund, decode_card_refund
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.supplement import SUPPLEMENT_KINDS, Supplement, decode_supplement
 from mesh.payments.entries.tap_body import decode_abort, peek_tap
 from mesh.payments.entries.till import TillAction, TillBody, decode_till
-from mesh.payments.views.sales.postings import Postings, SalesAccount, rounding_postings, transfer
+from mesh.payments.views.sales.postings import (
+    PAYMENT_OPERATIONS,
+    Postings,
+    SalesAccount,
+    rounding_postings,
+    tap_postings,
+    till_postings,
+    transfer,
+)
 from mesh.payments.views.sales.sale_reader import read_sale
 
-CASH_IN_OPERATIONS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP})
-_PAYMENT_OPERATIONS: Final[dict[int, tuple[SalesAccount, int, int]]] = {
-    Operation.SALE: (SalesAccount.UNITEMISED, 1, 1),
-    Operation.VOID: (SalesAccount.UNITEMISED, -1, 0),
-    Operation.REFUND: (SalesAccount.CREDITS, -1, 1),
-    Operation.DEPOSIT_RETURN: (SalesAccount.CREDITS, -1, 1),
-}
-"""The account, sign and quantity with which a tap is posted if it has no receipt."""
-_CASH_MOVEMENT_SIGNS: Final = {TillAction.PUT_IN: 1, TillAction.TAKE_OUT: -1}
 # Plain integers, because looking up an enum member is slow and the journal does so for every entry of an event.
 _TAP, _SALE = int(Kind.TAP), int(Kind.SALE)
 
@@ -160,7 +158,10 @@ class Journal:
         elif kind == Kind.ABORT:
             tap_id = decode_abort(body).tap_id
             self._aborted.add(tap_id)
-            self._withdraw_tap(tap_id, time_ms)
+            if tap_id in self._unmatched:
+                del self._unmatched[tap_id]
+            else:
+                self._reverse_flushed_tap(tap_id, time_ms)
         return ()
 
     def flush(self) -> tuple[JournalRecord, ...]:
@@ -193,8 +194,8 @@ class Journal:
         cashier = self.signed_in or 0
         if supplement is not None:
             cashier = supplement.cashier
-        if operation in _PAYMENT_OPERATIONS:
-            account, sign, quantity = _PAYMENT_OPERATIONS[operation]
+        if operation in PAYMENT_OPERATIONS:
+            account, sign, quantity = PAYMENT_OPERATIONS[operation]
             total_minor = sign * amount_minor
             if tap_id in self._unmatched:  # The id was used twice.
                 total_minor += self._unmatched[tap_id].amount_minor
@@ -224,10 +225,13 @@ class Journal:
         place = self._place_receipt(taps, total_minor)
         is_detached = place != self._place
         for tap_id, tendered_minor in taps:
-            if tap_id not in self._unmatched:
+            if tap_id in self._unmatched:
+                tapped_minor = self._unmatched.pop(tap_id).amount_minor
+            else:
+                tapped_minor = self._reverse_flushed_tap(tap_id, time_ms)
                 is_detached = True
             # The venue owes the bar only what was tapped, so `unposted` cancels any excess.
-            excess_minor = tendered_minor - self._withdraw_tap(tap_id, time_ms)
+            excess_minor = tendered_minor - tapped_minor
             if excess_minor:
                 if tap_id in self._unposted:
                     excess_minor += self._unposted[tap_id].excess_minor
@@ -275,15 +279,14 @@ class Journal:
         self._shift = self._shift._replace(z=till.closing.z + 1)
         return records
 
-    def _withdraw_tap(self, tap_id: bytes, time_ms: int) -> int:
-        """Stop treating a tap as one without a receipt, and return its signed amount; 0 if there is no such tap."""
-        tap = self._unmatched.pop(tap_id, None)
-        if tap is not None:
-            return tap.amount_minor
+    def _reverse_flushed_tap(self, tap_id: bytes, time_ms: int) -> int:
+        """Reverse a tap that was posted without a receipt, in the current shift and under its own cashier.
+
+        Return its signed amount, or 0 if there is no such tap.
+        """
         tap = self._flushed.pop(tap_id, None)
         if tap is None:
             return 0
-        # It has been posted already, so the current shift reverses it, under the same cashier.
         self._reversals.append(
             replace(tap, amount_minor=-tap.amount_minor, quantity=-tap.quantity, time_ms=time_ms, place=self._place)
         )
@@ -292,33 +295,6 @@ class Journal:
 
 def _record(shift: Shift, cashier: int, time_ms: int, postings: Postings, place: _Place) -> JournalRecord:
     return JournalRecord(shift, cashier, time_ms, postings, night=place[0], bar=place[1])
-
-
-@lru_cache(maxsize=1024)
-def tap_postings(
-    operation: int, amount_minor: int, supplement: Supplement | None, is_correction: bool = False
-) -> Postings:
-    """Return the postings of a tap without a receipt. A reissue has none. Cached, because a few amounts recur."""
-    if operation in _PAYMENT_OPERATIONS:
-        account, sign, quantity = _PAYMENT_OPERATIONS[operation]
-        return transfer(PaymentMethod.WRISTBAND, sign * amount_minor, account, quantity)
-    payment = supplement or Supplement(cashier=0)  # The default is cash, without rounding.
-    if operation in CASH_IN_OPERATIONS:
-        postings = transfer(payment.method, amount_minor, SalesAccount.TOP_UPS, quantity=1)
-    elif operation == Operation.PAYOUT and is_correction:
-        # The void of a top-up is signed as a payout, but reports state top-ups net of their voids.
-        postings = transfer(payment.method, -amount_minor, SalesAccount.TOP_UPS, quantity=-1)
-    elif operation == Operation.PAYOUT:
-        postings = transfer(payment.method, -amount_minor, SalesAccount.PAYOUTS, quantity=1)
-    else:
-        return ()
-    return postings + rounding_postings(payment.rounding_minor)
-
-
-def till_postings(action: TillAction, amount_minor: int) -> Postings:
-    """Return the postings of a TILL entry. Only cash that is put in or taken out has any."""
-    sign = _CASH_MOVEMENT_SIGNS.get(action)
-    return () if sign is None else transfer(PaymentMethod.CASH, sign * amount_minor, SalesAccount.CASH_MOVEMENTS)
 
 
 def post_shifts(entries: Iterable[Fields], journal: Journal | None = None) -> Iterator[list[JournalRecord]]:

@@ -7,10 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from enum import IntEnum, auto
+from functools import lru_cache
 from typing import Final, NamedTuple, TypeAlias
 
+from mesh.core.kinds import Operation
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody
+from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.till import TillAction
 from mesh.payments.views.sales.allocation import split_lines
 
 
@@ -71,6 +75,16 @@ LINE_KINDS: Final[Mapping[SalesAccount, LineKind]] = {
     **{account: kind for kind, account in _ACCOUNT_OF_LINE.items()},
 }
 """The accounts of receipt lines. Together they are credited with the sum of the receipts."""
+
+CASH_IN_OPERATIONS: Final = frozenset({Operation.ISSUE, Operation.TOP_UP})
+PAYMENT_OPERATIONS: Final[dict[int, tuple[SalesAccount, int, int]]] = {
+    Operation.SALE: (SalesAccount.UNITEMISED, 1, 1),
+    Operation.VOID: (SalesAccount.UNITEMISED, -1, 0),
+    Operation.REFUND: (SalesAccount.CREDITS, -1, 1),
+    Operation.DEPOSIT_RETURN: (SalesAccount.CREDITS, -1, 1),
+}
+"""The account, sign and quantity with which a tap is posted if it has no receipt."""
+_CASH_MOVEMENT_SIGNS: Final = {TillAction.PUT_IN: 1, TillAction.TAKE_OUT: -1}
 
 
 class Posting(NamedTuple):
@@ -149,3 +163,30 @@ def transfer(
 def rounding_postings(rounding_minor: int) -> Postings:
     """Return the postings for cash that the drawer gained or lost by rounding."""
     return transfer(PaymentMethod.CASH, rounding_minor, SalesAccount.ROUNDING) if rounding_minor else ()
+
+
+@lru_cache(maxsize=1024)
+def tap_postings(
+    operation: int, amount_minor: int, supplement: Supplement | None, is_correction: bool = False
+) -> Postings:
+    """Return the postings of a tap without a receipt. A reissue has none. Cached, because a few amounts recur."""
+    if operation in PAYMENT_OPERATIONS:
+        account, sign, quantity = PAYMENT_OPERATIONS[operation]
+        return transfer(PaymentMethod.WRISTBAND, sign * amount_minor, account, quantity)
+    payment = supplement or Supplement(cashier=0)  # The default is cash, without rounding.
+    if operation in CASH_IN_OPERATIONS:
+        postings = transfer(payment.method, amount_minor, SalesAccount.TOP_UPS, quantity=1)
+    elif operation == Operation.PAYOUT and is_correction:
+        # The void of a top-up is signed as a payout, but reports state top-ups net of their voids.
+        postings = transfer(payment.method, -amount_minor, SalesAccount.TOP_UPS, quantity=-1)
+    elif operation == Operation.PAYOUT:
+        postings = transfer(payment.method, -amount_minor, SalesAccount.PAYOUTS, quantity=1)
+    else:
+        return ()
+    return postings + rounding_postings(payment.rounding_minor)
+
+
+def till_postings(action: TillAction, amount_minor: int) -> Postings:
+    """Return the postings of a TILL entry. Only cash that is put in or taken out has any."""
+    sign = _CASH_MOVEMENT_SIGNS.get(action)
+    return () if sign is None else transfer(PaymentMethod.CASH, sign * amount_minor, SalesAccount.CASH_MOVEMENTS)

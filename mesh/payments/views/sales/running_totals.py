@@ -30,8 +30,7 @@ from mesh.payments.entries.sale import SALE
 from mesh.payments.entries.supplement import SUPPLEMENT_KINDS, Supplement, decode_supplement
 from mesh.payments.entries.tap_body import peek_tap
 from mesh.payments.entries.till import TillAction, decode_till
-from mesh.payments.views.sales.journal import tap_postings, till_postings
-from mesh.payments.views.sales.postings import Posting, SalesAccount, rounding_postings
+from mesh.payments.views.sales.postings import Posting, SalesAccount, rounding_postings, tap_postings, till_postings
 from mesh.payments.views.sales.sale_reader import read_sale
 
 RUN_ENTRIES: Final = 64
