@@ -97,7 +97,7 @@ class LedgerIngest:
         self._abortable: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """The wristbands whose claims an abort can affect, by their entry id or by the record that ends a gap."""
         for row in rows.held(ClaimRow):
-            self._index_claim(row.card, ReimbursementClaim(*row[1:]))
+            self._index_claim(row.card, row.to_claim())
         self.payouts = PayoutsView(
             Tables(),
             lambda entry: not logs.contexts[entry.log].is_contested(entry.seq, entry.entry_id),
@@ -330,7 +330,7 @@ class LedgerIngest:
 
     def _add_claim(self, wristband: bytes, claim: ReimbursementClaim) -> None:
         if not claim.decision:
-            self._rows.keep(ClaimRow(wristband, *claim[:-2]))
+            self._rows.keep(ClaimRow.from_claim(wristband, claim))
         self._index_claim(wristband, claim)
         self.dirty.add(wristband)
 

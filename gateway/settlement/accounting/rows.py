@@ -21,7 +21,7 @@ from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.stock import StockKey
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.lists.stock import StockMovement
-from mesh.payments.views.wristbands.account import ConflictBranches
+from mesh.payments.views.wristbands.account import ConflictBranches, ReimbursementClaim
 
 
 class LedgerDamaged(StorageError):
@@ -83,7 +83,7 @@ class RefusedForkRow(NamedTuple):
 
 
 class ClaimRow(NamedTuple):
-    """A wristband id followed by the fields of a `ReimbursementClaim`."""
+    """A till's reimbursement claim for a wristband."""
 
     card: bytes
     consumed: bytes
@@ -92,6 +92,28 @@ class ClaimRow(NamedTuple):
     entry_id: bytes
     log: int
     seq: int
+
+    @classmethod
+    def from_claim(cls, wristband: bytes, claim: ReimbursementClaim) -> ClaimRow:
+        return cls(
+            card=wristband,
+            consumed=claim.consumed,
+            tap_id=claim.tap_id,
+            amount_minor=claim.amount_minor,
+            entry_id=claim.entry_id,
+            log=claim.log,
+            seq=claim.seq,
+        )
+
+    def to_claim(self) -> ReimbursementClaim:
+        return ReimbursementClaim(
+            consumed=self.consumed,
+            tap_id=self.tap_id,
+            amount_minor=self.amount_minor,
+            entry_id=self.entry_id,
+            log=self.log,
+            seq=self.seq,
+        )
 
 
 class GenerationRow(NamedTuple):
@@ -204,32 +226,41 @@ class LedgerRows(Protocol):
 
     def begin_epoch(self) -> None:
         """Replace `epoch` with a random one, in a transaction of its own."""
+        ...
 
     def transaction(self) -> AbstractContextManager[None]:
         """Commit the block atomically and durably, or raise `StorageError`, after which the ledger is unusable."""
+        ...
 
     def held(self, kind: type[CachedRow]) -> list[CachedRow]:
         """Return all rows of one type. Logs and heads are sorted by number."""
+        ...
 
     def logs_changed_from(self, changed: int) -> list[LogRow]:
         """Return the logs whose change number is at least `changed`, sorted by it."""
+        ...
 
     def keep(self, row: WritableRow) -> None:
         """Insert a row, replacing any row with the same key."""
+        ...
 
     # -- Prefetching: hints that save round trips to a remote store, and never change a result ---------------------
 
     def prefetch_entries(self, ranges: Iterable[EntryRange]) -> None:
         """Announce calls of :meth:`entries` within these ranges, which must fit in memory. Replaces earlier ranges."""
+        ...
 
     def prefetch_ids(self, ranges: Iterable[EntryRange]) -> None:
         """Like :meth:`prefetch_entries`, for :meth:`ids`."""
+        ...
 
     def prefetch_taps(self, cards: Iterable[bytes]) -> Iterable[bytes]:
         """Yield these wristbands to a loop that reads the :meth:`taps` of each, and perhaps their entries."""
+        ...
 
     def prefetch_taken(self, keys: Iterable[StockKey]) -> Iterable[StockKey]:
         """Yield these (bar, product) pairs to a loop that calls :meth:`taken` for each."""
+        ...
 
     # -- Entries and taps ------------------------------------------------------------------------------------------
 
@@ -237,72 +268,91 @@ class LedgerRows(Protocol):
 
     def entries(self, log: int, first_seq: int = 0, last_seq: int = ENTRY_SEQ_MAX) -> list[tuple[bytes, bytes]]:
         """Return (id, entry) pairs of all branches in the inclusive range, sorted by seq and id."""
+        ...
 
     def ids(self, log: int, first_seq: int, last_seq: int) -> set[bytes]: ...
 
     def set_aside(self, log: int) -> list[QuarantineRow]:
         """Return a log's quarantined entries, sorted by seq, id and reason."""
+        ...
 
     def add_taps(self, taps: Iterable[tuple[bytes, Transaction]]) -> None:
         """Store (wristband id, transaction) pairs."""
+        ...
 
     def taps(self, card: bytes) -> list[Transaction]:
         """Return a wristband's transactions, with `author` and `voided` left empty."""
+        ...
 
     def cards_of_log(self, log: int, first_seq: int) -> Collection[bytes]:
         """Return the wristbands that a log has taps for, from `first_seq` on."""
+        ...
 
     def cards_of_tap(self, log: int, tap_id: bytes) -> Collection[bytes]: ...
 
     def cards_of_taps(self, taps: Collection[tuple[int, bytes]]) -> Collection[bytes]:
         """Return the wristbands of all these (log, tap id) pairs."""
+        ...
 
     # -- Postings --------------------------------------------------------------------------------------------------
 
     def sums(self, cards: Iterable[bytes]) -> Iterable[WristbandSums]:
         """Return the running sums of these wristbands, omitting unknown ones."""
+        ...
 
     def write_sums(self, sums: Iterable[WristbandSums]) -> None: ...
 
     def write_books(self, sums: WristbandSums, lines: PostingLines, conflicts: Sequence[ConflictBranches]) -> None:
         """Replace a wristband's sums, posting lines and double spends."""
+        ...
 
     def forget_books(self, kept_reason: str) -> None:
         """Delete taps, postings, claims, aborts, stock movements, and quarantine rows not for `kept_reason`."""
+        ...
 
     def add_taken(self, taken: Iterable[StockMovement]) -> None:
         """Store stock movements. Among duplicates of (bar, product, nonce) the smallest wins, in any arrival order."""
+        ...
 
     def taken(self, bar: str, product: int) -> list[StockMovement]:
         """Return a product's stock movements at a bar, in any order."""
+        ...
 
     # -- Sums and lists --------------------------------------------------------------------------------------------
 
     def count(self) -> tuple[int, int, int]:
         """Return the numbers of entries, taps, and wristbands with taps."""
+        ...
 
     def count_taps(self) -> tuple[int, int]:
         """Return the last two numbers of :meth:`count`, without scanning the entries."""
+        ...
 
     def balances(self) -> dict[Account, int]:
         """Return the totals of all sums and lines. Unused accounts may be omitted."""
+        ...
 
     def debtors(self) -> list[tuple[bytes, int]]:
         """Return (wristband id, overdraft) for each overdrawn wristband."""
+        ...
 
     def creditors(self, limit: int) -> list[tuple[bytes, int]]:
         """Return (wristband id, balance) for positive balances, largest first, then by id."""
+        ...
 
     def posted(self, account: Account, operations: Collection[int]) -> list[tuple[int, int, int]]:
         """Return (log, operation, amount) subtotals of `account`.
 
         Wristbands stored as lines contribute those lines. The others contribute their taps with these `operations`.
         """
+        ...
 
     def irregular_cards(self) -> list[bytes]:
         """Return the wristbands that are stored as lines. Every tap of the others is posted as it was signed."""
+        ...
 
     def cards_in_conflict(self, limit: int) -> list[bytes]: ...
 
     def unexplained_cards(self, but_for_record: bytes, but_for_operation: int, limit: int) -> list[bytes]:
         """Return wristbands, sorted, with a consumed record that no tap wrote, ignoring one record and operation."""
+        ...

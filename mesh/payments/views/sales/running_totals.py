@@ -153,11 +153,60 @@ def _cash(postings: Iterable[Posting]) -> tuple[int, int]:
     return sum(amounts), sum(map(bool, amounts))
 
 
+def _encode_page(page: list[Run]) -> list[object]:
+    return [
+        (run.first_seq, run.last_seq, _encode_totals(run.totals), run.nonces, _encode_count(run.cash_count))
+        for run in page
+    ]
+
+
 def _decode_page(rows: Any) -> list[Run]:
     return [
-        Run(first_seq, last_seq, totals and Totals(*totals), tuple(nonces), cash_count and CashCount(*cash_count))
+        Run(first_seq, last_seq, _decode_totals(totals), tuple(nonces), _decode_count(cash_count))
         for first_seq, last_seq, totals, nonces, cash_count in rows
     ]
+
+
+def _encode_totals(totals: Totals | None) -> tuple[int, ...] | None:
+    if totals is None:
+        return None
+    return (
+        totals.sales_minor,
+        totals.top_ups_minor,
+        totals.cash_minor,
+        totals.cash_postings,
+        totals.recorded_minor,
+        totals.control_minor,
+        totals.other_sales_minor,
+    )
+
+
+def _decode_totals(row: Sequence[int] | None) -> Totals | None:
+    if row is None:
+        return None
+    sales, top_ups, cash, cash_postings, recorded, control, other_sales = row
+    return Totals(
+        sales_minor=sales,
+        top_ups_minor=top_ups,
+        cash_minor=cash,
+        cash_postings=cash_postings,
+        recorded_minor=recorded,
+        control_minor=control,
+        other_sales_minor=other_sales,
+    )
+
+
+def _encode_count(count: CashCount | None) -> tuple[int, ...] | None:
+    if count is None:
+        return None
+    return count.amount_minor, count.z, count.signed_expected_minor
+
+
+def _decode_count(row: Sequence[int] | None) -> CashCount | None:
+    if row is None:
+        return None
+    amount_minor, z, signed_expected_minor = row
+    return CashCount(amount_minor=amount_minor, z=z, signed_expected_minor=signed_expected_minor)
 
 
 class RunningTotalsView:
@@ -165,7 +214,7 @@ class RunningTotalsView:
 
     def __init__(self, root: VenueRoot, own_logs: AbstractSet[bytes], tables: Tables) -> None:
         self._root, self._own_logs = root, own_logs
-        self._pages: Table[list[Run]] = tables.open("running totals", decode=_decode_page)
+        self._pages: Table[list[Run]] = tables.open("running totals", encode=_encode_page, decode=_decode_page)
         """By log id and the page number of the runs' last seqs."""
 
     def fold(self, batch: EntryBatch, genesis: Genesis) -> None:

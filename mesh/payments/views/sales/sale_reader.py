@@ -64,6 +64,9 @@ def _post(
     catalogue: bytes, lines: tuple[tuple[Any, ...], ...], payments: tuple[tuple[int, int], ...], is_refund: bool
 ) -> tuple[Postings, int]:
     """Return a receipt's postings and total from its decoded fields."""
-    parsed = [OrderLine(LineKind(kind), *fields) for kind, *fields in lines]
+    parsed = [
+        OrderLine(LineKind(kind), product, quantity, unit_minor, discount_minor, reason, rate, gross_minor, net_minor)
+        for kind, product, quantity, unit_minor, discount_minor, reason, rate, gross_minor, net_minor in lines
+    ]
     paid = [(PaymentMethod(method), amount_minor) for method, amount_minor in payments]
     return receipt_postings(catalogue, parsed, paid, is_refund=is_refund), sum(amount for _, amount in paid)

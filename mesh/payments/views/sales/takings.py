@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Final
 
@@ -83,7 +83,23 @@ class Takings:
                 pass
 
 
-SUMMED_FIELDS: Final = tuple(member.name for member in fields(Takings) if member.name != "by_method")
+SUMMED_FIELDS: Final[tuple[str, ...]] = (
+    "sales",
+    "sold_minor",
+    "refunded_minor",
+    "topped_up_minor",
+    "card_top_ups_minor",
+    "paid_out_minor",
+    "deposits_charged_minor",
+    "deposits_returned_minor",
+    "tips_minor",
+    "rounding_minor",
+    "ticket_top_ups_minor",
+    "cups_sold",
+    "cups_returned",
+)
+"""The takings index stores the amounts in this order."""
+assert {*SUMMED_FIELDS, "by_method"} == set(Takings.__annotations__), "every amount must be summed"
 
 
 def sum_takings(parts: Iterable[Takings]) -> Takings:
