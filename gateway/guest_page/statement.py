@@ -53,7 +53,7 @@ class GuestLedger(VenueLedger):
     """The ledger's read side, with what every request needs computed in advance."""
 
     def __init__(self, rows: LedgerRows, root: VenueRoot) -> None:
-        super().__init__(rows, root)
+        super().__init__(rows, root, read_only=True)
         holdings = self.reports.holdings()
         holdings.fold_closes()
         self.is_complete = not find_finality(holdings).is_provisional

@@ -96,7 +96,7 @@ class FiscalAckStore:
         with self._connection.snapshot() as rows:
             if rows is None:
                 return []
-            ledger = VenueLedger(rows, self._root)
+            ledger = VenueLedger(rows, self._root, read_only=True)
             view = FiscalAcknowledgementsView(ledger.root, ledger.revoked_serials().__contains__)
             for _, entry in ledger.reports.entries_of(Lane.CONTROL, Kind.FISCAL_MARK):
                 view.fold(entry.body)

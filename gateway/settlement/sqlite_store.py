@@ -275,7 +275,7 @@ class SqliteLedger(VenueLedger):
             )
         try:
             create_missing_tables(self._db, read_only=read_only)
-            super().__init__(SqliteRows(self._db, random_bytes), root)
+            super().__init__(SqliteRows(self._db, random_bytes), root, read_only=read_only)
             has_current_schema = database.schema_version(self._db) == database.SCHEMA_VERSION
         except (apsw.Error, PeerError, StorageError) as error:
             database.close(self._db)

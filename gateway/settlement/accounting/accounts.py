@@ -47,7 +47,9 @@ most overdrafts are top-ups that come later, and the next tap of a copy brings i
 class WristbandAccounts:
     """Posts the changes collected by `LedgerIngest` in the open transaction, and reads balances."""
 
-    def __init__(self, rows: LedgerRows, logs: LedgerLogs, ingest: LedgerIngest, checks: OnlineCheckTable) -> None:
+    def __init__(
+        self, rows: LedgerRows, logs: LedgerLogs, ingest: LedgerIngest, checks: OnlineCheckTable, *, read_only: bool
+    ) -> None:
         self._rows = rows
         self._logs = logs
         self._ingest = ingest
@@ -57,7 +59,8 @@ class WristbandAccounts:
         """Called inside the posting transaction."""
         self._replaced_by_record: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """The replaced wristbands, by each record that their taps consumed. Its abort can release a carry-over."""
-        if rules_of(logs.rules_version()).carries_over:
+        # Only posting needs it. It is built now, because that scans a table, which an upload must not wait for.
+        if not read_only and rules_of(logs.rules_version()).carries_over:
             for wristband in rows.prefetch_taps(rows.irregular_cards()):
                 self._index_if_replaced(wristband, list(rows.taps(wristband)))
 

@@ -42,7 +42,8 @@ class VenueLedger:
     posts_bank_payouts: ClassVar[bool] = True
     """If False, the ledger ignores bank payouts and managers' adjustments."""
 
-    def __init__(self, rows: LedgerRows, root: VenueRoot) -> None:
+    def __init__(self, rows: LedgerRows, root: VenueRoot, *, read_only: bool = False) -> None:
+        """Load the ledger. Pass `read_only` if `rows` cannot be written, to skip an index that only posting needs."""
         self._rows = rows
         self.root = root
         self.epoch = rows.epoch
@@ -55,7 +56,7 @@ class VenueLedger:
         self._ingest = LedgerIngest(rows, root, self._logs, self._checks, posts_payouts=self.posts_bank_payouts)
         self.payouts = self._ingest.payouts
         """The bank payouts and donations, in memory."""
-        self._accounts = WristbandAccounts(rows, self._logs, self._ingest, self._checks)
+        self._accounts = WristbandAccounts(rows, self._logs, self._ingest, self._checks, read_only=read_only)
         self._stock = LedgerStock(rows, self._logs)
         self.is_up_to_date = has_current_postings(rows, self._logs, self.payouts)
         """True if everything was posted under the current rules. Otherwise the service rebuilds at its next start."""

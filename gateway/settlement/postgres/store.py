@@ -85,7 +85,7 @@ class PostgresStore:
     @contextmanager
     def read(self) -> Iterator[VenueLedger]:
         with self.read_rows() as rows:
-            yield VenueLedger(rows, self.root)
+            yield VenueLedger(rows, self.root, read_only=True)
 
     def connect_fiscal(self, *, allows_read_only: bool = False) -> PostgresFiscalConnection:
         return PostgresFiscalConnection(self.database, allows_read_only=allows_read_only)

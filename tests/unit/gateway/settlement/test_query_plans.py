@@ -1,9 +1,11 @@
 """Storing, verifying and acknowledging an upload never scans a table, so its cost does not grow with the ledger."""
 
 from contextlib import closing
+from unittest.mock import patch
 
 from gateway.backends.local_ledger import LocalLedger
 from gateway.backends.outbox import BackendOutbox
+from gateway.settlement.sqlite_store import SqliteLedger, SqliteRows
 from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
 from tests.support.factory import LogWriter, Venue, Wristband
@@ -50,3 +52,15 @@ def test_no_statement_of_an_upload_scans_a_table(tmp_path):
     assert len(queries) > 10
     scans = {plan for plan in plans if plan.startswith("SCAN") or "AUTOMATIC" in plan}
     assert all("worth_losses" in plan for plan in scans), scans  # A partial index, which has only the rows wanted.
+
+
+def test_only_a_writer_scans_for_replaced_wristbands_when_it_opens(tmp_path):
+    venue = Venue()
+    path = tmp_path / "ledger.db"
+    with closing(SqliteLedger(path, venue.root)) as ledger:
+        ledger.accept([OfferedBatch(*batch) for batch in config_log(venue).runs()])
+    with patch.object(SqliteRows, "irregular_cards", return_value=[]) as scan:
+        SqliteLedger(path, venue.root, read_only=True).close()
+        assert not scan.called
+        SqliteLedger(path, venue.root).close()
+        assert scan.called
