@@ -1,4 +1,4 @@
-"""Decide which of a wristband's adjustments are in effect (accounting rules version 5, docs/spec/money.md).
+"""Decide which adjustments are in effect, from accounting rules version 5 (spec/money.md, "Adjustments").
 
 * Among those with one reason and subject, the highest number wins, then the smallest entry id. Two offices therefore
   post one gap once.
@@ -33,7 +33,8 @@ def latest_adjustments(adjustments: Iterable[SignedAdjustment]) -> list[SignedAd
 def _precedence(signed: SignedAdjustment) -> tuple[int, int, bytes]:
     """Of two offices' charges the smaller one wins, so that both of its wristbands agree."""
     body = signed.body
-    return -body.number, abs(body.wristband_minor) if body.reason is Reason.OWN_PURCHASES else 0, signed.entry_id
+    charge_minor = abs(body.wristband_minor) if body.reason is Reason.OWN_PURCHASES else 0
+    return -body.number, charge_minor, signed.entry_id
 
 
 def apply_adjustments(
@@ -57,16 +58,19 @@ def apply_adjustments(
         return any(body.covers(txn.written, read(txn).seq + 1) for txn in writes)
 
     current = [signed for signed in latest_adjustments(adjustments) if not has_lapsed(signed.body)]
-    effective = tuple(one for one in current if not any(_contains(other.body, one.body) for other in current))
+    effective = tuple(inner for inner in current if not any(_contains(outer.body, inner.body) for outer in current))
     balance_minor = account.balance_minor + _net_minor(effective)
     return replace(account, balance_minor=balance_minor, adjustments=effective)
 
 
 def _contains(outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
+    """Return True if `outer` already posts the taps of `inner`, which must then not count as well."""
+    if inner.gap is None:
+        return False
     if inner.gap == UNFINISHED_TOP_UP:
         is_deposit = inner.serial is None and inner.sales_minor < 0
         return not is_deposit and posts_top_up_of(outer, inner.serial)
-    return inner.gap is not None and outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
+    return outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
 
 
 def posts_top_up_of(body: ManagerAdjustment, serial: int | None) -> bool:
@@ -76,8 +80,8 @@ def posts_top_up_of(body: ManagerAdjustment, serial: int | None) -> bool:
 
 def credited_top_ups(account: WristbandAccount) -> dict[bytes, int]:
     """Return the amounts of the unfinished top-ups that a manager has credited, by tap id."""
-    bodies = (signed.body for signed in account.adjustments)
-    return {one.subject: one.wristband_minor for one in bodies if one.gap == UNFINISHED_TOP_UP and one.wristband_minor}
+    unfinished = (signed.body for signed in account.adjustments if signed.body.gap == UNFINISHED_TOP_UP)
+    return {body.subject: body.wristband_minor for body in unfinished if body.wristband_minor}
 
 
 def forgive_disputed(account: WristbandAccount, *, disputes_all_gaps: bool) -> WristbandAccount:
@@ -86,7 +90,9 @@ def forgive_disputed(account: WristbandAccount, *, disputes_all_gaps: bool) -> W
 
     def forgive(signed: SignedAdjustment) -> SignedAdjustment:
         body = signed.body
-        if (body.posts_taps and body.subject in account.disputed) or (disputes_all_gaps and body.gap is not None):
+        is_disputed = body.posts_taps and body.subject in account.disputed
+        is_disputed_as_gap = disputes_all_gaps and body.gap is not None
+        if is_disputed or is_disputed_as_gap:
             return signed._replace(body=replace(body, wristband_minor=max(0, body.wristband_minor)))
         return signed
 
@@ -102,24 +108,24 @@ def _net_minor(adjustments: Iterable[SignedAdjustment]) -> int:
 def superseding(account: WristbandAccount, draft: ManagerAdjustment) -> ManagerAdjustment:
     """Return the draft with a number that supersedes the account's adjustments of the same reason and subject."""
     earlier = (signed.body for signed in signed_adjustments(account.claims))
-    numbers = (one.number for one in earlier if (one.reason, one.subject) == (draft.reason, draft.subject))
+    numbers = (body.number for body in earlier if (body.reason, body.subject) == (draft.reason, draft.subject))
     return replace(draft, number=max(numbers, default=0) + 1)
 
 
 def expired_minor(account: WristbandAccount) -> int:
-    return -sum(one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.EXPIRY)
+    return -sum(signed.body.wristband_minor for signed in account.adjustments if signed.body.reason is Reason.EXPIRY)
 
 
 def settled_records(account: WristbandAccount) -> set[bytes]:
     """Return the records written by the untrusted taps that a manager has taken out of suspense."""
-    return {one.body.subject for one in account.adjustments if one.body.reason is Reason.UNTRUSTED_TAP}
+    return {signed.body.subject for signed in account.adjustments if signed.body.reason is Reason.UNTRUSTED_TAP}
 
 
 def posted_top_ups_minor(account: WristbandAccount) -> int:
     """Sum the lost and untrusted top-ups that adjustments have credited."""
     bodies = [signed.body for signed in account.adjustments]
-    lost = (one.top_ups_minor for one in bodies if one.reason is Reason.MISSING_TAPS)
-    untrusted = (one.wristband_minor for one in bodies if one.reason is Reason.UNTRUSTED_TAP)
+    lost = (body.top_ups_minor for body in bodies if body.reason is Reason.MISSING_TAPS)
+    untrusted = (body.wristband_minor for body in bodies if body.reason is Reason.UNTRUSTED_TAP)
     return sum(max(0, amount_minor) for amount_minor in (*lost, *untrusted))
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from mesh.payments.entries.manager_adjustment import GapExtent, Reason
 from mesh.payments.entries.transaction import MOVED_AWAY
@@ -80,6 +81,20 @@ class HistoryGap:
         return self.is_aborted and self.writes == 1
 
 
+class _Location(NamedTuple):
+    start: KnownRecord
+    """The record after which a gap begins."""
+    extent: GapExtent
+    is_certain: bool
+
+
+class _Coverage(NamedTuple):
+    open_seq: int
+    """A gap's first write that no adjustment accounts for; beyond the gap if there is none."""
+    posted_minor: int
+    """What the adjustments that end within the gap have added to the account."""
+
+
 def find_gaps(cards: Wristbands, card: bytes, witnesses: Collection[WitnessedRecord]) -> list[HistoryGap]:
     """Return the gaps that are not filled, oldest first."""
     return [gap for gap in search_history(cards, card, witnesses) if not gap.is_filled]
@@ -91,92 +106,131 @@ def search_history(
     """Yield all gaps, oldest first. With `trusted_only`, the records that only invalid taps show are ignored."""
     if not witnesses:
         return
-    account, taps, trusted = cards.account(card), cards.taps(card), cards.trusted_records(card)
+    account = cards.account(card)
+    taps = cards.taps(card)
+    trusted = cards.trusted_records(card)
+    valid = [witness for witness in witnesses if _is_valid(cards, account, witness)]
+    events = {decode_record(data).event for _, data in taps}
+    best = _best_witnesses(valid if trusted_only else witnesses, events)
+
+    # Records are keyed by their 42 bytes. One that an untrusted tap wrote can be both logged and the end of a gap.
     logged = {data: known_record(decode_record(data)) for txn, data in taps if txn.operation != MOVED_AWAY}
-    valid = [one for one in witnesses if _is_valid(cards, account, one)]
-    best = _best_witnesses(valid if trusted_only else witnesses, {decode_record(data).event for _, data in taps})
-    ends = {data: known_record(decode_record(data)) for data in best.keys() - trusted}
-    ends = {data: one._replace(hash=best[data].inferred_hash or one.hash) for data, one in ends.items()}
+    ends = {data: _record_of(best[data]) for data in best.keys() - trusted}
     records = logged | ends
-    sound = trusted | {one.sealed[:RECORD_BYTES] for one in valid}
-    corroborated = {record for data, record in records.items() if data in sound}
+    corroborated_data = trusted | {witness.sealed[:RECORD_BYTES] for witness in valid}
+    corroborated = {record for data, record in records.items() if data in corroborated_data}
     known = sorted(corroborated if trusted_only else records.values())
-    disputed, disputes_all = _disputed_records(account, ends.values(), known), disputes_missing_writes(account)
-    for data, record in sorted(ends.items(), key=lambda item: (item[1].seq, item[0])):
-        witness, change_minor = best[data], -balance_fall(record, known)
-        start, extent, is_exact = _locate(record, known)
-        open_seq, posted_minor = _adjusted(account, record, extent, {one.hash: one.seq for one in logged.values()})
+    disputed = _disputed_records(account, ends.values(), known)
+    disputes_all = disputes_missing_writes(account)
+
+    for data in sorted(ends, key=lambda data: (ends[data].seq, data)):
+        record = ends[data]
+        witness = best[data]
+        change_minor = -balance_fall(record, known)
+        location = _locate(record, known)
+        coverage = _find_coverage(account, record, location.extent, logged.values())
         is_aborted = _is_aborted(witness, cards.given_up_by(record.hash))
+        # Only such a credit still counts if all missing writes are disputed (spec/money.md, "Balances").
         is_signed_credit = witness.log_key is not None and data not in logged and change_minor > 0
         yield HistoryGap(
             card=card,
             record=record,
             witness=witness,
-            extent=extent,
+            extent=location.extent,
             amounts=gap_ending_at(record, known),
             change_minor=change_minor,
-            is_change_exact=is_exact,
-            is_corroborated={start, record} <= {BLANK_WRISTBAND, *corroborated},
+            is_change_exact=location.is_certain,
+            is_corroborated={location.start, record} <= {BLANK_WRISTBAND, *corroborated},
             is_aborted=is_aborted,
             is_untrusted=data in logged,
             is_disputed=record.hash in disputed or (disputes_all and not is_signed_credit),
-            is_filled=open_seq > extent.last_seq or (is_aborted and extent.first_seq < open_seq == extent.last_seq),
-            posted_minor=posted_minor,
+            is_filled=_is_filled(location.extent, coverage.open_seq, is_aborted=is_aborted),
+            posted_minor=coverage.posted_minor,
         )
 
 
 def _is_valid(cards: Wristbands, account: WristbandAccount, witness: WitnessedRecord) -> bool:
-    """An untrusted tap that a manager has decided may show an aborted write, which no adjustment would ever fill."""
-    if (tap := witness.tap) is None or tap in account.counted:
+    """Return True if a witness corroborates its record."""
+    tap = witness.tap
+    if tap is None or tap in account.counted:
         return True
+    # An untrusted tap that a manager has decided may show an aborted write, which no adjustment would ever fill.
     is_decided = rules_of(account.rules).closes_aborted_gaps and tap.written in settled_records(account)
     return is_decided and _is_aborted(witness, cards.given_up_by(tap.consumed))
+
+
+def _record_of(witness: WitnessedRecord) -> KnownRecord:
+    record = known_record(decode_record(witness.sealed[:RECORD_BYTES]))
+    if witness.inferred_hash:
+        return record._replace(hash=witness.inferred_hash)
+    return record
 
 
 def _best_witnesses(witnesses: Iterable[WitnessedRecord], events: Collection[bytes]) -> dict[bytes, WitnessedRecord]:
     """Return the first of the best witnesses of each 42-byte record. A record of another event may be forged."""
     best: dict[bytes, WitnessedRecord] = {}
-    for witness in sorted(witnesses, key=lambda one: (one.log_key is None, -one.proof)):
+    for witness in sorted(witnesses, key=lambda witness: (witness.log_key is None, -witness.proof)):
         data = witness.sealed[:RECORD_BYTES]
-        if decode_record(data).event in events or (not events and witness.proof >= WriterProof.MAC):
+        is_of_this_event = decode_record(data).event in events
+        is_proven_without_taps = not events and witness.proof >= WriterProof.MAC
+        if is_of_this_event or is_proven_without_taps:
             best.setdefault(data, witness)
     return best
 
 
-def _locate(record: KnownRecord, known: Collection[KnownRecord]) -> tuple[KnownRecord, GapExtent, bool]:
-    """Return the record after which the gap begins, the gap's counters, and whether both are certain."""
-    strangers = {one for one in known if one.seq == record.seq - 1 and not is_parent(record.parent, one.hash)}
-    start = record_before(record, (one for one in known if one not in strangers))
-    if start.seq >= record.seq - 1:
-        return start, GapExtent(record.seq, record.seq), is_parent(record.parent, start.hash)
-    others = tuple(one.hash for one in known if start.seq < one.seq < record.seq)
-    is_one_chain = not others and len({one.seq for one in known}) == len(known)
-    return start, GapExtent(start.seq + 1, record.seq, others), is_one_chain
+def _locate(end: KnownRecord, known: Collection[KnownRecord]) -> _Location:
+    """Find the beginning of the gap whose last write made the record `end`."""
+    # A record that has the parent's counter, but is not the parent, is on another copy of the wristband.
+    on_copies = {record for record in known if record.seq == end.seq - 1 and not is_parent(end.parent, record.hash)}
+    start = record_before(end, (record for record in known if record not in on_copies))
+    is_single_write = start.seq >= end.seq - 1
+    if is_single_write:
+        return _Location(start, GapExtent(end.seq, end.seq), is_certain=is_parent(end.parent, start.hash))
+    others = tuple(record.hash for record in known if start.seq < record.seq < end.seq)
+    is_one_chain = not others and len({record.seq for record in known}) == len(known)
+    return _Location(start, GapExtent(start.seq + 1, end.seq, others), is_certain=is_one_chain)
 
 
-def _adjusted(
-    account: WristbandAccount, record: KnownRecord, extent: GapExtent, logged_seqs: Mapping[bytes, int]
-) -> tuple[int, int]:
-    """Return the first write of a gap that no adjustment accounts for, and the amount of those that end within it."""
-    spans, posted_minor = [], 0
+def _find_coverage(
+    account: WristbandAccount, end: KnownRecord, extent: GapExtent, logged: Iterable[KnownRecord]
+) -> _Coverage:
+    """Find how much of a gap the adjustments in effect account for (spec/money.md, "Adjustments").
+
+    For example, the gap has writes 3 to 6, and an adjustment has posted writes 3 and 4 as -7.00. The gap is then open
+    from write 5, and -7.00 of its change is already in the balance.
+    """
+    logged_seqs = {record.hash: record.seq for record in logged}
+    spans: list[GapExtent] = []
+    posted_minor = 0
     for body in (signed.body for signed in account.adjustments):
         if body.gap is not None:
-            first, last = body.gap.first_seq, body.gap.last_seq
+            span = body.gap
         elif body.reason is Reason.UNTRUSTED_TAP and body.subject in logged_seqs:
-            first = last = logged_seqs[body.subject]
+            span = GapExtent(logged_seqs[body.subject], logged_seqs[body.subject])
         else:
             continue
-        ends_within = body.subject == record.hash or (
-            extent.first_seq <= last < extent.last_seq and body.subject not in extent.others
+        ends_at_last_write = body.subject == end.hash
+        ends_at_earlier_write = (
+            extent.first_seq <= span.last_seq < extent.last_seq and body.subject not in extent.others
         )
-        posted_minor += body.wristband_minor if ends_within else 0
-        if ends_within or body.covers(record.hash, record.seq):
-            spans.append((first, last))
+        if ends_at_last_write or ends_at_earlier_write:
+            posted_minor += body.wristband_minor
+            spans.append(span)
+        elif body.covers(end.hash, end.seq):
+            spans.append(span)  # Its amount counts with the later gap in which it ends.
     open_seq = extent.first_seq
-    for first, last in sorted(spans):
-        if first <= open_seq <= last:
-            open_seq = last + 1
-    return open_seq, posted_minor
+    for span in sorted(spans):
+        if span.first_seq <= open_seq <= span.last_seq:
+            open_seq = span.last_seq + 1
+    return _Coverage(open_seq, posted_minor)
+
+
+def _is_filled(extent: GapExtent, open_seq: int, *, is_aborted: bool) -> bool:
+    if open_seq > extent.last_seq:
+        return True
+    # An aborted last write needs no adjustment, so it is enough that the writes before it have theirs.
+    has_earlier_writes = extent.first_seq < extent.last_seq
+    return is_aborted and has_earlier_writes and open_seq == extent.last_seq
 
 
 def _is_aborted(witness: WitnessedRecord, aborting_keys: Collection[bytes]) -> bool:
@@ -189,17 +243,27 @@ def _is_aborted(witness: WitnessedRecord, aborting_keys: Collection[bytes]) -> b
 def _disputed_records(
     account: WristbandAccount, unposted: Collection[KnownRecord], known: Collection[KnownRecord]
 ) -> set[bytes]:
-    """Return the disputed records, and the unposted ones that follow them or do not lead to the guest's last tap."""
-    disputed, parents = set(account.disputed), {txn.written: txn.consumed for txn in account.history}
+    """Return the disputed records, and the unposted ones that count as disputed (spec/money.md, "Balances")."""
+    disputed = set(account.disputed)
+    parents = {txn.written: txn.consumed for txn in account.history}
     for decision in (signed.body for signed in account.decisions):
-        if decision.kept and decision.kept == decision.consumed and not decision.own:
-            own, ancestor = set[bytes](), decision.kept
-            while ancestor not in own:
-                own.add(ancestor)
-                ancestor = parents.get(ancestor, ancestor)
-            disputed.update(record.hash for record in unposted if record.hash not in own)
+        names_guests_last_record = decision.kept and decision.kept == decision.consumed and not decision.own
+        if names_guests_last_record:
+            guests_records = _with_ancestors(decision.kept, parents)
+            disputed.update(record.hash for record in unposted if record.hash not in guests_records)
+    if not disputed:
+        return disputed
     own_writes = {record for signed in account.decisions for record in signed.body.own}
-    for record in sorted(unposted, key=lambda record: record.seq) if disputed else ():
-        if record_before(record, known).hash in disputed and record.hash not in own_writes:
+    for record in sorted(unposted, key=lambda record: record.seq):
+        follows_disputed = record_before(record, known).hash in disputed
+        if follows_disputed and record.hash not in own_writes:
             disputed.add(record.hash)
     return disputed
+
+
+def _with_ancestors(record: bytes, parents: Mapping[bytes, bytes]) -> set[bytes]:
+    found = set[bytes]()
+    while record not in found:
+        found.add(record)
+        record = parents.get(record, record)
+    return found

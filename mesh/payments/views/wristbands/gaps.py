@@ -65,29 +65,40 @@ def known_record(record: WristbandRecord) -> KnownRecord:
 
 
 def gap_ending_at(shown: KnownRecord, known: Collection[KnownRecord]) -> Gap:
-    """Return the gap whose last write produced the record `shown`. `known` are the same wristband's known records."""
+    """Return the gap whose last write produced the record `shown`. `known` are the same wristband's known records.
+
+    In writes 2 to 4 below, the balance fell by 7.00 although 12.00 was spent, so 5.00 was credited:
+
+    >>> issued = KnownRecord(b"a" * 16, seq=1, balance=5000, spent=0, parent=NO_PARENT)
+    >>> shown = KnownRecord(b"d" * 16, seq=4, balance=4300, spent=1200, parent=b"c" * 8)
+    >>> gap_ending_at(shown, [issued, shown])
+    Gap(first_seq=2, last_seq=4, spent_minor=1200, credited_minor=500)
+    """
     unknown = Gap(shown.seq, shown.seq, None, None)
     if shown.seq <= BLANK_WRISTBAND.seq:
         return unknown
     earlier = [BLANK_WRISTBAND, *(record for record in known if record.seq < shown.seq)]
     nearest_seq = max(record.seq for record in earlier)
     nearest = [record for record in earlier if record.seq == nearest_seq]
-    if nearest_seq == shown.seq - 1:
+    is_single_write = nearest_seq == shown.seq - 1
+    if is_single_write:
         nearest = [record for record in nearest if is_parent(shown.parent, record.hash)]
     elif not _is_linear(known):
         return unknown
     if len(nearest) != 1:
         return unknown
     (before,) = nearest
-    if shown.seq == before.seq + 1:
+    if is_single_write:
         spent = max(0, before.balance - shown.balance)
-        if shown.spent not in {before.spent + spent, spent}:
+        if shown.spent not in {before.spent + spent, spent}:  # The second applies if this write renewed the limits.
             return unknown
     else:
+        were_limits_renewed = shown.allowance_seq > max(before.allowance_seq, 1)
+        if were_limits_renewed:
+            return unknown
         spent = shown.spent - before.spent
     credited = shown.balance - before.balance + spent
-    is_spent_comparable = shown.seq == before.seq + 1 or shown.allowance_seq <= max(before.allowance_seq, 1)
-    if spent < 0 or credited < 0 or not is_spent_comparable:
+    if spent < 0 or credited < 0:
         return unknown
     return Gap(before.seq + 1, shown.seq, spent, credited)
 

@@ -4,6 +4,8 @@
 * An untrusted tap is in *suspense*: its bar is paid, and no guest is charged. An untrusted credit is negative there.
 * A reimbursement is *borne by the venue*. So is the part of a manager's adjustment that nobody else pays, which is
   negative if the venue gains. Payments by hand and expired balances are not losses.
+
+The ledger has an account for each (spec/money.md, "Postings").
 """
 
 from __future__ import annotations
@@ -113,19 +115,22 @@ def suspense_transactions(account: WristbandAccount, aborted: Collection[Transac
     """
     tap_ids = {(txn.author, txn.tap_id) for txn in account.counted}
     writes = {(txn.consumed, txn.written) for txn in account.counted}
-    unposted = [
-        txn
-        for txn in account.uncounted
-        if txn not in aborted and (txn.author, txn.tap_id) not in tap_ids and (txn.consumed, txn.written) not in writes
-    ]
-    return compute_account(unposted, posted=account.counted).counted if unposted else ()
+
+    def is_duplicate(txn: Transaction) -> bool:
+        return (txn.author, txn.tap_id) in tap_ids or (txn.consumed, txn.written) in writes
+
+    unposted = [txn for txn in account.uncounted if txn not in aborted and not is_duplicate(txn)]
+    if not unposted:
+        return ()
+    # Among themselves, they follow the same rules for duplicates and voids as valid taps (spec/money.md, "Postings").
+    return compute_account(unposted, posted=account.counted).counted
 
 
 def settled_taps(adjustment: ManagerAdjustment, in_suspense: Iterable[Transaction]) -> list[Transaction]:
     """Return the taps that an adjustment takes out of suspense."""
-    return [
-        txn for txn in in_suspense if adjustment.reason is Reason.UNTRUSTED_TAP and txn.written == adjustment.subject
-    ]
+    if adjustment.reason is not Reason.UNTRUSTED_TAP:
+        return []
+    return [txn for txn in in_suspense if txn.written == adjustment.subject]
 
 
 def untrusted_top_ups_minor(
@@ -152,9 +157,7 @@ def explain_losses(
         has_gaps: True if a tap read a record that no stored entry wrote.
     """
     if account.balance_minor < 0:
-        reason, causes = (LossReason.MISSING_ENTRIES, []) if has_gaps else _overdraft_cause(account)
-        target = LossAccount.SUSPENSE if has_gaps else LossAccount.LOSS
-        yield WristbandLoss(target, reason, -account.balance_minor, tuple(sorted({txn.log for txn in causes})))
+        yield _overdraft_loss(account, has_gaps=has_gaps)
     untrusted_minor: defaultdict[int, int] = defaultdict(int)
     settled = settled_records(account)
     for txn in in_suspense:
@@ -172,48 +175,74 @@ def explain_losses(
 
 
 def _adjustment_losses(account: WristbandAccount, in_suspense: Collection[Transaction]) -> Iterator[WristbandLoss]:
+    """Yield what adjustments cost the venue. Those for untrusted taps are summed.
+
+    For example, a manager rejects a stolen till's top-up of 50.00 and its sale of 8.00. The bar has been paid, so 8.00
+    is written off. The top-up is listed apart, as -50.00.
+    """
     borne = LossAccount.BORNE_BY_VENUE
-    written_off_minor, at_tills_minor, logs = 0, 0, set[int]()
-    for body, _, log, _ in account.adjustments:
+    untrusted_cost_minor = 0
+    at_tills_minor = 0
+    logs = set[int]()
+    for signed in account.adjustments:
+        body = signed.body
         if taps := settled_taps(body, in_suspense):
             cost_minor = body.wristband_minor - sum(txn.delta_minor for txn in taps)
-            written_off_minor += cost_minor
-            at_tills_minor += cost_minor if taps[0].operation in _TILL_OPERATIONS else 0
-            logs.update(txn.log for txn in taps if cost_minor)
+            untrusted_cost_minor += cost_minor
+            if taps[0].operation in _TILL_OPERATIONS:
+                at_tills_minor += cost_minor
+            if cost_minor:
+                logs.update(txn.log for txn in taps)
         elif body.reason in _ADJUSTMENT_REASONS:
-            yield WristbandLoss(borne, _ADJUSTMENT_REASONS[body.reason], body.venue_cost_minor, (log,))
+            yield WristbandLoss(borne, _ADJUSTMENT_REASONS[body.reason], body.venue_cost_minor, (signed.log,))
     # An invented top-up brought in no money, so rejecting it must not hide other losses.
     rejected_minor = min(0, at_tills_minor)
+    written_off_minor = untrusted_cost_minor - rejected_minor
     yield WristbandLoss(borne, LossReason.REJECTED_TOP_UP, rejected_minor, tuple(sorted(logs)))
-    yield WristbandLoss(borne, LossReason.WRITTEN_OFF_TAP, written_off_minor - rejected_minor, tuple(sorted(logs)))
+    yield WristbandLoss(borne, LossReason.WRITTEN_OFF_TAP, written_off_minor, tuple(sorted(logs)))
+
+
+def _overdraft_loss(account: WristbandAccount, *, has_gaps: bool) -> WristbandLoss:
+    overdraft_minor = -account.balance_minor
+    if has_gaps:
+        return WristbandLoss(LossAccount.SUSPENSE, LossReason.MISSING_ENTRIES, overdraft_minor, logs=())
+    reason, taps = _overdraft_cause(account)
+    return WristbandLoss(LossAccount.LOSS, reason, overdraft_minor, logs=tuple(sorted({txn.log for txn in taps})))
 
 
 def _overdraft_cause(account: WristbandAccount) -> tuple[LossReason, list[Transaction]]:
-    """Return the most specific explanation of an overdraft, and the taps that it refers to."""
+    """Return the most specific explanation of an overdraft, and the taps that it refers to. This changes no amount."""
+    adjusted_for = {signed.body.reason for signed in account.adjustments if signed.body.wristband_minor != 0}
+    debited_for = {signed.body.reason for signed in account.adjustments if signed.body.wristband_minor < 0}
+
     if has_rivals([payout for payout in account.payouts if payout.debit_minor]):
         return LossReason.PAID_OUT_TWICE, []
-    for branches in account.conflicts:
-        if len(taps := [txn for txn in branches.facts if txn.operation != MOVED_AWAY]) > 1:
+    competing_with_reissues: list[Transaction] = []
+    for conflict in account.conflicts:
+        taps = [txn for txn in conflict.facts if txn.operation != MOVED_AWAY]
+        if len(taps) > 1:
             return LossReason.DOUBLE_SPEND, taps
-    if any(one.body.reason is Reason.DUPLICATE_CREDIT and one.body.wristband_minor for one in account.adjustments):
+        competing_with_reissues += taps
+    if Reason.DUPLICATE_CREDIT in adjusted_for:
         return LossReason.DUPLICATE_CREDIT, []
-    if any(one.amount_minor < 0 and one.reissue.operation != MOVED_AWAY for one in account.carried):
+    inherited = (carried for carried in account.carried if carried.reissue.operation != MOVED_AWAY)
+    if any(carried.amount_minor < 0 for carried in inherited):
         return LossReason.CARRIED_OVER, []
     if paid_out_minor(account.payouts):
-        by_hand = (one.body.wristband_minor for one in account.adjustments if one.body.reason is Reason.PAID_BY_HAND)
-        return LossReason.ADJUSTED if any(by_hand) else LossReason.PAID_OUT, []
+        reason = LossReason.ADJUSTED if Reason.PAID_BY_HAND in adjusted_for else LossReason.PAID_OUT
+        return reason, []
+    if competing_with_reissues:
+        return LossReason.REPLACED_WRISTBAND, competing_with_reissues
+    invalid_credits = [txn for txn in account.uncounted if txn.delta_minor > 0]
+    if invalid_credits:
+        return LossReason.INVALID_CREDIT, invalid_credits
     reissues = [txn for txn in account.counted if txn.operation == MOVED_AWAY]
-    competing = [txn for branches in account.conflicts for txn in branches.facts if txn.operation != MOVED_AWAY]
-    if competing:
-        return LossReason.REPLACED_WRISTBAND, competing
-    if excluded := [txn for txn in account.uncounted if txn.delta_minor > 0]:
-        return LossReason.INVALID_CREDIT, excluded
-    is_corrected = any(
-        one.body.reason is Reason.CORRECTION and one.body.wristband_minor < 0 for one in account.adjustments
-    )
-    if reissues and not is_corrected:
-        return LossReason.REISSUED_TWICE if len(reissues) > 1 else LossReason.REPLACED_WRISTBAND, reissues
-    is_debited = any(signed.body.wristband_minor < 0 for signed in account.adjustments)
+    if reissues and Reason.CORRECTION not in debited_for:
+        reason = LossReason.REISSUED_TWICE if len(reissues) > 1 else LossReason.REPLACED_WRISTBAND
+        return reason, reissues
+    if debited_for:
+        return LossReason.ADJUSTED, []
+    # There is no gap, so a write without an entry is taken for an aborted credit that reached the wristband.
     has_aborted_write = rules_of(account.rules).has_adjustments and any(link.is_stand_in for link in account.links)
-    other = LossReason.INVALID_CREDIT if has_aborted_write else LossReason.UNEXPLAINED
-    return LossReason.ADJUSTED if is_debited else other, []
+    reason = LossReason.INVALID_CREDIT if has_aborted_write else LossReason.UNEXPLAINED
+    return reason, []

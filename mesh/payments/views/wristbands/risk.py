@@ -1,4 +1,4 @@
-"""The amounts *at risk* and *lost*, which every report takes from here (docs/spec/money.md).
+"""The amounts *at risk* and *lost*, which every report takes from here (spec/money.md, "At risk and lost").
 
 * *Lost* is what the venue has paid for and no guest has: reimbursements and overdrafts.
 * *At risk* is the most that deciding the open cases can add to that.
@@ -66,15 +66,22 @@ def assess_wristband(
     uncredited = _uncredited_spending(account, conflicts, credited)
 
     # A credit pays off the overdraft before the guest receives anything, so that part of it is lost already.
-    overdraft_minor, risks = 0 if has_gaps else max(0, -account.balance_minor), {}
-    for key in sorted(credited, key=lambda key: (key in resolved, key)):
+    overdraft_minor = 0 if has_gaps else max(0, -account.balance_minor)
+    risks = {}
+    open_cases_first = sorted(credited, key=lambda key: (key in resolved, key))
+    for key in open_cases_first:
         share_minor = min(overdraft_minor, uncredited[key])
         overdraft_minor -= share_minor
-        risks[key] = Risk(0 if key in resolved else uncredited[key] - share_minor, credited[key] + share_minor)
+        at_risk_minor = 0 if key in resolved else uncredited[key] - share_minor
+        risks[key] = Risk(at_risk_minor, lost_minor=credited[key] + share_minor)
     if overdraft_minor and conflicts:  # Money that was duplicated rather than spent, as by a second reissue.
-        key = max(conflicts, key=lambda one: sum(tap.operation == MOVED_AWAY for tap in one.facts)).consumed
-        risks[key] = Risk(risks[key].at_risk_minor, risks[key].lost_minor + overdraft_minor)
+        key = max(conflicts, key=_count_reissues).consumed
+        risks[key] = Risk(risks[key].at_risk_minor, lost_minor=risks[key].lost_minor + overdraft_minor)
     return risks
+
+
+def _count_reissues(conflict: ConflictBranches) -> int:
+    return sum(1 for tap in conflict.facts if tap.operation == MOVED_AWAY)
 
 
 def assess_at_reader(account: WristbandAccount) -> dict[bytes, Risk]:
@@ -92,9 +99,11 @@ def _uncredited_spending(
         conflict.consumed: {first: list(walk_branch(first, children)) for first in conflict.facts}
         for conflict in conflicts
     }
-    innermost_first = sorted(
-        branches, key=lambda key: sum(tap.operation != MOVED_AWAY for taps in branches[key].values() for tap in taps)
-    )
+
+    def count_taps(key: bytes) -> int:
+        return sum(1 for taps in branches[key].values() for tap in taps if tap.operation != MOVED_AWAY)
+
+    innermost_first = sorted(branches, key=count_taps)  # A case has more taps than any case within its branches.
     guests_own = {record for signed in account.decisions for record in signed.body.own}
     disputed: dict[bytes, list[Transaction]] = {}
     all_disputed: set[Transaction] = set()
@@ -107,12 +116,14 @@ def _uncredited_spending(
         disputed[key] = [tap for tap in others if tap.written not in guests_own]
         all_disputed.update(disputed[key])
 
-    uncredited, enclosed = dict.fromkeys(branches, 0), set[bytes]()
+    uncredited = dict.fromkeys(branches, 0)
+    enclosed = set[bytes]()
     for key in reversed(innermost_first):
         if key not in enclosed:
             inner = {tap.written for tap in disputed[key]} & branches.keys()
             enclosed |= inner
-            uncredited[key] = max(0, _spent(disputed[key]) - sum(credited[one] for one in {key, *inner}))
+            credited_minor = sum(credited[case] for case in {key, *inner})
+            uncredited[key] = max(0, _spent(disputed[key]) - credited_minor)
     return uncredited
 
 
@@ -121,11 +132,14 @@ def _candidates_for_guest(
 ) -> Collection[Transaction]:
     """Return the first tap of the branch that a manager kept, or else of those that the guest has not disputed."""
     kept = {signed.body.kept for signed in account.decisions if signed.body.consumed == consumed}
+    kept_branches = [first for first in branches if first.written in kept]
+    if kept_branches:
+        return kept_branches
     reimbursed = {credit.tap_id for credit in credits_for(account, consumed)}
     undisputed = [
         first for first, taps in branches.items() if not any(tap.is_posted and tap.tap_id in reimbursed for tap in taps)
     ]
-    return [first for first in branches if first.written in kept] or undisputed or branches.keys()
+    return undisputed or branches.keys()
 
 
 def _spent(taps: Iterable[Transaction]) -> int:
