@@ -19,6 +19,7 @@ from mesh.payments.remedies import SettleMissingTaps, advise
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
+from mesh.payments.views.wristbands.account import SignedAdjustment
 from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import find_wristband
@@ -44,29 +45,42 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     """A balance stays owed if it has a claim that was not rejected, or if a payout would be held back."""
     if obstacles := list(closing_obstacles(holdings)):
         raise CannotAdjust("nothing was signed, because ", join(". Also, ", obstacles))
-    views, read_entry = holdings.views, entry_reader(holdings)
-    claimed = {one.claim.wristband for one in claims if one.decision is not Decision.REJECTED}
+    views = holdings.views
+    read_entry = entry_reader(holdings)
+    claimed = {stored.claim.wristband for stored in claims if stored.decision is not Decision.REJECTED}
     expiry = partial(ManagerAdjustment, reason=Reason.EXPIRY, subject=_SUBJECT, night=views.closes.last_night() or 1)
-    unfinished = {one.tap.card for one in unfinished_top_ups(views)}
-    drafts, kept_minor, earlier = [], 0, dict[bytes, int]()
+    unfinished = {top_up.tap.card for top_up in unfinished_top_ups(views)}
+    drafts = []
+    kept_minor = 0
+    superseded_minor = 0
     for card in sorted(views.cards.known_cards()):
         payable = assess_payable(views, card, read_entry)
         kept_minor += payable.held_back_minor
         account = views.cards.account(card)
-        earlier_minor = earlier[card] = -expired_minor(account)
+        earlier_minor = expired_minor(account)
         previous = previous_wristbands(views.cards, card)
-        is_undecided = any(one.undecided_netted_minor or old in unfinished for old, (_, one) in previous.items())
-        if earlier_minor and account.balance_minor < 0:  # A late entry has spent part of it.
-            drafts.append(expiry(card=card, wristband_minor=min(0, earlier_minor - account.balance_minor)))
+        # A decision on a previous wristband may still credit this one (spec/money.md, "Charges").
+        is_undecided = any(
+            replaced.undecided_netted_minor or old in unfinished for old, (_, replaced) in previous.items()
+        )
+        if earlier_minor and account.balance_minor < 0:
+            spent_late_minor = -account.balance_minor
+            total_minor = max(0, earlier_minor - spent_late_minor)
         elif card in claimed or card in unfinished or payable.holds or is_undecided:
             kept_minor += payable.amount_minor
+            continue
         elif payable.amount_minor:
-            drafts.append(expiry(card=card, wristband_minor=earlier_minor - payable.amount_minor))
+            total_minor = earlier_minor + payable.amount_minor
+        else:
+            continue
+        # An expiry supersedes the wristband's earlier one, so it states the total.
+        drafts.append(expiry(card=card, wristband_minor=-total_minor))
+        superseded_minor += earlier_minor
     money = event_config(views).currency.format
     note = f"{money(kept_minor)} stays owed, on wristbands that have a claim, an open case or missing taps."
     notes = [note] if kept_minor else []
-    if replaced_minor := -sum(earlier[one.card] for one in drafts):
-        notes.append(f"These amounts replace earlier expiries of {money(replaced_minor)}.")
+    if superseded_minor:
+        notes.append(f"These amounts replace earlier expiries of {money(superseded_minor)}.")
     if unfinished:
         notes.append(advise("Wristbands with an interrupted top-up do not expire. First ", SettleMissingTaps(), "."))
     return make_plan(views, drafts, notes=notes)
@@ -75,8 +89,13 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
 def plan_restoration(holdings: Holdings, wristband: str | None = None) -> AdjustmentPlan:
     """Cancel the expiry of one balance, also on the wristbands that it replaced, or of all."""
     cards = holdings.views.cards
-    accounts = inherited_accounts(cards, find_wristband(wristband, cards.known_cards())) if wristband else None
-    signed = cards.adjustments() if accounts is None else [one for account in accounts for one in account.adjustments]
-    expired = [one.body for one in signed if one.body.reason is Reason.EXPIRY]
-    total = event_config(holdings.views).currency.format(-sum(one.wristband_minor for one in expired))
-    return make_plan(holdings.views, (one.cancelled() for one in expired), notes=[f"This restores {total} to guests."])
+    adjustments: Iterable[SignedAdjustment]
+    if wristband:
+        accounts = inherited_accounts(cards, find_wristband(wristband, cards.known_cards()))
+        adjustments = [signed for account in accounts for signed in account.adjustments]
+    else:
+        adjustments = cards.adjustments()
+    expiries = [signed.body for signed in adjustments if signed.body.reason is Reason.EXPIRY]
+    total = event_config(holdings.views).currency.format(-sum(expiry.wristband_minor for expiry in expiries))
+    cancellations = [expiry.cancelled() for expiry in expiries]
+    return make_plan(holdings.views, cancellations, notes=[f"This restores {total} to guests."])

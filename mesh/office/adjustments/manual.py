@@ -87,14 +87,18 @@ def plan_correction(
     empty = ManagerAdjustment(reason=Reason.CORRECTION, subject=b"", note=note)
     debit = _credit(holdings, empty, source, -amount_minor)
     if types != {PartyType.WRISTBAND}:
-        register = next((one.name for one in (source, target) if one.type in {PartyType.BAR, PartyType.TILL}), "")
-        return _plan(holdings, [_credit(holdings, debit, target, amount_minor)], night, register)
-    if (credit := _credit(holdings, empty, target, amount_minor)).card == debit.card:
+        registers = (party.name for party in (source, target) if party.type in {PartyType.BAR, PartyType.TILL})
+        both_sides = _credit(holdings, debit, target, amount_minor)
+        return _plan(holdings, [both_sides], night, register=next(registers, ""))
+    # An adjustment names one wristband, so a correction between two takes two.
+    credit = _credit(holdings, empty, target, amount_minor)
+    if credit.card == debit.card:
         raise CannotAdjust("choose two different wristbands")
     return _plan(holdings, [debit, credit], night)
 
 
 def _credit(holdings: Holdings, draft: ManagerAdjustment, party: Party, amount_minor: int) -> ManagerAdjustment:
+    """Return the draft with an amount in a party's favour. The venue has no field: it bears the difference."""
     views = holdings.views
     match party.type:
         case PartyType.VENUE:
@@ -108,38 +112,44 @@ def _credit(holdings: Holdings, draft: ManagerAdjustment, party: Party, amount_m
         case PartyType.BAR:
             return replace(draft, serial=_find_register(holdings, party.name)[0].serial, sales_minor=amount_minor)
         case PartyType.TILL:
+            # A till owes the money that it took for top-ups, so a credit lowers them.
             return replace(draft, serial=_find_register(holdings, party.name)[0].serial, top_ups_minor=-amount_minor)
 
 
 def _find_register(holdings: Holdings, text: str) -> tuple[DeviceCertificate, str | None]:
     """Parse `REGISTER`, `REGISTER (BAR)`, or `BAR` for the first of its registers that has sold there."""
-    known = [one for one in holdings.views.devices.all() if one.roles & SELLING]
+    known = [device for device in holdings.views.devices.all() if device.roles & SELLING]
     if group := holdings.views.venue.bars().get(text):
-        if sellers := [one for one in known if group.name in bars_with_sales(holdings.views, one)]:
+        if sellers := [device for device in known if group.name in bars_with_sales(holdings.views, device)]:
             return sellers[0], group.name
         raise CannotAdjust(f"{group.name} has no sales yet, so give the fingerprint of one of its registers")
-    name, bar = text, None
-    for one in (_NO_BAR, *(record.name for record in holdings.views.venue.bars().records)):
-        if text.endswith(f" ({one})") and not any(same_device_name(device.name, text) for device in known):
-            name, bar = text.removesuffix(f" ({one})"), "" if one == _NO_BAR else one
+    name = text
+    bar = None
+    for label in (_NO_BAR, *(record.name for record in holdings.views.venue.bars().records)):
+        if text.endswith(f" ({label})") and not any(same_device_name(device.name, text) for device in known):
+            name = text.removesuffix(f" ({label})")
+            bar = "" if label == _NO_BAR else label
     found = find_registers(known, [name])
-    if len(fingerprints := sorted({one.fingerprint for one in found})) > 1:
+    fingerprints = sorted({device.fingerprint for device in found})
+    if len(fingerprints) > 1:
         raise CannotAdjust(f"several devices were named {name!r}. Give one's fingerprint: {', '.join(fingerprints)}")
     return found[-1], bar
 
 
 def _at_bar(holdings: Holdings, draft: ManagerAdjustment, text: str) -> ManagerAdjustment:
     """Name the bar of a correction. The manager has to choose if the register sold at several."""
-    views, (register, bar) = holdings.views, _find_register(holdings, text)
+    views = holdings.views
+    register, bar = _find_register(holdings, text)
     if bar is None:
         worked = bars_in_night(views, register, draft.night)
         bar, *others = sorted(bars_with_sales(views, register).intersection(worked) | {worked[-1]})
         if others:
-            choices = " or ".join(f"'{text} ({one or _NO_BAR})'" for one in (bar, *others))
+            choices = " or ".join(f"'{text} ({name or _NO_BAR})'" for name in (bar, *others))
             raise CannotAdjust(f"{register.name} moved in night {draft.night}, so name it as {choices}")
     elif bar and not views.venue.bars().has_served(register.name, bar):
         raise CannotAdjust(f"{register.name} was never a register of {bar}")
-    if adjusted_bar(views, register, draft := with_bar(views, register, draft, bar)) != bar:
+    draft = with_bar(views, register, draft, bar)
+    if adjusted_bar(views, register, draft) != bar:
         raise CannotAdjust(f"{register.name} has moved, so make two corrections through the venue")
     return draft
 
@@ -156,16 +166,19 @@ def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None
     nights = find_nights(holdings.views)
     request = b"".join(replace(draft, night=night or 0).encode() for draft in drafts)
     subject = hashlib.sha256(request).digest()[:HASH_PREFIX_BYTES]
-    number = (current_night(nights) if night is None else select_night(nights, night)).number
-    drafts = [replace(draft, subject=subject, night=number) for draft in drafts]
-    plan = make_plan(holdings.views, [_at_bar(holdings, draft, register) if register else draft for draft in drafts])
+    chosen_night = current_night(nights) if night is None else select_night(nights, night)
+    drafts = [replace(draft, subject=subject, night=chosen_night.number) for draft in drafts]
+    if register:
+        drafts = [_at_bar(holdings, draft, register) for draft in drafts]
+    plan = make_plan(holdings.views, drafts)
     cards = holdings.views.cards
-    known = [
-        one.body for draft in drafts for one in cards.account(draft.card).adjustments if one.body.subject == subject
-    ]
-    if any(repeats_recovered_tap(holdings.views, cards, one) for one in known):
-        return replace(plan, adjustments=[replace(one, number=one.number + 1) for one in known], notes=[_CONFIRMED])
-    notes = [note for one in plan.adjustments for note in _check_balance(holdings, one.card, one.wristband_minor)]
+    in_effect = (signed.body for draft in drafts for signed in cards.account(draft.card).adjustments)
+    repeated = [body for body in in_effect if body.subject == subject]
+    if any(repeats_recovered_tap(holdings.views, cards, body) for body in repeated):
+        # Signing it again with the next number confirms it (spec/adjustments.md, "Stale adjustments").
+        confirmations = [replace(body, number=body.number + 1) for body in repeated]
+        return replace(plan, adjustments=confirmations, notes=[_CONFIRMED])
+    notes = [note for body in plan.adjustments for note in _check_balance(holdings, body.card, body.wristband_minor)]
     return replace(plan, notes=notes if plan.adjustments else [_REPEATED])
 
 
@@ -175,12 +188,14 @@ def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[s
         return []
     payable = assess_payable(holdings.views, card, entry_reader(holdings))
     money = event_config(holdings.views).currency.format
-    number, balance = wristband_number(card), money(payable.amount_minor)
+    number = wristband_number(card)
+    balance = money(payable.amount_minor)
     newest = wristband_number(holders_of(holdings.views.cards, card)[-1])
     remarks = [HOLD_TEXTS[hold] for hold in payable.holds]
     if (posted_minor := holdings.views.cards.account(card).balance_minor) < 0:
         remarks.append(f"its account is overdrawn by {money(-posted_minor)}, which a credit pays first")
-    remarks += [f"the wristband was replaced by {newest}"] * payable.is_replaced
+    if payable.is_replaced:
+        remarks.append(f"the wristband was replaced by {newest}")
     if payable.amount_minor + change_minor < 0:
         raise CannotAdjust("; ".join([f"wristband {number} has only {balance}", *remarks]), ". Nothing was changed")
     return [f"Before this, wristband {number} has {balance}.", *(Caution(f"Warning: {remark}.") for remark in remarks)]
@@ -189,7 +204,8 @@ def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[s
 def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
     """Cancel a payment by hand, a correction or the expiry of one balance, or reject one posted gap."""
     bodies = [signed.body for signed in holdings.views.cards.adjustments()]
-    if (found := next((one for one in bodies if adjustment_id(one) == wanted_id.strip().lower()), None)) is None:
+    found = next((body for body in bodies if adjustment_id(body) == wanted_id.strip().lower()), None)
+    if found is None:
         raise CannotAdjust(f"no adjustment has the id {wanted_id!r}", option(". 'tapmesh adjust list' shows the ids"))
     number = wristband_number(found.card)
     if found.reason is Reason.UNTRUSTED_TAP:
@@ -197,11 +213,15 @@ def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
         raise CannotAdjust("this adjustment posts taps. To take it back, ", revise)
     if found.reason is Reason.OWN_PURCHASES:
         raise CannotAdjust("this charge belongs to a case. To change it, ", ShowCase())
-    parts = [one for one in bodies if one.subject == found.subject] if found.reason is Reason.CORRECTION else [found]
+    parts = [found]
+    if found.reason is Reason.CORRECTION:  # One between two wristbands has two adjustments.
+        parts = [body for body in bodies if body.subject == found.subject]
     # Like a verdict, rejecting a gap or a duplicate may overdraw the wristband: what was spent is the venue's loss.
     may_overdraw = found.posts_taps or is_stale_correction(holdings.views, found)
-    changes = ((one.card, 0 if may_overdraw else -one.wristband_minor) for one in parts)
-    notes = [note for card, change_minor in changes for note in _check_balance(holdings, card, change_minor)]
+    notes = []
+    for part in parts:
+        checked_change_minor = 0 if may_overdraw else -part.wristband_minor
+        notes += _check_balance(holdings, part.card, checked_change_minor)
     amount = event_config(holdings.views).currency.format(max(map(abs, found.amounts)))
     summary = f"This cancels the adjustment of {amount}." if any(found.amounts) else "It was already cancelled."
-    return make_plan(holdings.views, [one.cancelled() for one in parts], notes=[summary, *notes])
+    return make_plan(holdings.views, [part.cancelled() for part in parts], notes=[summary, *notes])

@@ -38,7 +38,7 @@ class AdjustmentPlan:
 
     @property
     def entries(self) -> list[tuple[Kind, bytes]]:
-        return [(Kind.MANAGER_ADJUSTMENT, one.encode()) for one in self.adjustments]
+        return [(Kind.MANAGER_ADJUSTMENT, body.encode()) for body in self.adjustments]
 
 
 Draft: TypeAlias = Callable[[Holdings], AdjustmentPlan]
@@ -54,14 +54,17 @@ def make_plan(
     adjustments = []
     for draft in drafts:
         account = views.cards.account(draft.card)
-        bodies = (replace(one.body, number=draft.number) for one in account.adjustments)
-        # The night or the register's bar may have changed since. The subject covers a trader that is paid.
-        if draft not in (
-            one if one.posts_taps else replace(one, night=draft.night, trader=draft.trader) for one in bodies
-        ):
+        if not any(_repeats(draft, signed.body) for signed in account.adjustments):
             adjustments.append(superseding(account, draft))
     labels = register_labels(views.devices.all())
     return AdjustmentPlan(event_config(views).currency, labels, adjustments, undecided, notes)
+
+
+def _repeats(draft: ManagerAdjustment, earlier: ManagerAdjustment) -> bool:
+    if earlier.posts_taps:
+        return draft == replace(earlier, number=draft.number)
+    # The night or the register's bar may have changed since. The subject covers a trader that is paid.
+    return draft == replace(earlier, number=draft.number, night=draft.night, trader=draft.trader)
 
 
 def adjust(venue: Path, draft: Draft, review: Callable[[AdjustmentPlan], None]) -> AdjustmentPlan:
@@ -81,4 +84,4 @@ def adjust(venue: Path, draft: Draft, review: Callable[[AdjustmentPlan], None]) 
 def list_adjustments(views: DeviceViews) -> AdjustmentPlan:
     """Return the adjustments in effect, without cancelled ones."""
     bodies = (signed.body for signed in views.cards.adjustments())
-    return replace(make_plan(views, ()), adjustments=[one for one in bodies if one.posts_taps or any(one.amounts)])
+    return replace(make_plan(views, ()), adjustments=[body for body in bodies if body.posts_taps or any(body.amounts)])

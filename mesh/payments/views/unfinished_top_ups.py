@@ -41,15 +41,22 @@ class UnfinishedTopUp(NamedTuple):
 
 def listed_top_ups(views: DeviceViews) -> dict[bytes, UnfinishedTopUp]:
     """Return all that were ever listed, by tap id. An event without adjustments has none."""
-    listed: dict[bytes, UnfinishedTopUp] = {}
     rules = rules_of(views.money_rules())
-    for till in views.devices.all() if rules.has_adjustments else ():
-        operations = {
-            *(TOP_UPS if Role.TILL in till.roles else ()),
-            *(_REFUNDS if rules.drafts_unfinished_refunds else ()),
-        }
-        for end in views.closes.in_order(views.closes.shutdowns(till.serial)) if operations else ():
-            for tap in (one for one in end.body.unfinished if one.operation in operations and one.amount_minor):
+    if not rules.has_adjustments:
+        return {}
+    listed: dict[bytes, UnfinishedTopUp] = {}
+    for till in views.devices.all():
+        operations = set[int]()
+        if Role.TILL in till.roles:
+            operations.update(TOP_UPS)
+        if rules.drafts_unfinished_refunds:
+            operations.update(_REFUNDS)
+        if not operations:
+            continue
+        for end in views.closes.in_order(views.closes.shutdowns(till.serial)):
+            for tap in end.body.unfinished:
+                if tap.operation not in operations or not tap.amount_minor:
+                    continue
                 is_ticket = rules.recognises_cashless_credits and bool(views.tickets.loads_by_tap(tap.card, tap.tap_id))
                 listed.setdefault(tap.tap_id, UnfinishedTopUp(till, tap, end.body.money, is_ticket))
     return listed
@@ -60,18 +67,26 @@ def unfinished_top_ups(
 ) -> Iterator[UnfinishedTopUp]:
     """Yield those that await a manager's decision, and with `with_posted` also those that have one."""
     tickets = tickets or views.tickets  # The ledger passes its own, because its views have no taps.
-    cards = tickets.cards
-    for tap_id, one in sorted(listed_top_ups(views).items()):
-        bodies = [signed.body for signed in cards.account(one.tap.card).adjustments]
-        is_finished = cards.is_tap_aborted(tap_id) or any(txn.tap_id == tap_id for txn, _ in cards.taps(one.tap.card))
-        is_finished |= tickets.is_load_over(one.tap.card, tap_id)  # Its ticket has the credit back.
-        is_in_gap = any(
-            _has_refund(body, one.serial) if one.is_refund else posts_top_up_of(body, one.serial) for body in bodies
-        )
-        if not (is_finished or is_in_gap) and (with_posted or all(body.subject != tap_id for body in bodies)):
-            yield one
+    for tap_id, top_up in sorted(listed_top_ups(views).items()):
+        adjustments = [signed.body for signed in tickets.cards.account(top_up.tap.card).adjustments]
+        if _is_finished(tickets, top_up.tap) or any(_is_posted_with_gap(top_up, body) for body in adjustments):
+            continue
+        is_decided = any(body.subject == tap_id for body in adjustments)
+        if with_posted or not is_decided:
+            yield top_up
 
 
-def _has_refund(body: ManagerAdjustment, serial: int | None) -> bool:
-    """Return True if this fills a gap whose records show a credit at that register."""
-    return body.gap not in {None, UNFINISHED_TOP_UP} and body.serial == serial and body.wristband_minor > 0
+def _is_finished(tickets: TicketsView, tap: UnfinishedTap) -> bool:
+    """Return True if a tap was aborted or committed since, or its ticket has the credit back."""
+    if tickets.cards.is_tap_aborted(tap.tap_id):
+        return True
+    is_committed = any(txn.tap_id == tap.tap_id for txn, _ in tickets.cards.taps(tap.card))
+    return is_committed or tickets.is_load_over(tap.card, tap.tap_id)
+
+
+def _is_posted_with_gap(top_up: UnfinishedTopUp, body: ManagerAdjustment) -> bool:
+    """Return True if an adjustment fills a gap whose records show such a credit at that register."""
+    if not top_up.is_refund:
+        return posts_top_up_of(body, top_up.serial)
+    fills_gap = body.gap not in {None, UNFINISHED_TOP_UP}
+    return fills_gap and body.serial == top_up.serial and body.wristband_minor > 0

@@ -36,13 +36,15 @@ def adjusted_takings(logs: LogExtents, adjustments: Iterable[NightAdjustment]) -
     """Yield what each adjustment adds to a register's night. The organiser's have the serial 0."""
     for night, log_id, seq, _, body in adjustments:
         totals = Totals(body.sales_minor, body.top_ups_minor)
-        settled, unsettled = (totals, Totals()) if seq <= logs.settled_seq(log_id) else (Totals(), totals)
+        is_settled = seq <= logs.settled_seq(log_id)
+        settled = totals if is_settled else Totals()
+        unsettled = Totals() if is_settled else totals
         yield LogTotals(body.serial or 0, night, settled, unsettled, Totals())
 
 
 def sum_adjustments(adjustments: Sequence[NightAdjustment], night: int | None) -> AdjustedTotals:
-    bodies = [one.body for one in adjustments]
-    in_scope = [one.body for one in adjustments if night in {None, one.night}]
+    bodies = [adjustment.body for adjustment in adjustments]
+    in_scope = [adjustment.body for adjustment in adjustments if night in {None, adjustment.night}]
     return AdjustedTotals(
         sales_minor=sum(body.sales_minor for body in in_scope),
         top_ups_minor=sum(body.top_ups_minor for body in in_scope),

@@ -1,6 +1,7 @@
 """The rule by which 73e99c44 inferred nights from stops, restarts and clocks (docs/spec/night.md).
 
-It is kept only to verify that release's archives, and to divide the nights that it archived. It must not change.
+It is kept only to verify that release's archives, and to divide the nights that it archived. Its results must not
+change.
 
 A device's night ends at its next close or shutdown. A shutdown is passed over if the close of another device, or a
 NIGHT_END entry, names a log that the device opened after it. A night is the earliest consistent cut of closes.
@@ -71,7 +72,8 @@ def inferred_nights(views: DeviceViews, active: Container[int] = ()) -> list[Nig
 
 def measure_inferred_nights(holdings: LogExtents, active: Container[int]) -> list[NightProgress]:
     """Return all nights as an archive of 73e99c44 reports them."""
-    views, excused = holdings.views, defaultdict[int, set[bytes]](set)
+    views = holdings.views
+    excused = defaultdict[int, set[bytes]](set)
     return [
         NightProgress(
             night, tuple(_measure(holdings, night.number, part, excused[part.device.serial], active) for part in parts)
@@ -84,7 +86,8 @@ def _measure(
     holdings: LogExtents, night: int, part: InferredPart, excused: set[bytes], active: Container[int]
 ) -> DeviceProgress:
     """`excused` collects the device's logs that a write-off has given up, for the following nights."""
-    serial, trust = part.device.serial, holdings.views.trust
+    serial = part.device.serial
+    trust = holdings.views.trust
     is_revoked = serial in trust.revocations
     known = dict(part.heads)
     for log_id, seq in _cutoffs(holdings, part):
@@ -92,21 +95,34 @@ def _measure(
     held = {log_id: max(0, holdings.held_seq(log_id)) for log_id in (*known, *part.logs)}
     missing = sum(max(0, seq - held[log_id]) for log_id, seq in known.items() if log_id not in excused)
     unsettled = sum(max(0, seq - max(0, holdings.settled_seq(log_id))) for log_id, seq in held.items())
-    is_unaccounted = any(
-        held[log_id] > known.get(log_id, 0) or trust.contested_from(log_id) is not None
-        for log_id in part.logs
-        if part.close is not None and not is_revoked
-    )
+    is_unaccounted = False
+    if part.close is not None and not is_revoked:
+        is_unaccounted = any(
+            held[log_id] > known.get(log_id, 0) or trust.contested_from(log_id) is not None for log_id in part.logs
+        )
     if part.close is not None:
         state = DeviceState.CLOSED
+    elif is_revoked:
+        state = DeviceState.REVOKED
+    elif serial in active:
+        state = DeviceState.ACTIVE
     else:
-        state = DeviceState.REVOKED if is_revoked else DeviceState.ACTIVE if serial in active else DeviceState.SILENT
-    is_awaited = state is DeviceState.SILENT or (state is not DeviceState.ACTIVE and bool(missing or is_unaccounted))
-    if part.write_off is not None and (is_awaited or (state is DeviceState.ACTIVE and part.write_off.body.night)):
+        state = DeviceState.SILENT
+    if _is_written_off(part, state, is_incomplete=missing > 0 or is_unaccounted):
         state = DeviceState.WRITTEN_OFF
         excused.update(held)
-    unsettled = unsettled if has_ledger(holdings.views) else 0
+    if not has_ledger(holdings.views):
+        unsettled = 0
     return DeviceProgress(_as_device_night(night, part), state, missing, unsettled, is_unaccounted)
+
+
+def _is_written_off(part: InferredPart, state: DeviceState, *, is_incomplete: bool) -> bool:
+    """Return True if a write-off applies. For an active device, it must name this night."""
+    if part.write_off is None:
+        return False
+    if state is DeviceState.ACTIVE:
+        return part.write_off.body.night != EVERY_NIGHT
+    return state is DeviceState.SILENT or is_incomplete
 
 
 def _as_device_night(night: int, part: InferredPart) -> DeviceNight:
@@ -123,7 +139,9 @@ def _as_device_night(night: int, part: InferredPart) -> DeviceNight:
 
 def _cutoffs(holdings: LogExtents, part: InferredPart) -> Iterator[tuple[bytes, int]]:
     """Yield the last trusted seq of the money logs of a device that was revoked before it closed."""
-    statements = () if part.close else holdings.views.trust.revocations.holding(part.device.serial)
+    if part.close is not None:
+        return
+    statements = holdings.views.trust.revocations.holding(part.device.serial)
     for log_id, position in (item for statement in statements for item in statement.cut.items()):
         genesis = holdings.views.closes.geneses.get(log_id)
         if genesis is None or genesis.lane is Lane.MONEY:
@@ -132,7 +150,8 @@ def _cutoffs(holdings: LogExtents, part: InferredPart) -> Iterator[tuple[bytes, 
 
 def _infer_nights(views: DeviceViews, active: Container[int]) -> list[list[InferredPart]]:
     """While a device in `active` has yet to close, restarted devices count as open: it is going to name their logs."""
-    write_offs, ends = views.closes.write_offs(), [end.body for end in views.closes.night_ends()]
+    write_offs = views.closes.write_offs()
+    ends = [end.body for end in views.closes.night_ends()]
     histories = [
         _History(views, device, [entry for entry in write_offs if entry.body.serial == device.serial])
         for device in views.devices.all()
@@ -174,7 +193,8 @@ def _closes(views: DeviceViews, serial: int) -> list[Signed[CloseBody]]:
 
 def _as_close(views: DeviceViews, end: Signed[EndBody]) -> Signed[CloseBody]:
     """An END names only its own process's money log. The genesis of its log names the earlier ones."""
-    geneses, last = views.closes.geneses, () if end.body.money is None else (end.body.money,)
+    geneses = views.closes.geneses
+    last = () if end.body.money is None else (end.body.money,)
     heads = {head.log_id: head for head in (*geneses[end.log_id].known_heads, *last) if head.seq}
     money = tuple(head for log_id, head in heads.items() if log_id not in geneses or geneses[log_id].lane is Lane.MONEY)
     return Signed(end.log_id, end.seq, end.id, end.time_ms, CloseBody(False, money, was_selling=False, seen=b""))
@@ -186,9 +206,12 @@ class _History:
     def __init__(
         self, views: DeviceViews, device: DeviceCertificate, write_offs: Sequence[Signed[WriteOffBody]]
     ) -> None:
-        self.device, self.write_offs = device, write_offs
-        self.geneses, self.has_sales = views.closes.geneses, views.closes.has_sales
-        self.closes, self.logs = _closes(views, device.serial), views.closes.money_logs(device.serial)
+        self.device = device
+        self.write_offs = write_offs
+        self.geneses = views.closes.geneses
+        self.has_sales = views.closes.has_sales
+        self.closes = _closes(views, device.serial)
+        self.logs = views.closes.money_logs(device.serial)
         if device.serial in views.trust.revocations:  # A thief's sales begin no night.
             self.logs = [log_id for log_id in self.logs if views.trust.log_trust(log_id).counted_to]
         self.suffix = serial_suffix(device.serial)
@@ -227,8 +250,9 @@ class _Cursor:
 
     def __init__(self, history: _History, night: int, begun: set[bytes] | None) -> None:
         self.history = history
-        self._write_off = next((one for one in history.write_offs if one.body.night in {night, EVERY_NIGHT}), None)
-        self._until_ms = next((one.time_ms for one in history.write_offs if one.body.night == night), None)
+        write_offs = history.write_offs
+        self._write_off = next((entry for entry in write_offs if entry.body.night in {night, EVERY_NIGHT}), None)
+        self._until_ms = next((entry.time_ms for entry in write_offs if entry.body.night == night), None)
         """A device that is written off for this night only does its further business in the next."""
         self._candidates = (close for close in history.closes if self._may_close(close, begun))
         self.close = next(self._candidates, None)
@@ -242,32 +266,46 @@ class _Cursor:
 
     def include(self, prefix: bytes) -> bool:
         """Pass over the shutdowns that do not name a log, which need not be stored. Return True if there was one."""
+        if prefix in self.history.taken:
+            return False
         before = self.close
-        while prefix not in self.history.taken and (close := self.close) is not None and not close.body.is_final:
-            if any(head.log_id.startswith(prefix) for head in close.body.money):
+        while self.close is not None and not self.close.body.is_final:
+            if any(head.log_id.startswith(prefix) for head in self.close.body.money):
                 break
             self.close = next(self._candidates, None)
         return self.close is not before
 
     def finish(self) -> InferredPart:
         """Remove this night's closes and logs from the history, and return them."""
-        history, close, until_ms = self.history, self.close, self._until_ms
-        if close is not None:
-            later, end = history.logs_after(close), history.closes.index(close) + 1
-        elif until_ms is not None:
-            later = [log_id for log_id in history.logs if history.geneses[log_id].time_ms > until_ms]
-            end = sum(one.time_ms <= until_ms for one in history.closes)
+        history = self.history
+        if self.close is not None:
+            later_logs = history.logs_after(self.close)
+            passed_count = history.closes.index(self.close) + 1
+        elif self._until_ms is not None:
+            later_logs = [log_id for log_id in history.logs if history.geneses[log_id].time_ms > self._until_ms]
+            passed_count = sum(1 for close in history.closes if close.time_ms <= self._until_ms)
         else:
-            later, end = [], len(history.closes)
+            later_logs = []
+            passed_count = len(history.closes)
+        passed = history.closes[:passed_count]
+        logs = tuple(log_id for log_id in history.logs if log_id not in later_logs)
         heads = dict(history.heads)
-        for head in (head for taken in history.closes[:end] for head in taken.body.money):
+        for head in (head for close in passed for head in close.body.money):
             heads[head.log_id] = max(head.seq, heads.get(head.log_id, 0))
-        passed = frozenset(taken.id for taken in history.closes[:end])
-        history.heads, history.closes = heads, history.closes[end:]
-        logs, history.logs = tuple(log_id for log_id in history.logs if log_id not in later), later
-        history.taken |= {log_id[:PREFIX_BYTES] for log_id in (*logs, *history.heads)}
-        has_later_sales = any(map(history.has_sales, later))
-        return InferredPart(history.device, close, passed, history.heads, logs, has_later_sales, self._write_off)
+
+        history.heads = heads
+        history.closes = history.closes[passed_count:]
+        history.logs = later_logs
+        history.taken |= {log_id[:PREFIX_BYTES] for log_id in (*logs, *heads)}
+        return InferredPart(
+            device=history.device,
+            close=self.close,
+            passed_closes=frozenset(close.id for close in passed),
+            heads=heads,
+            logs=logs,
+            has_later_sales=any(map(history.has_sales, later_logs)),
+            write_off=self._write_off,
+        )
 
 
 def _find_cut(cursors: Sequence[_Cursor], roster: Iterable[RosterRow], active: Container[int]) -> None:

@@ -1,4 +1,4 @@
-"""Adjustments that later entries have put in doubt (accounting rules version 6, docs/spec/adjustments.md).
+"""Adjustments that later entries have put in doubt (spec/adjustments.md, "Stale adjustments").
 
 They stay in effect until a manager acts. Until then the night report and the summary name them, and payouts wait.
 """
@@ -13,12 +13,14 @@ from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.ticket import TicketLoad
+from mesh.payments.entries.transaction import Transaction
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import CancelAdjustment, SettleMissingTaps, advise
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import BatchReader
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.tickets.view import TicketsView
+from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import adjustment_id, latest_adjustments
 from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.number import wristband_number
@@ -34,9 +36,12 @@ class StaleAdjustment(NamedTuple):
 
 def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: TicketsView) -> Iterator[StaleAdjustment]:
     """`views` need only the managers' logs. The accounts come from `tickets`."""
-    cards, reasons = tickets.cards, (Reason.MISSING_TAPS, Reason.CORRECTION)
-    for signed in views.cards.adjustments(*reasons) if rules_of(cards.rules()).finds_stale_adjustments else ():
-        body, number = signed.body, wristband_number(signed.body.card)
+    cards = tickets.cards
+    if not rules_of(cards.rules()).finds_stale_adjustments:
+        return
+    for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.CORRECTION):
+        body = signed.body
+        number = wristband_number(body.card)
         if is_obsolete_correction(cards, body):
             text = (
                 f"A correction debits wristband {number} for a replacement whose entry has arrived, so it counts twice."
@@ -49,10 +54,7 @@ def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: Tickets
             yield StaleAdjustment(body, text, remedy)
         elif tickets.untied_minor(body):
             decided_ms = _time_ms(batches, views.cards.log_ids()[signed.log], signed.seq)
-            lists = (
-                key for key, one in tickets.lists().items() if _time_ms(batches, one.log_id, one.seq) >= decided_ms
-            )
-            if any(tickets.credit(one).withdrawn_minor for key in lists for one in tickets.withdrawn_by(key)):
+            if _is_credit_withdrawn_since(decided_ms, batches, tickets):
                 text = f"Wristband {number} has credit from an unknown ticket, and the shop has cancelled credit since."
                 accept = SettleMissingTaps().phrase(
                     wristband=number, decide="accept", note="NOTE", **{"count-as": "ticket"}
@@ -64,35 +66,61 @@ def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: Tickets
                 yield StaleAdjustment(body, text, remedy)
 
 
+def _is_credit_withdrawn_since(time_ms: int, batches: BatchReader, tickets: TicketsView) -> bool:
+    """Return True if a ticket list of that time or later withdraws credit that is not known to be loaded."""
+    for key, ticket_list in tickets.lists().items():
+        if _time_ms(batches, ticket_list.log_id, ticket_list.seq) < time_ms:
+            continue
+        if any(tickets.credit(ticket).withdrawn_minor for ticket in tickets.withdrawn_by(key)):
+            return True
+    return False
+
+
 def is_obsolete_correction(cards: Wristbands, body: ManagerAdjustment) -> bool:
     """Return True if this stands in for a lost till's reissue, which was posted as a top-up and has now arrived."""
     is_repayment = body.reason is Reason.CORRECTION and body.wristband_minor < 0 and body.top_ups_minor < 0
     if not is_repayment or not rules_of(cards.rules()).finds_stale_adjustments:
         return False
-    accounts = map(cards.account, holders_of(cards, body.card)[1:])
-    signed = ((one, account) for account in accounts for one in latest_adjustments(signed_adjustments(account.claims)))
-    lapsed = (one.body for one, account in signed if one.entry_id not in {x.entry_id for x in account.adjustments})
-    return any(one.may_be_replacement and one.serial == body.serial for one in lapsed)
+    replacements = holders_of(cards, body.card)[1:]
+    lapsed = (adjustment for card in replacements for adjustment in _lapsed_adjustments(cards.account(card)))
+    return any(adjustment.may_be_replacement and adjustment.serial == body.serial for adjustment in lapsed)
+
+
+def _lapsed_adjustments(account: WristbandAccount) -> list[ManagerAdjustment]:
+    in_effect = {signed.entry_id for signed in account.adjustments}
+    latest = latest_adjustments(signed_adjustments(account.claims))
+    return [signed.body for signed in latest if signed.entry_id not in in_effect]
 
 
 def repeats_recovered_tap(views: DeviceViews, cards: Wristbands, body: ManagerAdjustment) -> bool:
-    """Return True if an unconfirmed correction has the amount of taps that the office lacked at their write-off."""
+    """Return True if an unconfirmed correction has the amount of one recovered tap, or of all of them together."""
     if body.reason is not Reason.CORRECTION or not rules_of(cards.rules()).finds_stale_adjustments:
         return False
-    signed = (one.body for one in signed_adjustments(cards.account(body.card).claims))
-    if replace(body, number=body.number - 1) in signed:
-        return False  # A manager has confirmed it.
-    sign_offs = (one for one in views.closes.sign_offs() if one.body.type is not SignOffType.RETIRED)
-    recovered = {
-        tap: tap.delta_minor
-        for one in sign_offs
-        if body.serial in {None, one.body.serial}
-        for card in with_predecessors(cards, body.card)
-        for tap in cards.account(card).counted
-        if cards.trust.author(cards.log_id(tap)) == one.body.serial
-        if tap.seq > one.body.heads.get(cards.log_id(tap), 0) and cards.time_ms(card, tap) <= one.time_ms
-    }
-    return body.wristband_minor in {*recovered.values(), sum(recovered.values())} - {0}
+    ever_signed = (signed.body for signed in signed_adjustments(cards.account(body.card).claims))
+    if replace(body, number=body.number - 1) in ever_signed:
+        return False  # A manager has confirmed it, by signing it twice in a row.
+    if not body.wristband_minor:
+        return False
+    recovered_minor = [tap.delta_minor for tap in _recovered_taps(views, cards, body)]
+    return body.wristband_minor in recovered_minor or body.wristband_minor == sum(recovered_minor)
+
+
+def _recovered_taps(views: DeviceViews, cards: Wristbands, correction: ManagerAdjustment) -> set[Transaction]:
+    """Return the guest's taps that were made before a manager closed or wrote off their device, but arrived after."""
+    recovered = set()
+    for sign_off in views.closes.sign_offs():
+        names_other_device = correction.serial not in {None, sign_off.body.serial}
+        if sign_off.body.type is SignOffType.RETIRED or names_other_device:
+            continue
+        for card in with_predecessors(cards, correction.card):
+            for tap in cards.account(card).counted:
+                log_id = cards.log_id(tap)
+                if cards.trust.author(log_id) != sign_off.body.serial:
+                    continue
+                was_missing = tap.seq > sign_off.body.heads.get(log_id, 0)
+                if was_missing and cards.time_ms(card, tap) <= sign_off.time_ms:
+                    recovered.add(tap)
+    return recovered
 
 
 def is_stale_correction(views: DeviceViews, body: ManagerAdjustment) -> bool:
@@ -102,7 +130,8 @@ def is_stale_correction(views: DeviceViews, body: ManagerAdjustment) -> bool:
 def _stale_corrections(views: DeviceViews, card: bytes) -> list[ManagerAdjustment]:
     """Return those of this wristband, and of any that it replaced."""
     accounts = map(views.cards.account, with_predecessors(views.cards, card))
-    return [one.body for account in accounts for one in account.adjustments if is_stale_correction(views, one.body)]
+    adjustments = (signed.body for account in accounts for signed in account.adjustments)
+    return [body for body in adjustments if is_stale_correction(views, body)]
 
 
 def has_stale_correction(views: DeviceViews, card: bytes) -> bool:
@@ -111,7 +140,7 @@ def has_stale_correction(views: DeviceViews, card: bytes) -> bool:
 
 def stale_credit_minor(views: DeviceViews, card: bytes) -> int:
     """Sum the credits that may count twice. Once they are written to a wristband, they can be spent."""
-    return sum(max(0, one.wristband_minor) for one in _stale_corrections(views, card))
+    return sum(max(0, body.wristband_minor) for body in _stale_corrections(views, card))
 
 
 class UnloadedCredit(NamedTuple):
@@ -124,9 +153,11 @@ class UnloadedCredit(NamedTuple):
 
 def unloaded_credit(views: DeviceViews, tickets: TicketsView, is_plain: Callable[[TicketLoad], bool]) -> UnloadedCredit:
     """See :meth:`TicketsView.unloaded_minor` for `is_plain`."""
-    untied_minor = sum(tickets.untied_minor(one.body) for one in views.cards.adjustments(Reason.MISSING_TAPS))
+    untied_minor = sum(tickets.untied_minor(signed.body) for signed in views.cards.adjustments(Reason.MISSING_TAPS))
     unloaded_minor = tickets.unloaded_minor(is_plain) - untied_minor
-    return UnloadedCredit(max(0, unloaded_minor), untied_minor, max(0, -unloaded_minor))
+    return UnloadedCredit(
+        never_loaded_minor=max(0, unloaded_minor), untied_minor=untied_minor, excess_minor=max(0, -unloaded_minor)
+    )
 
 
 def _time_ms(batches: BatchReader, log_id: bytes, seq: int) -> int:
