@@ -65,7 +65,7 @@ check: environment ## Lint, formatting, types for Linux, Windows and macOS, impo
 	$(BIN)/mypy
 	$(call MYPY_FOR,win32)
 	$(call MYPY_FOR,darwin)
-	$(BIN)/python -m pytest -q tests/unit/test_imports.py tests/unit/test_rules_defaults.py tests/unit/mesh/payments/formats/test_rules_history.py
+	$(BIN)/python -m pytest -q tests/unit/test_imports.py tests/unit/test_rules_defaults.py tests/unit/test_explicit_fields.py tests/unit/mesh/payments/formats/test_rules_history.py
 	$(BIN)/python -m tools.compatibility
 
 javascript-tools: ## Install the JavaScript linter and axe-core; needs npm
