@@ -46,6 +46,9 @@ class SaleDeadLetter:
     def __str__(self) -> str:
         return f"sale {self.sale}: {self.reason}"
 
+    def fields(self) -> dict[str, str]:
+        return {"upstream": self.upstream, "sale": self.sale, "reason": self.reason}
+
 
 def read_dead_letters(path: Path) -> list[DeadLetter | SaleDeadLetter]:
     """Return the dead letters of all backends from the file at `path`, which a running program may have open."""
