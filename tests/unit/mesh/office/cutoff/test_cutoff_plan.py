@@ -14,6 +14,7 @@ from mesh.limits import REVOCATION_CUT_LOGS_MAX
 from mesh.office.cutoff.history import DeviceHistory, LogHistory
 from mesh.office.cutoff.plan import BadCutoffPosition, CutoffPosition, CutoffPreset, IncompleteHistory, plan_cutoff
 from mesh.office.cutoff.timeline import build_timeline
+from mesh.payments.device.nonces import LogNonces
 from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.night import CloseBody
 from mesh.testing.virtual.authority import InMemorySigner
@@ -66,6 +67,7 @@ class Register:
     def restart(self):
         heads = {log_id: KnownHead(log_id, seq, identifier) for log_id, seq, identifier, _ in self.order}
         self.open = OpenLogs(TILL.certificate.der, InMemorySigner(TILL), heads.values())
+        LogNonces(self.open)
         self.open.prepare(Lane.MONEY, self.now_ms, self.rng.randbytes)
 
     def append(self, lane, kind, body=b""):
@@ -130,6 +132,7 @@ def test_thief_with_a_false_clock_and_false_heads_changes_no_money_before_the_cu
         register.run(4)
         false_heads = [KnownHead(*row[:3]) for row in rng.sample(register.order, rng.randrange(6))]
         register.open = OpenLogs(TILL.certificate.der, InMemorySigner(TILL), false_heads)
+        LogNonces(register.open)
     money = {}
     for log_id, seq, identifier, kind in honest:
         if kind == Kind.TAP:
