@@ -26,10 +26,7 @@ from dataclasses import dataclass, replace
 from mesh.core.kinds import Operation, Role
 from mesh.messages import _, capitalise, message_of, sentences
 from mesh.payments.entries.transaction import CREDITS
-from mesh.payments.entries.wristband_record import (
-    RECORD_VERSION,
-    WristbandRecord,
-)
+from mesh.payments.entries.wristband_record import RECORD_VERSION, WristbandRecord
 from mesh.payments.views.wristbands.caps import ZERO_TOTALS, TillTotals, tap_totals
 from reader.card import (
     AllowanceUsedUp,

@@ -10,16 +10,10 @@ from dataclasses import replace
 from mesh.core.kinds import Operation
 from mesh.messages import _
 from mesh.payments.entries.transaction import CREDITS
-from mesh.payments.entries.wristband_record import (
-    WristbandRecord,
-    decode_record,
-    record_hash,
-)
+from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, record_hash
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
-from reader.card import (
-    FIRST_SEQ,
-)
+from reader.card import FIRST_SEQ
 from reader.wristbands import decline_text, offline_limits
 from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
 from reader.wristbands.order_checks import TapRequest

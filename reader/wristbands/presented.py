@@ -5,15 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from mesh.payments.entries.wristband_record import (
-    WristbandRecord,
-)
+from mesh.payments.entries.wristband_record import WristbandRecord
 from mesh.payments.views.wristbands.caps import TillTotals
 from mesh.payments.views.wristbands.standing import WristbandStanding
-from reader.card import (
-    CardView,
-    ValidWristband,
-)
+from reader.card import CardView, ValidWristband
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, SettlementStatus
 from reader.wristbands.refusal import TapRefusal
 

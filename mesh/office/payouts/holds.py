@@ -18,7 +18,8 @@ from mesh.payments.views.tickets.duplicates import all_duplicates, holders_of
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
-from mesh.payments.views.wristbands.replacements import ReplacedAccount, paid_again, previous_wristbands
+from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
+from mesh.payments.views.wristbands.replacements import paid_again, previous_wristbands
 
 
 class ClaimHold(StrEnum):

@@ -21,7 +21,8 @@ from mesh.payments.views.register.voucher_number import group_digits
 from mesh.payments.views.unfinished_top_ups import listed_top_ups, unfinished_top_ups
 from mesh.payments.views.wristbands.losses import REASON_TEXTS, LossAccount, LossReason
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.replacements import ReplacedAccount, assess_replaced, paid_again
+from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
+from mesh.payments.views.wristbands.replacements import assess_replaced, paid_again
 from mesh.payments.views.wristbands.statement import wristband_statement
 
 ITEMS_PER_REASON_MAX: Final = 50

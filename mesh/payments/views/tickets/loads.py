@@ -10,9 +10,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
-from mesh.payments.entries.ticket import (
-    TicketLoad,
-)
+from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.views.tickets.credit import SignedLoad, TicketCredit

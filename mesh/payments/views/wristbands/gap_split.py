@@ -113,7 +113,7 @@ def split_returns(
 
     A void costs the trader, and a return the organiser. For example, a cup's deposit is 2.00, and the bar has sold to
     this wristband for 4.00 and for 5.00. A credit of 5.00 remains a void. One of 4.00 is guessed to be two cups. One of
-    10.00 exceeds those sales, so it is returned deposits without any guess.
+    10.00 exceeds those sales, so it is returned deposits. That is no guess, unless a till may have written in the gap.
     """
     credit_minor = gap.amounts.credited_minor or max(0, gap.change_minor)
     if not credit_minor or gap.begins_blank or gap.is_disputed:
@@ -135,7 +135,7 @@ def split_returns(
             is_return = True
         case CountAs.SALES:
             is_return = not may_be_void
-        case CountAs.CASH | CountAs.TICKET:
+        case _:  # Cash, or a ticket's credit.
             is_return = not may_be_top_up
     if not is_return:
         return split

@@ -71,9 +71,9 @@ def draft_decision(
     """Return the decision to sign, or raise :class:`CannotResolve`.
 
     `kept` is the guest's branch. `disputed` names the taps that were someone else's, if a branch has the guest's too.
-    `config` is the venue configuration under which `source` computed the case.
     """
     require_decision_rules(config, RULES_DECISIONS if disputed is None else RULES_ACCOUNTS)
+    case = replace(case, account=replace(case.account, rules=config.rules))
     previous = _previous_decision(case)
     has_paid = previous is not None and _has_paid_since(source, case, previous)
     if action is CaseAction.WRITE_OFF:
