@@ -13,7 +13,7 @@ The offline counters are part of the signed wristband record. These rules apply,
    overdraw it at all, nor may a wristband with an invalid credit, or one that a stolen key may have written
    (:mod:`reader.wristbands.stolen_keys`). Money that is reserved for another tap cannot be spent.
 5. A payout beyond that account needs an online check, because cash is unrecoverable. Only when the device is offline
-   do the limits decide alone.
+   do rules 3 and 4 decide alone.
 6. The void of a top-up adds nothing to the record's counters, but is otherwise a payout. Even without an
    acknowledgement here, the service may have the top-up, and may have let a copy spend all of it.
 """

@@ -70,7 +70,10 @@ class SimCashDrawer:
     def _record_approval(self, operation: Operation, tap: Intent | Amber) -> None:
         if tap.tap_id not in self.approved_taps and not tap.is_paid_by_card:
             cash_minor = tap.amount_minor if tap.cash_minor is None else tap.cash_minor
-            self.cash_minor += cash_minor * ((operation in CASH_IN_OPERATIONS) - (operation is Operation.PAYOUT))
+            if operation in CASH_IN_OPERATIONS:
+                self.cash_minor += cash_minor
+            elif operation is Operation.PAYOUT:
+                self.cash_minor -= cash_minor
         self.approved_taps.add(tap.tap_id)
 
     def _record_payments(self, order: CheckoutOrder) -> None:

@@ -81,7 +81,7 @@ class TapSearch:
         # A manager's credits for lost top-ups explain the gaps' top-ups, oldest first, until they are used up.
         credited_minor = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
         gaps = search_history(cards, card, self._witnesses(card))
-        for gap in _without_balance_syncs(gaps, _chip_shortfall_minor(account)):
+        for gap in _drop_aborts_and_balance_syncs(gaps, _chip_shortfall_minor(account)):
             if gap.is_untrusted:
                 continue  # It has an entry, from which it is drafted below.
             is_revised = with_posted and gap.record.hash in posted
@@ -190,14 +190,15 @@ def _chip_shortfall_minor(account: WristbandAccount) -> int:
     return sum(direct_amounts(account)) - synced_minor
 
 
-def _without_balance_syncs(gaps: Iterable[HistoryGap], shortfall_minor: int) -> Iterator[HistoryGap]:
+def _drop_aborts_and_balance_syncs(gaps: Iterable[HistoryGap], shortfall_minor: int) -> Iterator[HistoryGap]:
     """Yield the gaps without the writes that moved no money: cancelled taps, and credits that look like balance syncs.
 
     A balance sync raises the chip to its account, so posting it as a top-up would credit the guest twice
     (spec/adjustments.md, "What the office drafts"). `shortfall_minor` is what the chip lacked before these gaps.
 
     For example, a manager has added 5.00 to the account, and a sale of 3.00 was cancelled after it had reached the
-    chip. A till's credit of 8.00 in a later gap is then left out. One of 5.00 or 10.00 is kept in full.
+    chip. A till's credit of 8.00 in a later gap is then taken out of that gap, which a manager must decide. A credit
+    of 5.00 or 10.00 is kept in full.
     """
     cancelled_debits_by_seq = Counter[int]()
     for gap in gaps:

@@ -1,8 +1,9 @@
 """Credit that was loaded more than once, and the wristbands that must not spend it or be paid it.
 
-One load keeps each part of the credit: one that was already paid out in cash, or else the earliest. The others are held
-back until a manager charges them, and may choose differently. Clocks decide only that hold, and never change a balance.
-From rules version 6, credit that the shop cancelled after it was loaded counts as a duplicate of the last loads.
+The load with the strongest claim keeps each part of the credit: a manager's choice, then an uncharged load, then one
+that was paid out in cash, then the earliest. The others are held back until a manager charges them. Clocks decide only
+that hold, and never change a balance. From rules version 6, credit that the shop cancelled after it was loaded counts
+as a duplicate too, of the loads with the weakest claims.
 """
 
 from __future__ import annotations
@@ -77,7 +78,10 @@ def find_duplicates(tickets: TicketsView, ticket: bytes, keep: bytes = b"") -> l
 
 
 def _allocate_cancelled(credit: TicketCredit, repeated: dict[SignedLoad, int]) -> dict[SignedLoad, int]:
-    """Take the cancelled credit from the parts of the loads that repeat no other, weakest claim first."""
+    """Take the cancelled credit from the parts of the loads that repeat no other, weakest claim first.
+
+    `repeated` has the strongest claim first.
+    """
     cancelled = dict[SignedLoad, int]()
     remaining_minor = credit.cancelled_minor
     for load, repeated_minor in reversed(repeated.items()):

@@ -8,7 +8,8 @@ their amounts can be reconstructed (:mod:`.views.wristbands.gap_search`). For ea
 * Nothing is debited if a till or a manager has attributed the write, or the one before it, to someone else,
   or if a manager has disputed all missing writes.
 * A top-up that a manager has credited is not credited again.
-* A record with a MAC is never debited, because any device could have made it. Its writer can still abort it.
+* A record with a MAC is never debited provisionally, because any device could have made it. Such unproven records are
+  netted: a net debit lowers the proven balance, and a net credit is unconfirmed. Their writers can still abort them.
 * If the amount is unknown, the signature invalid or the writer untrusted, the write is listed as missing and nothing is
   debited. A reissue then withholds the fall in the balance that such records show, and is limited to the balance of
   the newest record, so that money already spent is not moved.
@@ -47,7 +48,7 @@ class WristbandBalance(NamedTuple):
     apparent_minor: int
     """With every record believed. Readers go by this, so that a guest can spend a top-up that is in transit."""
     proven_minor: int
-    """With unproven records counted only where they lower it. The totals count this as owed."""
+    """With the sum of the unproven records counted only if it lowers the balance. The totals count this as owed."""
     available_minor: int
     """The proven balance, less what untrusted entries have paid out or moved. Only this may leave the account."""
     provisional_minor: int
@@ -68,7 +69,7 @@ class _GapDebits(NamedTuple):
 
     apparent_minor: int
     """For all of them."""
-    proven_minor: int
+    provisional_minor: int
     """For those whose amounts a trusted signature proves."""
     unproven_minor: int
     unproven_gaps: list[HistoryGap]
@@ -90,7 +91,7 @@ def compute_balance(
     debits = _sum_open_gaps(gaps, account)
     # Any device could have made an unproven record, so together they can lower the balance, but not raise it.
     withheld_minor = max(0, debits.unproven_minor)
-    proven_minor = account.balance_minor - debits.proven_minor - withheld_minor
+    proven_minor = account.balance_minor - debits.provisional_minor - withheld_minor
     if debits.unproven_gaps:
         ceiling_minor = _on_chip_minor(cards, card, gaps) + _not_on_chip_minor(account, gaps)
         proven_minor = min(proven_minor, ceiling_minor)
@@ -100,7 +101,7 @@ def compute_balance(
         apparent_minor=account.balance_minor - debits.apparent_minor,
         proven_minor=proven_minor,
         available_minor=proven_minor - possibly_paid_minor,
-        provisional_minor=debits.proven_minor,
+        provisional_minor=debits.provisional_minor,
         unconfirmed_minor=max(0, -debits.unproven_minor),
         gaps=gaps,
         unproven=debits.unproven_gaps,
@@ -129,7 +130,7 @@ def _sum_open_gaps(gaps: Iterable[HistoryGap], account: WristbandAccount) -> _Ga
     credited_minor = _credited_top_ups_minor(account)
     return _GapDebits(
         apparent_minor=_net_of_credited(apparent_debits, credited_minor),
-        proven_minor=_net_of_credited(proven_debits, credited_minor),
+        provisional_minor=_net_of_credited(proven_debits, credited_minor),
         unproven_minor=_net_of_credited(unproven_debits, credited_minor),
         unproven_gaps=unproven_gaps,
     )

@@ -200,7 +200,7 @@ def _transfers(cards: Wristbands, replaced: ReplacedAccount, totals: Mapping[byt
 
     A replacement that was replaced too passes on refunds, and what it cannot pay (spec/cases.md, "Charges").
     For example, A was replaced by B, and B by C. B has 2.00 left, and C has 30.00. For a charge of 7.00, B pays 7.00
-    to A, and C pays 5.00 to B.
+    to A, and C pays 5.00 to B. If the charge is then lowered to 1.00, C gets back the 5.00 that it paid, and B 1.00.
     """
     rejected = with_successors(cards, replaced.rejected, replaced.card)
     passed_on_minor = Counter[bytes]()  # What each wristband needs from its replacements; negative for a refund.
@@ -213,7 +213,7 @@ def _transfers(cards: Wristbands, replaced: ReplacedAccount, totals: Mapping[byt
             total_minor = max(0, current_minor + sum(balances.values()))
         else:
             available_minor = sum(max(0, balance) for balance in balances.values())
-            further_minor = min(passed_on_minor[old], available_minor)
+            further_minor = min(passed_on_minor[old], available_minor)  # Negative for a refund.
             total_minor = max(0, current_minor + further_minor)
         change_minor = total_minor - current_minor
         from_own_balance_minor = max(0, min(change_minor, balances[new]))

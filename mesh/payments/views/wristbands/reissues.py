@@ -82,8 +82,8 @@ def office_overdraft_minor(account: WristbandAccount) -> int:
 def disposed_minor(account: WristbandAccount, *, despite_cases: bool = False) -> int:
     """Sum the *office's debits*: what it paid out, expired or charged (spec/money.md, "Carry-over").
 
-    They include an overdraft that was carried over to this account. If the account has a double spend, its adjustments
-    count only with `despite_cases`.
+    They include an overdraft that was carried over to this account. If the account has a case (a conflict in its
+    history), a manager decides about its adjustments, so they count only with `despite_cases`.
     """
     reasons = {Reason.PAID_BY_HAND, Reason.EXPIRY, Reason.OWN_PURCHASES, Reason.DUPLICATE_CREDIT}
     if rules_of(account.rules).charges_all_debits:

@@ -103,8 +103,9 @@ class ReplacedAccount:
     def undecided_minor(self) -> int:
         """The amount to hold back, beyond what payouts deduct anyway.
 
-        A charge of any amount decides the whole shortfall that its manager saw. If that was 90.00 and the charge was
-        0.00, and another earlier purchase of 7.00 arrives, only 7.00 is undecided.
+        After a charge of any amount, this is at most the growth of the shortfall since its manager saw it. If that was
+        90.00 and the charge was 0.00, and another earlier purchase of 7.00 arrives, only 7.00 is undecided. A finder's
+        purchase is growth too, so it reopens as much of the guest's purchases as the manager left uncharged.
         """
         due_minor = self.due_minor(with_purchases=not self._are_purchases_waived)
         deducted_minor = max(self.charged_minor, disposed_minor(self.account))
