@@ -33,11 +33,15 @@ def test_table_is_what_its_command_prints(document: str, command: str, below: st
 
 
 PAGES: Final = sorted([*TREE.glob("*.md"), *TREE.glob("docs/**/*.md"), *TREE.glob("experiments/**/*.md")])
+SOURCES: Final = [path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("*.py")]
+
+
+def headings_of(page):
+    return re.findall(r"^#+ (.+)", page.read_text("utf-8"), re.MULTILINE)
 
 
 def anchors(page):
-    headings = re.findall(r"^#+ (.+)", page.read_text("utf-8"), re.MULTILINE)
-    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings_of(page)}
 
 
 def test_links_lead_to_existing_files_and_headings():
@@ -51,11 +55,22 @@ def test_links_lead_to_existing_files_and_headings():
 
 
 def test_paths_in_pages_and_source_exist():
-    sources = [path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("*.py")]
     pattern = re.compile(r"[`( ]((?:mesh|reader|gateway|tests|tools|docs)/[\w/-]+\.(?:py|md|js))\b")
-    named = {(file.name, path) for file in PAGES + sources for path in pattern.findall(file.read_text("utf-8"))}
+    named = {(file.name, path) for file in PAGES + SOURCES for path in pattern.findall(file.read_text("utf-8"))}
     assert named
     assert sorted(pair for pair in named if not (TREE / pair[1]).exists()) == []
+
+
+def test_sections_that_the_source_cites_exist():
+    citation = re.compile(r'(spec/[\w-]+\.md), ((?:"[^"]+"(?:, | and )?)+)')
+    cited = set()
+    for source in SOURCES:
+        unwrapped = re.sub(r"\n *(?:# )?", " ", source.read_text("utf-8"))
+        for page, headings in citation.findall(unwrapped):
+            cited.update((page, heading) for heading in re.findall(r'"([^"]+)"', headings))
+    assert ("spec/money.md", "Carry-over") in cited
+    missing = [(page, heading) for page, heading in cited if heading not in headings_of(TREE / "docs" / page)]
+    assert sorted(missing) == []
 
 
 def test_every_public_module_exists():
