@@ -42,7 +42,7 @@ class LedgerOverview:
 
     def unclosed_bars(self) -> list[OpenBar]:
         """Return the selling devices whose close a night is waiting for."""
-        serials = {one.device.serial for one in self.finality.awaited if one.reason is WaitReason.NOT_CLOSED}
+        serials = {wait.device.serial for wait in self.finality.awaited if wait.reason is WaitReason.NOT_CLOSED}
         return [bar for bar in self.bars if bar.device.serial in serials]
 
     def unstopped_bars(self) -> list[OpenBar]:

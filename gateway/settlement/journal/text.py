@@ -45,7 +45,7 @@ def journal_rows(
 def number_warnings(journal: EventJournal, numbers: AccountNumbers) -> Iterator[str]:
     accounts = journal.balances()
     for problem, names in (
-        ("have no number", [str(one) for one in accounts if numbers and not number_of(one, numbers)]),
+        ("have no number", [str(account) for account in accounts if numbers and not number_of(account, numbers)]),
         ("are listed, but not in the journal. Check their spelling", unused_subaccounts(accounts, numbers)),
     ):
         if names:

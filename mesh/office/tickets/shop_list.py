@@ -158,7 +158,9 @@ class ShopList:
         paid = {plain_name(value).casefold() for value in values}
         if unknown := paid.difference(map(str.casefold, self.statuses)):
             raise BadShopList(f"no row has the status {quoted(min(unknown))}")
-        others = {value: Status.OTHER if one in {None, Status.PAID} else one for value, one in self.statuses.items()}
+        others = {
+            value: Status.OTHER if status in {None, Status.PAID} else status for value, status in self.statuses.items()
+        }
         return replace(self, statuses=others | {value: Status.PAID for value in others if value.casefold() in paid})
 
     def status_of(self, row: ShopRow) -> Status | None:
@@ -195,7 +197,7 @@ def read_shop_list(data: bytes, event_key: bytes, choices: Collection[tuple[str,
         if pretix and choices:
             raise BadShopList("this is pretix's export, whose columns are known. Choose none")
         columns = [] if pretix else shop_columns.propose_columns(sheet.headings, choices)
-        used = pretix or {one.use: index for index, one in enumerate(columns) if one.use in USES}
+        used = pretix or {column.use: index for index, column in enumerate(columns) if column.use in USES}
         reader = _RowReader(replace(sheet, columns=used), columns, event_key, notes)
         rows = list(_skip_repeats(sheet, reader.read(records), notes))
     except BadSheet as error:
@@ -212,7 +214,7 @@ def read_shop_list(data: bytes, event_key: bytes, choices: Collection[tuple[str,
 
 
 def _check_columns(columns: Sequence[Column], rows: Sequence[ShopRow], unlike_codes: int) -> None:
-    uses = {one.use for one in columns}
+    uses = {column.use for column in columns}
     for use, flag in zip(REQUIRED, ("code", "amount"), strict=True):
         if columns and use not in uses:
             choose = f"missing column {use!r}: choose it", option(f" with --{flag}-column")
@@ -223,7 +225,7 @@ def _check_columns(columns: Sequence[Column], rows: Sequence[ShopRow], unlike_co
     if columns and (2 * unlike_codes > len(rows) or codes.total() > _ROWS_PER_CODE_MAX * len(codes)):
         cause = "these cannot be ticket codes: they repeat, or are contact details, dates or amounts. Choose the codes"
         raise BadShopList(cause, option(" with --code-column"), columns=columns)
-    if unclear := [f"{one.letters} ({quoted(one.heading)})" for one in columns if one.use == UNCLEAR]:
+    if unclear := [f"{column.letters} ({quoted(column.heading)})" for column in columns if column.use == UNCLEAR]:
         names = format_list(unclear, PROBLEMS_SHOWN_MAX)
         cause = f"a column that is not read may mark refunds or other products: {names}. Choose a use for each"
         free = "".join(f"{flag}, " for use, flag in _FILTERS.items() if use not in uses)

@@ -21,7 +21,9 @@ async def acknowledge_ticket_lists(device: Device) -> None:
     with views.changing:
         lists, earlier = views.tickets.lists(), dict(views.tickets.acknowledged(serial))
     ack, size = dict[bytes, frozenset[bytes]](), 0
-    for list_id in (one for one in sorted(lists) if earlier.get(one) != []):
+    for list_id in sorted(lists):
+        if earlier.get(list_id) == []:
+            continue
         with views.changing:
             suspects = earlier.get(list_id) or views.tickets.withdrawn_by(list_id)
         overdrawn = frozenset([ticket for ticket in suspects if await _has_overdrawn(device, ticket)])

@@ -17,7 +17,9 @@ from mesh.payments.views.wristbands.number import wristband_number
 
 def ticket_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
     tickets = holdings.views.tickets
-    for duplicate in (one for one in all_duplicates(tickets) if one.open_minor):
+    for duplicate in all_duplicates(tickets):
+        if not duplicate.open_minor:
+            continue
         body, amount = duplicate.load.body, wording.money(abs(duplicate.open_minor))
         number, ticket = wristband_number(body.card), ticket_number(body.ticket)
         is_left = left_with_holders(tickets.cards, body.card) >= duplicate.open_minor

@@ -130,7 +130,11 @@ def _tap_totals(operation: int, amount_minor: int, supplement: Supplement | None
 
 
 def _receipt_totals(postings: Sequence[Posting]) -> Totals:
-    paid = [one.amount_minor for one in postings if one.is_tender and one.method is not PaymentMethod.WRISTBAND]
+    paid = [
+        posting.amount_minor
+        for posting in postings
+        if posting.is_tender and posting.method is not PaymentMethod.WRISTBAND
+    ]
     return Totals(sum(paid), 0, *_cash(postings), sum(map(abs, paid)), 0, sum(paid))
 
 

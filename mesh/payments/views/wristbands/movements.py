@@ -89,7 +89,7 @@ def account_history(source: CaseSource, card: bytes) -> AccountHistory:
     account, statement = wristbands.cards.account(card), wristband_statement(wristbands, card)
     movements = list(_tap_movements(source, account))
     movements += (
-        Movement(Activity.REIMBURSEMENT, _time_ms(source, one), "", one.amount_minor) for one in account.borne
+        Movement(Activity.REIMBURSEMENT, _time_ms(source, credit), "", credit.amount_minor) for credit in account.borne
     )
     for reissue, _, amount_minor in account.carried:
         is_debt = (amount_minor > 0) == (reissue.operation == MOVED_AWAY)
@@ -100,7 +100,9 @@ def account_history(source: CaseSource, card: bytes) -> AccountHistory:
         device = None if body.serial is None else wristbands.devices.by_serial(body.serial)
         place = "" if device is None else device.name
         movements.append(Movement(body.reason, _time_ms(source, signed), place, body.wristband_minor, note=body.note))
-    return AccountHistory(account, statement, tuple(sorted(movements, key=lambda one: (one.time_ms, -one.delta_minor))))
+    return AccountHistory(
+        account, statement, tuple(sorted(movements, key=lambda movement: (movement.time_ms, -movement.delta_minor)))
+    )
 
 
 def _tap_movements(source: CaseSource, account: WristbandAccount) -> Iterator[Movement]:

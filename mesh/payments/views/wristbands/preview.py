@@ -33,5 +33,5 @@ class _DraftedWristbands:
         return without_carry_over(self._drafts.get(card) or self._cards.own_account(card))
 
     def predecessors(self, card: bytes) -> list[WristbandAccount]:
-        replaces = {one: self._cards.replaced_by_reissue(one) for one in with_predecessors(self._cards, card)}
+        replaces = {member: self._cards.replaced_by_reissue(member) for member in with_predecessors(self._cards, card)}
         return list(find_predecessors(card, self.account, replaces))

@@ -257,7 +257,9 @@ class WristbandsView:
     def was_read(self, card: bytes, digest: bytes) -> bool:
         """Return True if a valid tap or a sighting has the record with this hash, or one that directly follows it."""
         read = [(txn.consumed, self.parent_read(card, txn)) for txn in self.account(card).counted]
-        read += [(record_hash(one), decode_record(one[:RECORD_BYTES]).parent) for one in self.sightings.records(card)]
+        read += [
+            (record_hash(seen), decode_record(seen[:RECORD_BYTES]).parent) for seen in self.sightings.records(card)
+        ]
         return any(digest.startswith(record) or is_parent(parent, digest) for record, parent in read)
 
     def replaced_by_reissue(self, card: bytes) -> frozenset[bytes]:
@@ -444,7 +446,9 @@ class WristbandsView:
 
     def aborting_keys(self, written: bytes) -> set[bytes]:
         """Like :meth:`given_up_by`, but include untrusted aborts."""
-        return {self._logs.by_number[one.log].author.log_key for one in self._state.aborts_by_record.get(written) or ()}
+        return {
+            self._logs.by_number[abort.log].author.log_key for abort in self._state.aborts_by_record.get(written) or ()
+        }
 
     def is_parent_aborted(self, parent: bytes) -> bool:
         """Return True if a trusted abort names the record that a `parent` field refers to. This scans all aborts."""
