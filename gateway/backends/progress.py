@@ -6,12 +6,13 @@ dated as late as any reading of the clock allows, using the uptime, which cannot
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterable
+from typing import Final, NamedTuple
 
 import apsw
 
 from gateway.settlement.storage.database import select
+from mesh.core.row_format import RowFormat
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 SNAPSHOT_TABLE: Final = """
@@ -37,6 +38,9 @@ class Clocks(NamedTuple):
         return self.uptime_s - earlier.uptime_s if is_same_boot else self.uptime_s
 
 
+_CLOCKS_ROW: Final = RowFormat(Clocks, ("unix_s", "boot_id", "uptime_s"))
+
+
 def read_clocks() -> Clocks:
     boot_id, uptime_ms = SYSTEM_RUNTIME.since_start()
     return Clocks(SYSTEM_RUNTIME.unix_ms() / 1000, boot_id, uptime_ms / 1000)
@@ -58,19 +62,14 @@ def record_snapshot(db: apsw.Connection, address: str, cursor: int) -> None:
     """Record a backend's cursor, unless that was done within the interval."""
     now = read_clocks()
     newest = select(db, f"{_SELECT} DESC LIMIT 1", (address,))
-    if not newest or now.since(_decode_clocks(newest[0][1:])) >= SNAPSHOT_INTERVAL_S:
-        row = address, cursor, now.unix_s, now.boot_id, now.uptime_s
+    if not newest or now.since(_CLOCKS_ROW.decode(newest[0][1:])) >= SNAPSHOT_INTERVAL_S:
+        row = address, cursor, *_CLOCKS_ROW.encode(now)
         db.execute("INSERT INTO cursor_snapshot VALUES (NULL, ?, ?, ?, ?, ?)", row)
 
 
 def find_cursor(db: apsw.Connection, address: str, since_s: float) -> int:
-    snapshots = ((cursor, _decode_clocks(clocks)) for cursor, *clocks in select(db, _SELECT, (address,)))
+    snapshots = ((cursor, _CLOCKS_ROW.decode(clocks)) for cursor, *clocks in select(db, _SELECT, (address,)))
     return cursor_before(snapshots, since_s, read_clocks())
-
-
-def _decode_clocks(columns: Sequence[Any]) -> Clocks:
-    unix_s, boot_id, uptime_s = columns
-    return Clocks(unix_s=unix_s, boot_id=boot_id, uptime_s=uptime_s)
 
 
 def rewind(db: apsw.Connection, address: str, cursor: int) -> None:

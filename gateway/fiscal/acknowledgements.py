@@ -126,5 +126,14 @@ def _outage_progress(phase: Phase) -> OutageUnderWay | None:
 
 def build_reset_acknowledgement(last: ProcessedSale, system: str, now_ms: int) -> FiscalMark:
     """Announce a register's new `system`. Sales up to `last` will no longer be submitted."""
-    position = (last.serial, last.receipt, system, last.log_id, last.seq)
-    return FiscalMark(*position, record_id="", signature="", state=FiscalState.LIVE, acknowledged_ms=now_ms)
+    return FiscalMark(
+        register=last.serial,
+        receipt=last.receipt,
+        system=system,
+        log_id=last.log_id,
+        seq=last.seq,
+        record_id="",
+        signature="",
+        state=FiscalState.LIVE,
+        acknowledged_ms=now_ms,
+    )

@@ -19,6 +19,7 @@ import apsw
 from gateway.fiscal.client import Answer
 from gateway.fiscal.state import Chain, decode_chain, encode_chain
 from gateway.settlement.storage.fiscal_connection import FiscalLease
+from mesh.core.row_format import RowFormat
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.files import make_new_directory
 from mesh.shell.system.lock import StoreInUse, lock_directory
@@ -298,33 +299,19 @@ def _connect(path: Path, flags: int) -> apsw.Connection:
         return db
 
 
-def _encode_sale(sale: ProcessedSale) -> tuple[bytes | str | int, ...]:
-    return (
-        sale.nonce,
-        f"{sale.serial:x}",
-        sale.log_id,
-        sale.seq,
-        sale.receipt,
-        sale.system,
-        sale.record,
-        sale.at_ms,
-        sale.rejection,
-        sale.copy,
-    )
+_SALE_ROW: Final = RowFormat(
+    ProcessedSale, ("nonce", "serial", "log_id", "seq", "receipt", "system", "record", "at_ms", "rejection", "copy")
+)
+_VERSION_1_SALE_COLUMNS: Final = 8
 
 
-def _decode_sale(row: Sequence[Any]) -> ProcessedSale:
-    nonce, serial, log_id, seq, receipt, system, record, at_ms, *added = row
-    rejection, copy = added or ("", 0)  # A version 1 database lacks these columns.
-    return ProcessedSale(
-        nonce=nonce,
-        serial=int(serial, 16),
-        log_id=log_id,
-        seq=seq,
-        receipt=receipt,
-        system=system,
-        record=record,
-        at_ms=at_ms,
-        rejection=rejection,
-        copy=copy,
-    )
+def _encode_sale(sale: ProcessedSale) -> Row:
+    nonce, serial, *rest = _SALE_ROW.encode(sale)
+    return nonce, f"{serial:x}", *rest
+
+
+def _decode_sale(row: Row) -> ProcessedSale:
+    nonce, serial, *rest = row
+    if len(row) == _VERSION_1_SALE_COLUMNS:
+        rest += ["", 0]  # It lacks `rejection` and `copy`.
+    return _SALE_ROW.decode((nonce, int(serial, 16), *rest))

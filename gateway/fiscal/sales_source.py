@@ -35,9 +35,19 @@ class LedgerSale:
     body: SaleBody | ReceiptCopy
 
     def processed(self, system: str, record: str, now_ms: int, rejection: str = "") -> ProcessedSale:
-        position = (self.entry.log_id, self.entry.seq, self.body.number)
         copy = self.body.copy if isinstance(self.body, ReceiptCopy) else 0
-        return ProcessedSale(self.body.nonce, self.serial, *position, system, record, now_ms, rejection, copy)
+        return ProcessedSale(
+            nonce=self.body.nonce,
+            serial=self.serial,
+            log_id=self.entry.log_id,
+            seq=self.entry.seq,
+            receipt=self.body.number,
+            system=system,
+            record=record,
+            at_ms=now_ms,
+            rejection=rejection,
+            copy=copy,
+        )
 
 
 @dataclass(frozen=True, slots=True)

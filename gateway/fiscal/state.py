@@ -1,7 +1,7 @@
 """State of the fiscal submission state machine in `chain.py`, and its on-disk format.
 
 A chain is stored as deterministic CBOR, with each object encoded as `[tag, field, ...]`. Fields are positional: to
-store another, give it a default and append it to `_FIELDS`.
+store another, give it a default and append it to its class's names in `_FORMATS`.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from gateway.fiscal.phases import Buffer, Closing, Live, New, Online, Outage, Ph
 from gateway.fiscal.protocol import RecordRequest
 from gateway.fiscal.records import RecordSource, RecordStep
 from mesh.core.codec import Value, decode, encode
+from mesh.core.row_format import RowFormat
 from mesh.errors import LocalError, StorageError, TapmeshError
 
 
@@ -100,44 +101,28 @@ class Chain:
 
 CHAIN_BYTES_MAX: Final = 1024 * 1024
 """A chain includes its request in flight, which takes 70 kB for a receipt of 128 lines."""
-_CLASSES: Final[dict[str, type[Any]]] = {
-    "Chain": Chain,
-    "Sending": InFlightRequest,
-    "Request": RecordRequest,
-    "Intention": Intention,
-    "Rejection": Rejection,
-    "Place": RecordSource,
-    "New": New,
-    "Live": Live,
-    "Outage": Outage,
-    "Replaying": Replaying,
-    "Closing": Closing,
-    "Stopped": Stopped,
-    "Buffer": Buffer,
-    "Online": Online,
-    "How": SendMode,
-    "Step": RecordStep,
-    "Why": StopReason,
+# Existing databases contain these tags, so they must not change.
+_FORMATS: Final[dict[str, RowFormat[Any]]] = {
+    "Chain": RowFormat(
+        Chain, ("system", "phase", "sending", "intention", "last", "last_ms", "attempt", "length", "rejection")
+    ),
+    "Sending": RowFormat(InFlightRequest, ("request", "mode", "source", "at_ms", "since_ms", "hash", "is_in_doubt")),
+    "Request": RowFormat(RecordRequest, ("headers", "body")),
+    "Intention": RowFormat(Intention, ("record_id", "index")),
+    "Rejection": RowFormat(Rejection, ("source", "reason")),
+    "Place": RowFormat(RecordSource, ("log_id", "seq", "step")),
+    "New": RowFormat(New, ()),
+    "Live": RowFormat(Live, ("last",)),
+    "Outage": RowFormat(Outage, ("buffer",)),
+    "Replaying": RowFormat(Replaying, ("buffer",)),
+    "Closing": RowFormat(Closing, ("buffer",)),
+    "Stopped": RowFormat(Stopped, ("reason", "previous", "message")),
+    "Buffer": RowFormat(Buffer, ("anchor", "seed", "index", "since_ms", "remaining")),
+    "Online": RowFormat(Online, ("record_id", "signature")),
 }
-"""Classes by stored tag. Existing databases contain these tags, so they must not change."""
-_TAGS: Final = {cls: tag for tag, cls in _CLASSES.items()}
-_FIELDS: Final[dict[type, tuple[str, ...]]] = {
-    Chain: ("system", "phase", "sending", "intention", "last", "last_ms", "attempt", "length", "rejection"),
-    InFlightRequest: ("request", "mode", "source", "at_ms", "since_ms", "hash", "is_in_doubt"),
-    RecordRequest: ("headers", "body"),
-    Intention: ("record_id", "index"),
-    Rejection: ("source", "reason"),
-    RecordSource: ("log_id", "seq", "step"),
-    New: (),
-    Live: ("last",),
-    Outage: ("buffer",),
-    Replaying: ("buffer",),
-    Closing: ("buffer",),
-    Stopped: ("reason", "previous", "message"),
-    Buffer: ("anchor", "seed", "index", "since_ms", "remaining"),
-    Online: ("record_id", "signature"),
-}
-"""The stored fields of each class, in their stored order."""
+_ENUMS: Final[dict[str, type[Enum]]] = {"How": SendMode, "Step": RecordStep, "Why": StopReason}
+_FORMAT_TAGS: Final = {row_format.cls: tag for tag, row_format in _FORMATS.items()}
+_ENUM_TAGS: Final = {cls: tag for tag, cls in _ENUMS.items()}
 _DICT_TAG: Final = "headers"
 
 
@@ -158,11 +143,11 @@ def decode_chain(data: bytes) -> Chain:
 
 def _to_cbor(value: Any) -> Value:
     if isinstance(value, Enum):
-        return [_TAGS[type(value)], value.value]
+        return [_ENUM_TAGS[type(value)], value.value]
     if isinstance(value, dict):
         return [_DICT_TAG, *(text for pair in value.items() for text in pair)]
-    if type(value) in _FIELDS:
-        return [_TAGS[type(value)], *(_to_cbor(getattr(value, name)) for name in _FIELDS[type(value)])]
+    if tag := _FORMAT_TAGS.get(type(value)):
+        return [tag, *map(_to_cbor, _FORMATS[tag].encode(value))]
     plain: Value = value
     return plain
 
@@ -171,11 +156,11 @@ def _from_cbor(value: Value) -> object:
     match value:
         case [str(tag), *parts] if tag == _DICT_TAG:
             return dict(zip(parts[::2], parts[1::2], strict=True))
-        case [str(tag), member] if issubclass(_CLASSES[tag], Enum):
-            return _CLASSES[tag](member)
+        case [str(tag), member] if tag in _ENUMS:
+            return _ENUMS[tag](member)
         case [str(tag), *parts]:
-            cls = _CLASSES[tag]
-            names = _FIELDS[cls][: len(parts)]  # Earlier versions stored fewer fields.
-            return cls(**dict(zip(names, map(_from_cbor, parts), strict=True)))
+            current = _FORMATS[tag]
+            stored = RowFormat(current.cls, current.names[: len(parts)])  # Earlier versions stored fewer fields.
+            return stored.decode(map(_from_cbor, parts))
         case _:
             return value

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 import apsw
 
+from mesh.core.row_format import RowFormat
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.files import open_descriptor
 from mesh.shell.system.wal import durability_pragmas
@@ -62,34 +63,15 @@ class StoredClaim(NamedTuple):
     """Identifies the confirmation form, so that sending it twice makes one claim."""
 
 
-_COLUMNS: Final = "id, wristband, time_ms, original, is_donation, is_contested, browser, submission"
-
-
-def _encode_claim(claim: StoredClaim) -> tuple[bytes | int, ...]:
-    return (
-        claim.id,
-        claim.wristband,
-        claim.time_ms,
-        claim.original,
-        claim.is_donation,
-        claim.is_contested,
-        claim.browser,
-        claim.submission,
-    )
+_CLAIM_ROW: Final = RowFormat(
+    StoredClaim, ("id", "wristband", "time_ms", "original", "is_donation", "is_contested", "browser", "submission")
+)
+_COLUMNS: Final = ", ".join(_CLAIM_ROW.names)
 
 
 def _decode_claim(row: tuple[Any, ...]) -> StoredClaim:
-    claim_id, wristband, time_ms, original, is_donation, is_contested, browser, submission = row
-    return StoredClaim(
-        id=claim_id,
-        wristband=wristband,
-        time_ms=time_ms,
-        original=original,
-        is_donation=bool(is_donation),
-        is_contested=bool(is_contested),
-        browser=browser,
-        submission=submission,
-    )
+    claim = _CLAIM_ROW.decode(row)
+    return claim._replace(is_donation=bool(claim.is_donation), is_contested=bool(claim.is_contested))
 
 
 def check_claim_store(directory: Path, venue_id: bytes) -> None:
@@ -135,7 +117,7 @@ class ClaimStore:
 
     def add(self, claim: StoredClaim, sealed: bytes, dropped: Iterable[bytes]) -> None:
         """Store a claim, and atomically delete those with the ids `dropped`."""
-        row = *_encode_claim(claim), sealed
+        row = *_CLAIM_ROW.encode(claim), sealed
         with self._translating_errors(), self._db:
             self._db.executemany("DELETE FROM claim WHERE id = ?", [(claim_id,) for claim_id in dropped])
             self._db.execute(f"INSERT INTO claim ({_COLUMNS}, sealed) VALUES (?,?,?,?,?,?,?,?,?)", row)

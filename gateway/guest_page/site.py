@@ -105,8 +105,17 @@ class GuestSite:
         sealed = seal_claim(
             replace(claim, email=email), self.settings.claim_public_key, secrets.token_bytes(SEED_BYTES)
         )
-        visible = (claim.id, claim.wristband, claim.time_ms, claim.original, payee is None, claim.contested)
-        self.store.add(StoredClaim(*visible, claims.browser, digest), sealed, dropped)
+        visible = StoredClaim(
+            id=claim.id,
+            wristband=claim.wristband,
+            time_ms=claim.time_ms,
+            original=claim.original,
+            is_donation=payee is None,
+            is_contested=claim.contested,
+            browser=claims.browser,
+            submission=digest,
+        )
+        self.store.add(visible, sealed, dropped)
         return replace(claims, stored=self.store.of_wristband(claim.wristband))
 
     def _open(self, wristbands: Sequence[bytes], sign_in: SignIn, browser_secret: str) -> Visit | None:

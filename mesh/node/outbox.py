@@ -10,10 +10,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import cbor2
 
+from mesh.core.row_format import RowFormat
 from mesh.errors import StorageError
 from mesh.node.corrections import Correction
 from mesh.node.cursor import Cursor
@@ -23,6 +24,9 @@ from mesh.shell.system.files import replace_file
 
 _VERSION: Final = 1
 _DIGEST_BYTES: Final = 32
+_RETRACTION_ROW: Final = RowFormat(Retraction, ("author", "log_id", "from_seq"))
+_ENTRY_ROW: Final = RowFormat(Entry, ("author", "log_id", "seq", "id", "time_ms", "kind", "body"))
+_CORRECTION_ROW: Final = RowFormat(Correction, ("from_seq", "resend_under"))
 
 
 @dataclass(slots=True)
@@ -53,12 +57,9 @@ class Outbox:
         self.retractions = dict(list(self.retractions.items())[count:])
 
     def save(self) -> None:
-        retractions = [[event.author, event.log_id, event.from_seq] for event in self.retractions.values()]
-        entries = [
-            [entry.author, entry.log_id, entry.seq, entry.id, entry.time_ms, entry.kind, entry.body]
-            for entry in self.entries
-        ]
-        corrections = {log_id: [latest.from_seq, latest.resend_under] for log_id, latest in self.corrections.items()}
+        retractions = [_RETRACTION_ROW.encode(event) for event in self.retractions.values()]
+        entries = [_ENTRY_ROW.encode(entry) for entry in self.entries]
+        corrections = {log_id: _CORRECTION_ROW.encode(latest) for log_id, latest in self.corrections.items()}
         data = cbor2.dumps([_VERSION, bytes(self.cursor), retractions, entries, corrections])
         try:
             replace_file(self.path, sha256(data).digest() + data)
@@ -81,25 +82,10 @@ def load_outbox(directory: Path, name: str) -> Outbox:
             return Outbox(
                 path,
                 Cursor(cursor),
-                {retraction.log_id: retraction for retraction in map(_decode_retraction, retractions)},
-                list(map(_decode_entry, entries)),
-                {log_id: _decode_correction(fields) for log_id, fields in corrections.items()},
+                {retraction.log_id: retraction for retraction in map(_RETRACTION_ROW.decode, retractions)},
+                list(map(_ENTRY_ROW.decode, entries)),
+                {log_id: _CORRECTION_ROW.decode(fields) for log_id, fields in corrections.items()},
             )
         case _:
             LOGGER.warning("%s is damaged, so everything is forwarded to %s again", path, name)
             return Outbox(path)
-
-
-def _decode_retraction(fields: list[Any]) -> Retraction:
-    author, log_id, from_seq = fields
-    return Retraction(author=author, log_id=log_id, from_seq=from_seq)
-
-
-def _decode_entry(fields: list[Any]) -> Entry:
-    author, log_id, seq, entry_id, time_ms, kind, body = fields
-    return Entry(author=author, log_id=log_id, seq=seq, id=entry_id, time_ms=time_ms, kind=kind, body=body)
-
-
-def _decode_correction(fields: list[Any]) -> Correction:
-    from_seq, resend_under = fields
-    return Correction(from_seq=from_seq, resend_under=resend_under)

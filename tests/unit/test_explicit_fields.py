@@ -10,6 +10,7 @@ REFLECTION = re.compile(
     r"\b(asdict|astuple|_asdict|dataclasses\.fields)\b"
     r"|from dataclasses import .*\bfields\b"
     r"|\.(_fields|__slots__|__match_args__|__dataclass_fields__)\b"
+    r"|(?<!self)\._make\b"
 )
 EXEMPT = (
     # Benchmarks, demos and simulators.
@@ -19,18 +20,13 @@ EXEMPT = (
     "mesh/testing/",
     # Options, copies, comparisons and sums that stay in memory.
     "gateway/preflight.py",
+    "gateway/settlement/accounting/accounts.py",
     "mesh/payments/formats/rules_history.py",
+    "mesh/payments/service/heartbeats.py",
     "mesh/payments/service/program.py",
     "mesh/payments/views/config/document.py",
     "mesh/payments/views/config/history.py",
     "mesh/payments/views/register/day.py",
-    "mesh/payments/views/sales/takings.py",
-    # The form for the payer's details.
-    "gateway/office/pages/payouts.py",
-    "gateway/office/text/payouts.py",
-    "mesh/office/payouts/claims.py",
-    # A disposable cache with a format number.
-    "gateway/settlement/reports/takings_index.py",
 )
 
 
@@ -49,6 +45,7 @@ def test_no_format_follows_the_fields_of_a_class():
         "dataclasses.asdict(report)",
         "risk._asdict()",
         "from dataclasses import dataclass, fields",
+        "map(Block._make, rows)",
         "len(Amounts._fields)",
         "for name in self.__slots__",
     ],

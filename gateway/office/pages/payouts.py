@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import asdict
 from datetime import date, datetime
 from typing import Any, Final
 
@@ -16,7 +15,7 @@ from gateway.office.text import payouts as reports
 from mesh.errors import LocalError, StorageError
 from mesh.limits import STATEMENT_BYTES_MAX
 from mesh.messages import message_of
-from mesh.office.payouts.claim_store import ClaimStore
+from mesh.office.payouts.claim_store import ClaimStore, payer_values
 from mesh.office.payouts.claims import open_claims, update_payer
 from mesh.office.payouts.directory import DirectoryOffice
 from mesh.office.payouts.payer import PAYER_FIELDS, Payer, make_payer
@@ -82,7 +81,7 @@ def payouts(visit: Visit) -> Page:
         },
         cancelled={name: name for name in names if name in cancelled},
         has_returns=any(run.in_state(PayoutState.RETURNED) for run in runs),
-        payer=asdict(payers[0]) if payers else {},
+        payer=payer_values(payers[0]) if payers else {},
         payer_fields=PAYER_FIELDS,
         state_labels=reports.STATE_LABELS,
     )

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import asdict
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from mesh.core.text import format_count, format_list
 from mesh.messages import capitalise
+from mesh.office.payouts.claim_store import payer_values
 from mesh.office.payouts.directory import Exported
 from mesh.office.payouts.holds import REASON_TEXTS, ClaimHold, HeldBack, Reason
 from mesh.office.payouts.payee import format_iban
@@ -308,7 +308,7 @@ def _count_line(label: str, payouts: Sequence[SignedPayout], currency: Currency)
 
 
 def payer_lines(payer: Payer) -> list[str]:
-    values = asdict(payer) | {"iban": format_iban(payer.iban)}
+    values = payer_values(payer) | {"iban": format_iban(payer.iban)}
     return format_table([(field.label, values[key]) for key, field in PAYER_FIELDS.items() if values[key]])
 
 

@@ -13,10 +13,9 @@ import zlib
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import astuple, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import chain, groupby
-from operator import attrgetter
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -27,6 +26,7 @@ from gateway.settlement.reports.takings_report import start_of_hour
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Fields
 from mesh.core.kinds import SELLING, Kind
+from mesh.core.row_format import RowFormat
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.fields import BODY, KIND, LOG_ID, SEQ
 from mesh.payments.entries.payment_methods import PaymentMethod
@@ -49,7 +49,6 @@ from mesh.payments.views.sales.totals import SalesTotal, group_by_hour
 
 _FORMAT: Final = 7
 """Raise this whenever the sales model or the layout of the files changes."""
-_AMOUNTS: Final = attrgetter(*SUMMED_FIELDS)
 _FINGERPRINT_BYTES: Final = 8
 _MINUTE_MS: Final = 60_000
 _HOUR_MS: Final = 60 * _MINUTE_MS
@@ -78,6 +77,45 @@ class ShiftSummary(NamedTuple):
         if records and (till := records[-1].till) is not None and till.closing is not None:
             return summary._replace(z=till.closing.z, closed_ms=records[-1].time_ms, counted_minor=till.amount_minor)
         return summary
+
+
+_TAKINGS_ROW: Final = RowFormat(Takings, SUMMED_FIELDS)
+_LINE_ROW: Final = RowFormat(SalesTotal, ("quantity", "gross_minor", "net_minor"))
+_CASHIER_ROW: Final = RowFormat(
+    CashierTotal,
+    (
+        "receipts",
+        "minor",
+        "refunds_minor",
+        "credits_minor",
+        "top_ups_minor",
+        "paid_out_minor",
+        "cups_sold",
+        "cups_returned",
+    ),
+)
+_SHIFT_ROW: Final = RowFormat(ShiftSummary, ("nights", "receipts", "sold_minor", "z", "closed_ms", "counted_minor"))
+_DAY_ROW: Final = RowFormat(SalesDay, ("night", "day", "bar", "is_detached"))
+_POSTING_ROW: Final = RowFormat(
+    Posting,
+    (
+        "account",
+        "amount_minor",
+        "method",
+        "quantity",
+        "net_minor",
+        "rate",
+        "catalogue",
+        "product",
+        "reason",
+        "is_tender",
+    ),
+)
+
+
+def _decode_posting(row: Sequence[Any]) -> Posting:
+    account, amount_minor, method, *rest = row
+    return _POSTING_ROW.decode((SalesAccount(account), amount_minor, PaymentMethod(method), *rest))
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,10 +175,12 @@ class _Totals:
         return dict(minutes)
 
     def encode(self) -> bytes:
-        hours = [(key, _AMOUNTS(one), dict(one.by_method)) for key, one in self.hours.items()]
-        lines = [(key, one.quantity, one.gross_minor, one.net_minor) for key, one in self.lines.items()]
-        cashiers = [(key, *astuple(one)) for key, one in self.cashiers.items()]
-        tables = hours, lines, list(self.minutes.items()), cashiers, self.shifts, list(self.days.items())
+        hours = [(key, _TAKINGS_ROW.encode(takings), dict(takings.by_method)) for key, takings in self.hours.items()]
+        lines = [(key, *_LINE_ROW.encode(total)) for key, total in self.lines.items()]
+        cashiers = [(key, *_CASHIER_ROW.encode(total)) for key, total in self.cashiers.items()]
+        shifts = [_SHIFT_ROW.encode(shift) for shift in self.shifts]
+        days = [(_DAY_ROW.encode(day), list(map(_POSTING_ROW.encode, postings))) for day, postings in self.days.items()]
+        tables = hours, lines, list(self.minutes.items()), cashiers, shifts, days
         fields = self.basis, self.last_seq, self.is_extensible, self.seen, self.signed_in, self.omits_sales, tables
         return zlib.compress(cbor2.dumps(fields), level=0)  # For its checksum.
 
@@ -150,20 +190,26 @@ class _Totals:
         hour_rows, line_rows, minute_rows, cashier_rows, shift_rows, day_rows = tables
         hours: dict[Any, Takings] = {}
         for key, amounts, by_method in hour_rows:
-            hours[tuple(key)] = takings = Takings(**dict(zip(SUMMED_FIELDS, amounts, strict=True)))
+            hours[tuple(key)] = takings = _TAKINGS_ROW.decode(amounts)
             takings.by_method.update({PaymentMethod(method): minor for method, minor in by_method.items()})
-        lines = {_intern(tuple(key)): SalesTotal(*total) for key, *total in line_rows}
+        lines = {_intern(tuple(key)): _LINE_ROW.decode(total) for key, *total in line_rows}
         minutes: dict[Any, int] = {tuple(key): minor for key, minor in minute_rows}
-        cashiers: dict[Any, CashierTotal] = {tuple(key): CashierTotal(*total) for key, *total in cashier_rows}
-        shifts = [ShiftSummary(*row) for row in shift_rows]
-        days = {
-            SalesDay(*key): tuple(
-                Posting(SalesAccount(row[0]), row[1], PaymentMethod(row[2]), *row[3:]) for row in rows
-            )
-            for key, rows in day_rows
-        }
+        cashiers: dict[Any, CashierTotal] = {tuple(key): _CASHIER_ROW.decode(total) for key, *total in cashier_rows}
+        shifts = [_SHIFT_ROW.decode(row) for row in shift_rows]
+        days = {_DAY_ROW.decode(day): tuple(map(_decode_posting, rows)) for day, rows in day_rows}
         return cls(
-            basis, last_seq, is_extensible, seen, hours, lines, minutes, cashiers, shifts, signed_in, days, omits
+            basis=basis,
+            last_seq=last_seq,
+            is_extensible=is_extensible,
+            seen=seen,
+            hours=hours,
+            lines=lines,
+            minutes=minutes,
+            cashiers=cashiers,
+            shifts=shifts,
+            signed_in=signed_in,
+            days=days,
+            omits_sales=omits,
         )
 
 

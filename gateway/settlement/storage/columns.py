@@ -8,34 +8,37 @@ from typing import Any, Final, TypeVar
 from gateway.settlement.accounting import rows
 from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.accounting.ledger import AbortRow
+from mesh.core.row_format import RowFormat
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.lists.stock import StockMovement
 
 _Record = TypeVar("_Record")
 
-_FIELDS: Final[dict[type, tuple[str, ...]]] = {
-    rows.LogRow: ("number", "log_id", "genesis", "contested_from", "entries", "changed"),
-    rows.LogSizeRow: ("log", "entries", "size_bytes"),
-    rows.HeadRow: ("log", "branch", "seq", "id", "sum_minor", "verified_up_to"),
-    rows.RevocationRow: ("body",),
-    rows.ForkedRow: ("log_id", "from_seq"),
-    rows.RefusedForkRow: ("log", "proof"),
-    AbortRow: ("tap_id", "log", "seq", "entry_id"),
-    rows.ClaimRow: ("card", "consumed", "tap_id", "amount_minor", "entry_id", "log", "seq"),
-    CheckRow: ("card", "record_hash", "log", "verdict", "allowed_minor", "entries", "changed"),
-    rows.GenerationRow: ("number", "changed"),
-    rows.OrderRow: ("place", "id", "state", "bar", "product", "name", "quantity", "still"),
-    rows.QuarantineRow: ("log", "seq", "id", "reason"),
-}
+_FORMATS: Final[tuple[RowFormat[Any], ...]] = (
+    RowFormat(rows.LogRow, ("number", "log_id", "genesis", "contested_from", "entries", "changed")),
+    RowFormat(rows.LogSizeRow, ("log", "entries", "size_bytes")),
+    RowFormat(rows.HeadRow, ("log", "branch", "seq", "id", "sum_minor", "verified_up_to")),
+    RowFormat(rows.RevocationRow, ("body",)),
+    RowFormat(rows.ForkedRow, ("log_id", "from_seq")),
+    RowFormat(rows.RefusedForkRow, ("log", "proof")),
+    RowFormat(AbortRow, ("tap_id", "log", "seq", "entry_id")),
+    RowFormat(rows.ClaimRow, ("card", "consumed", "tap_id", "amount_minor", "entry_id", "log", "seq")),
+    RowFormat(CheckRow, ("card", "record_hash", "log", "verdict", "allowed_minor", "entries", "changed")),
+    RowFormat(rows.GenerationRow, ("number", "changed")),
+    RowFormat(rows.OrderRow, ("place", "id", "state", "bar", "product", "name", "quantity", "still")),
+    RowFormat(rows.QuarantineRow, ("log", "seq", "id", "reason")),
+)
 """The field that each column of a small table stores. Taps and stock movements are numerous, and have faster code."""
+_FORMAT_OF: Final = {row_format.cls: row_format for row_format in _FORMATS}
 
 
 def encode_row(record: rows.WritableRow) -> tuple[Any, ...]:
-    return tuple(getattr(record, name) for name in _FIELDS[type(record)])
+    return _FORMAT_OF[type(record)].encode(record)
 
 
 def decode_row(kind: type[_Record], row: Sequence[Any]) -> _Record:
-    return kind(**dict(zip(_FIELDS[kind], row, strict=True)))
+    row_format: RowFormat[_Record] = _FORMAT_OF[kind]
+    return row_format.decode(row)
 
 
 def encode_tap_row(wristband: bytes, tap: Transaction) -> tuple[Any, ...]:

@@ -31,6 +31,7 @@ _LAYOUT: Final = Layout(
     CREATE TABLE IF NOT EXISTS printed_code (digest BLOB PRIMARY KEY, wristbands BLOB NOT NULL UNIQUE) WITHOUT ROWID;
     CREATE TABLE IF NOT EXISTS sent_codes (version TEXT NOT NULL);""",
 )
+_PAYER_KEYS: Final = ("name", "iban", "bic", "street", "building", "postcode", "town", "country", "id")
 _DECISIONS: Final[dict[object, Decision]] = {decision.value: decision for decision in Decision}
 
 
@@ -148,31 +149,15 @@ def open_claim_store(venue: Path, key: ClaimKey) -> Iterator[ClaimStore]:
         yield ClaimStore(file, key)
 
 
+def payer_values(payer: Payer) -> dict[str, str]:
+    """Return the payer's details by their stored keys, as `make_payer` takes them."""
+    return {key: getattr(payer, key) for key in _PAYER_KEYS}
+
+
 def _encode_payer(payer: Payer) -> bytes:
-    stored = {
-        "name": payer.name,
-        "iban": payer.iban,
-        "bic": payer.bic,
-        "street": payer.street,
-        "building": payer.building,
-        "postcode": payer.postcode,
-        "town": payer.town,
-        "country": payer.country,
-        "id": payer.id,
-    }
-    return json.dumps(stored).encode()
+    return json.dumps(payer_values(payer)).encode()
 
 
 def _decode_payer(data: bytes) -> Payer:
     stored = json.loads(data)
-    return Payer(
-        name=stored["name"],
-        iban=stored["iban"],
-        bic=stored["bic"],
-        street=stored["street"],
-        building=stored["building"],
-        postcode=stored["postcode"],
-        town=stored["town"],
-        country=stored["country"],
-        id=stored["id"],
-    )
+    return Payer(**{key: stored[key] for key in _PAYER_KEYS})

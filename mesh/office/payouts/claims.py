@@ -6,12 +6,12 @@ import secrets
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from mesh.office.payouts.claim import SEED_BYTES, BadClaim, Claim, seal_claim
 from mesh.office.payouts.claim_import import WristbandIndex, read_claims
-from mesh.office.payouts.claim_store import ClaimStore, open_claim_store
+from mesh.office.payouts.claim_store import ClaimStore, open_claim_store, payer_values
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.contacts import Contact, find_contacts
 from mesh.office.payouts.guest_page import CODES, GuestPageClient, GuestPageError, claim_key, page_errors
@@ -270,7 +270,7 @@ def update_payer(venue: Path, typed: Mapping[str, str]) -> Payer | None:
         current = next(iter(claims.store.payers()), None)
         if not typed:
             return current
-        payer = make_payer((asdict(current) if current else {}) | dict(typed))
+        payer = make_payer((payer_values(current) if current else {}) | dict(typed))
         if payer.bic and not is_bic_of(payer.bic, payer.iban):
             raise PayoutRefused(f"the BIC {payer.bic} is of another country than the IBAN. Nothing was changed")
         if payer != current:

@@ -75,21 +75,7 @@ def payment_warnings(book: TraderBook, payment: Payment, currency: Currency) -> 
 
 
 def amount_fields(amounts: Amounts) -> dict[str, Json]:
-    return {
-        "sales_minor": amounts.sales,
-        "sales_vat_minor": amounts.sales_vat,
-        "tips_minor": amounts.tips,
-        "deposits_charged_minor": amounts.deposits_charged,
-        "deposits_returned_minor": amounts.deposits_returned,
-        "owed_minor": amounts.owed,
-        "top_ups_minor": amounts.top_ups,
-        "payouts_minor": amounts.payouts,
-        "commission_minor": amounts.commission,
-        "commission_vat_minor": amounts.commission_vat,
-        "paid_minor": amounts.paid,
-        "corrections_minor": amounts.corrections,
-        "due_minor": amount_due(amounts),
-    }
+    return {**amounts.json_fields(), "due_minor": amount_due(amounts)}
 
 
 class Overview:

@@ -136,6 +136,23 @@ class Amounts(NamedTuple):
             corrections=totals[11] if len(totals) > 11 else 0,
         )
 
+    def json_fields(self) -> dict[str, int]:
+        """Return the totals by their public JSON keys."""
+        return {
+            "sales_minor": self.sales,
+            "sales_vat_minor": self.sales_vat,
+            "tips_minor": self.tips,
+            "deposits_charged_minor": self.deposits_charged,
+            "deposits_returned_minor": self.deposits_returned,
+            "owed_minor": self.owed,
+            "top_ups_minor": self.top_ups,
+            "payouts_minor": self.payouts,
+            "commission_minor": self.commission,
+            "commission_vat_minor": self.commission_vat,
+            "paid_minor": self.paid,
+            "corrections_minor": self.corrections,
+        }
+
 
 @dataclass(frozen=True, slots=True)
 class IssuedStatement:
@@ -276,18 +293,7 @@ def _show_statement(issued: IssuedStatement) -> dict[str, DisplayValue]:
         "previous": issued.previous,
         "digest": issued.digest.hex(),
         "known_entries": issued.known_entries,
-        "sales_minor": issued.amounts.sales,
-        "sales_vat_minor": issued.amounts.sales_vat,
-        "tips_minor": issued.amounts.tips,
-        "deposits_charged_minor": issued.amounts.deposits_charged,
-        "deposits_returned_minor": issued.amounts.deposits_returned,
-        "owed_minor": issued.amounts.owed,
-        "top_ups_minor": issued.amounts.top_ups,
-        "payouts_minor": issued.amounts.payouts,
-        "commission_minor": issued.amounts.commission,
-        "commission_vat_minor": issued.amounts.commission_vat,
-        "paid_minor": issued.amounts.paid,
-        "corrections_minor": issued.amounts.corrections,
+        **issued.amounts.json_fields(),
     }
 
 

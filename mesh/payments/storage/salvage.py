@@ -21,6 +21,7 @@ import apsw
 from mesh.core.certificate import ForeignVenue, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis, split_batch
 from mesh.core.entry import verify_signature
+from mesh.core.row_format import RowFormat
 from mesh.errors import PeerError
 from mesh.limits import ENROLMENT_BYTES_MAX
 from mesh.shell.storage.store import StoredBatch
@@ -77,6 +78,10 @@ class BranchRow(NamedTuple):
     from_seq: int
     prev: bytes
     attached: int
+
+
+_PLACE_ROW: Final = RowFormat(BatchPlace, ("row", "log", "branch", "first_seq", "entries"))
+_BRANCH_ROW: Final = RowFormat(BranchRow, ("log", "number", "from_seq", "prev", "attached"))
 
 
 def is_database(path: Path) -> bool:
@@ -173,19 +178,20 @@ class SourceFile:
         return max((seq for (seq,) in self._query(_HEADS, (int,), log_id)), default=-1)
 
     def branches(self) -> Iterator[BranchRow]:
-        return map(BranchRow._make, self._scan(_BRANCHES, (int, int, int, bytes, int)))
+        return map(_BRANCH_ROW.decode, self._scan(_BRANCHES, (int, int, int, bytes, int)))
 
     def places(self) -> Iterator[BatchPlace]:
         """Yield the place of each batch from the table, and then any that only the index still has."""
         rows = array("q")
-        for place in map(BatchPlace._make, self._scan(_PLACES, (int,) * 5)):
+        for place in map(_PLACE_ROW.decode, self._scan(_PLACES, (int,) * 5)):
             rows.append(place.row)
             yield place
         with suppress(*_READ_ERRORS):
             if self._db.execute("SELECT count(log) FROM run INDEXED BY run_place").get > len(rows):
                 self._report(_INCOMPLETE)
                 found = set(rows)
-                yield from (BatchPlace(*row) for row in self._query(_INDEXED_PLACES, (int,) * 5) if row[0] not in found)
+                indexed = self._query(_INDEXED_PLACES, (int,) * 5)
+                yield from (_PLACE_ROW.decode(row) for row in indexed if row[0] not in found)
 
     def read_batch(self, row: int) -> StoredBatch | None:
         for branch, first_seq, last_seq, blob, tip in self._query(_BATCH, (int, int, int, bytes, bytes), row):

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from mesh.core.checkpoint_format import CHECKPOINT_FORMAT
+from mesh.core.row_format import RowFormat
 from mesh.core.tables import Tables
 from mesh.errors import StorageError
 from mesh.shell.storage.checkpoint_blocks import (
@@ -44,6 +45,7 @@ CREATE TABLE block (
 """,
 )
 _SELECT_BLOCK: Final = "SELECT number, name, directory, records FROM block"
+_BLOCK_ROW: Final = RowFormat(Block, ("number", "table", "directory", "records"))
 _CHANGES_PER_STEP: Final = 128
 """Encoding this many takes under a millisecond."""
 _CACHED_BLOCKS: Final = 64
@@ -117,7 +119,7 @@ class CheckpointFile:
             "SELECT checksum, number, name, directory, records FROM block ORDER BY number"
         )
         for checksum, *columns in rows:
-            block = Block(*columns)
+            block = _BLOCK_ROW.decode(columns)
             if checksum != block.checksum():
                 raise ValueError(f"block {block.number} has a wrong checksum")
             self._index.add(block.header(checksum))
@@ -168,7 +170,7 @@ class CheckpointFile:
 
     def _live_records(self, file: StoreFile, column: str, value: object) -> Iterator[Change]:
         rows: Iterator[Any] = file.read(f"{_SELECT_BLOCK} WHERE {column} = ?", (value,))
-        for block in map(Block._make, rows):
+        for block in map(_BLOCK_ROW.decode, rows):
             if not self._index.is_intact(block):
                 raise self._unreadable()
             yield from self._index.live_records(block)
@@ -227,7 +229,7 @@ class CheckpointFile:
         for block in blocks:
             header = block.header(block.checksum())
             sql = "INSERT INTO block (checksum, number, name, directory, records) VALUES (?, ?, ?, ?, ?)"
-            writer.db.execute(sql, (header.checksum, *block))
+            writer.db.execute(sql, (header.checksum, *_BLOCK_ROW.encode(block)))
             self._appended.append(header)
 
     def publish(self) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
+from mesh.core.row_format import RowFormat
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.limits import CARRYING_PHONES_MAX
@@ -37,15 +38,15 @@ class _Phone:
     """The latest pickup time by the serial of the device that recorded it."""
 
 
+_PHONE_ROW: Final = RowFormat(_Phone, ("latest_ms", "logs", "places"))
+
+
 class PickupsView:
     """The pickups in CARRIED entries, for a bounded number of phones."""
 
     def __init__(self, tables: Tables | None = None) -> None:
         self._phones: Table[_Phone] = (Tables() if tables is None else tables).open(
-            "pickups",
-            decode=lambda data: _Phone(*data),
-            encode=lambda phone: [phone.latest_ms, phone.logs, phone.places],
-            cached=True,
+            "pickups", decode=_PHONE_ROW.decode, encode=_PHONE_ROW.encode, cached=True
         )
 
     def fold(self, body: bytes, time_ms: int, author: int | None = None) -> None:

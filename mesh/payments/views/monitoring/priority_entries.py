@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
+from mesh.core.row_format import RowFormat
 from mesh.core.tables import Table, Tables
 
 KEY_KINDS: Final = frozenset({Kind.REVOCATION, Kind.DEVICE, Kind.BUNDLE_KEY, Kind.CARD_KEY, Kind.CHIP_KEY})
@@ -29,12 +30,18 @@ class PriorityEntry(NamedTuple):
     size_bytes: int
 
 
+_ENTRY_ROW: Final = RowFormat(PriorityEntry, ("seq", "kind", "size_bytes"))
+
+
 class PriorityEntriesView:
     """An index of the entries of `KEY_KINDS` and `URGENT_KINDS`. Their bodies are not validated."""
 
     def __init__(self, tables: Tables) -> None:
         self._by_log: Table[list[PriorityEntry]] = tables.open(
-            "priority_entries", decode=lambda rows: [PriorityEntry(*row) for row in rows], cached=True
+            "priority_entries",
+            decode=lambda rows: list(map(_ENTRY_ROW.decode, rows)),
+            encode=lambda entries: list(map(_ENTRY_ROW.encode, entries)),
+            cached=True,
         )
 
     def fold(self, batch: EntryBatch) -> None:

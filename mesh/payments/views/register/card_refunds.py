@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
+from mesh.core.row_format import RowFormat
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.card_refund import CardRefund, decode_card_refund
@@ -28,11 +29,17 @@ class _Row(NamedTuple):
     body: bytes
 
 
+_ROW_FORMAT: Final = RowFormat(_Row, ("time_ms", "log_id", "seq", "entry_id", "body"))
+
+
 class CardRefundsView:
     def __init__(self, trust: TrustView, tables: Tables | None = None) -> None:
         self._trust = trust
         self._rows: Table[set[_Row]] = (tables or Tables()).open(
-            "card refunds", decode=lambda rows: {_Row(*row) for row in rows}, encode=sorted, cached=True
+            "card refunds",
+            decode=lambda rows: set(map(_ROW_FORMAT.decode, rows)),
+            encode=lambda rows: sorted(map(_ROW_FORMAT.encode, rows)),
+            cached=True,
         )
         """By the till's serial number."""
 

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind
+from mesh.core.row_format import RowFormat
 from mesh.core.tables import Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.fields import BODY, KIND, SEQ, TIME_MS
@@ -43,15 +44,19 @@ class _VoucherTender:
 
 _Tenders: TypeAlias = dict[tuple[int | None, bytes], _VoucherTender]
 """A voucher's payments and refunds, by the sale's author and nonce."""
+_REDEMPTION_ROW: Final = RowFormat(Redemption, ("time_ms", "log_id", "receipt", "amount_minor"))
 
 
 def _encode_tenders(tenders: _Tenders) -> object:
-    return [(*sale, tender.use, tender.about, sorted(tender.entries)) for sale, tender in tenders.items()]
+    return [
+        (*sale, _REDEMPTION_ROW.encode(tender.use), tender.about, sorted(tender.entries))
+        for sale, tender in tenders.items()
+    ]
 
 
 def _decode_tenders(rows: Any) -> _Tenders:
     return {
-        (author, nonce): _VoucherTender(Redemption(*use), about, set(map(tuple, entries)))
+        (author, nonce): _VoucherTender(_REDEMPTION_ROW.decode(use), about, set(map(tuple, entries)))
         for author, nonce, use, about, entries in rows
     }
 

@@ -12,6 +12,7 @@ from itertools import takewhile
 from typing import Final, NamedTuple
 
 from mesh.core.entry import LOG_ID_BYTES
+from mesh.core.row_format import RowFormat
 from mesh.core.tables import Table, Tables
 from mesh.payments.formats.acknowledgement_batch import AcknowledgedHead
 
@@ -24,6 +25,7 @@ class _Head(NamedTuple):
     """An individual acknowledgement, or the digest of a batch."""
 
 
+_HEAD_ROW: Final = RowFormat(_Head, ("seq", "proof"))
 _NO_HEAD: Final = _Head(-1, b"")
 
 
@@ -31,8 +33,10 @@ class AcknowledgedHeads:
     """Keeps its state in `tables`, and reads it on demand. A batch is kept while it is the proof of some head."""
 
     def __init__(self, tables: Tables) -> None:
-        self._individual: Table[_Head] = tables.open("ack individual heads", decode=_Head._make, cached=True)
-        self._batched: Table[_Head] = tables.open("ack batched heads", decode=_Head._make, cached=True)
+        self._individual = tables.open(
+            "ack individual heads", decode=_HEAD_ROW.decode, encode=_HEAD_ROW.encode, cached=True
+        )
+        self._batched = tables.open("ack batched heads", decode=_HEAD_ROW.decode, encode=_HEAD_ROW.encode, cached=True)
         """Both by epoch key and log id."""
         self._batches: Table[bytes] = tables.open("ack batches")
         self._references: Table[int] = tables.open("ack batch references", cached=True)

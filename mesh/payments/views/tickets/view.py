@@ -12,6 +12,7 @@ from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Role
 from mesh.core.packed_rows import PackedRows
 from mesh.core.revocation import encode_serial
+from mesh.core.row_format import RowFormat
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.fields import BODY, KIND
@@ -43,11 +44,14 @@ class PublishedList(NamedTuple):
     entry_id: bytes
 
 
+_LIST_ROW: Final = RowFormat(PublishedList, ("number", "log_id", "seq", "entry_id"))
+
+
 class TicketsView:
     def __init__(self, cards: Wristbands, tables: Tables) -> None:
         self.cards = cards
         self._lists: Table[PublishedList] = tables.open(
-            "ticket lists", decode=_decode_list, encode=_encode_list, cached=True
+            "ticket lists", decode=_LIST_ROW.decode, encode=_LIST_ROW.encode, cached=True
         )
         self._withdrawals: Table[list[bytes]] = tables.open("ticket withdrawals")
         """The tickets of the lists that lower amounts."""
@@ -275,15 +279,6 @@ class TicketsView:
 
 
 # -- Stored rows -------------------------------------------------------------------------------------------------------
-
-
-def _encode_list(published: PublishedList) -> list[int | bytes]:
-    return [published.number, published.log_id, published.seq, published.entry_id]
-
-
-def _decode_list(row: list[Any]) -> PublishedList:
-    number, log_id, seq, entry_id = row
-    return PublishedList(number=number, log_id=log_id, seq=seq, entry_id=entry_id)
 
 
 def _encode_load(load: TicketLoad, time_ms: int, log_id: bytes, seq: int, entry_id: bytes) -> tuple[int | bytes, ...]:

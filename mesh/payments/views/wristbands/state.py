@@ -6,6 +6,7 @@ import struct
 from collections.abc import Iterable
 from typing import Any, Final
 
+from mesh.core.row_format import RowFormat
 from mesh.core.tables import Table, Tables
 from mesh.payments.entries.tap_validation import TapRejection
 from mesh.payments.views.wristbands.account import ReimbursementClaim
@@ -13,6 +14,9 @@ from mesh.payments.views.wristbands.payouts import EntryPosition
 
 POSITION: Final = struct.Struct(">II")
 """A log number and a seq, as a table key."""
+_CLAIM_ROW: Final = RowFormat(
+    ReimbursementClaim, ("consumed", "tap_id", "amount_minor", "entry_id", "log", "seq", "decision", "kind")
+)
 
 
 def _open_positions(tables: Tables, name: str) -> Table[dict[EntryPosition, None]]:
@@ -29,35 +33,11 @@ def _decode_positions(rows: Iterable[Any]) -> dict[EntryPosition, None]:
 
 
 def _encode_claims(claims: Iterable[ReimbursementClaim]) -> object:
-    return [
-        (
-            claim.consumed,
-            claim.tap_id,
-            claim.amount_minor,
-            claim.entry_id,
-            claim.log,
-            claim.seq,
-            claim.decision,
-            claim.kind,
-        )
-        for claim in claims
-    ]
+    return list(map(_CLAIM_ROW.encode, claims))
 
 
 def _decode_claims(rows: Iterable[Any]) -> dict[ReimbursementClaim, None]:
-    return dict.fromkeys(
-        ReimbursementClaim(
-            consumed=consumed,
-            tap_id=tap_id,
-            amount_minor=amount_minor,
-            entry_id=entry_id,
-            log=log,
-            seq=seq,
-            decision=decision,
-            kind=kind,
-        )
-        for consumed, tap_id, amount_minor, entry_id, log, seq, decision, kind in rows
-    )
+    return dict.fromkeys(map(_CLAIM_ROW.decode, rows))
 
 
 class WristbandState:
