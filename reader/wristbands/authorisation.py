@@ -5,7 +5,7 @@ The first check that fails gives the reason:
 1. The device has a venue configuration and the role that the operation requires.
 2. The wristband is readable and belongs to this event, and its record belongs to this chip.
 3. The replicated logs do not show the wristband to be replaced, paid out, blocked, rolled back or cloned
-   (both in :mod:`reader.wristbands.wristband_checks`). For a payout, no hold applies.
+   (both in :mod:`reader.wristbands.wristband_checks`). A payout also requires that the balance is not held back.
 4. The amount is within the balance, less a manager's debits and any duplicate of a ticket's credit. Only a blank
    wristband can be issued.
 5. The tap is within the per-tap cap and the till's caps (:mod:`reader.wristbands.order_checks`), even online.

@@ -17,8 +17,8 @@ by hand or an expiry, a check that would be undecided allows nothing, so that no
 
 A reissue is always ALLOWED up to the unreserved balance, because it is the remedy for the other verdicts.
 
-Missing information causes no refusal, except after such a payment or expiry. The decision depends only on the ledger's
-contents, so it is repeatable.
+Missing information causes no refusal, except after a payment by hand or an expiry. The decision depends only on the
+ledger's contents, so it is repeatable.
 """
 
 from __future__ import annotations

@@ -197,8 +197,8 @@ def _drop_aborts_and_balance_syncs(gaps: Iterable[HistoryGap], shortfall_minor: 
     (spec/adjustments.md, "What the office drafts"). `shortfall_minor` is what the chip lacked before these gaps.
 
     For example, a manager has added 5.00 to the account, and a sale of 3.00 was cancelled after it had reached the
-    chip. A till's credit of 8.00 in a later gap is then taken out of that gap, which a manager must decide. A credit
-    of 5.00 or 10.00 is kept in full.
+    chip. A till's credit of 8.00 in a later gap is then taken out of that gap, and a manager must decide about the
+    gap. A credit of 5.00 or 10.00 is kept in full.
     """
     cancelled_debits_by_seq = Counter[int]()
     for gap in gaps:

@@ -11,8 +11,8 @@ their amounts can be reconstructed (:mod:`.views.wristbands.gap_search`). For ea
 * A record with a MAC is never debited provisionally, because any device could have made it. Such unproven records are
   netted: a net debit lowers the proven balance, and a net credit is unconfirmed. Their writers can still abort them.
 * If the amount is unknown, the signature invalid or the writer untrusted, the write is listed as missing and nothing is
-  debited. A reissue then withholds the fall in the balance that such records show, and is limited to the balance of
-  the newest record, so that money already spent is not moved.
+  debited provisionally. It is unproven too, and an untrusted top-up counts as zero.
+* With any unproven record, the newest record also limits the proven balance, so that money already spent is not moved.
 
 For example, 100.00 is posted, and the wristband's last record has no entry (spec/money.md, "Balances"):
 

@@ -4,12 +4,13 @@ A reissue moves the balance that its till knew of. Whatever the old account gain
 
 * A positive balance is carried over, unless the history has a gap, which may hide the purchases that spent it.
 * An overdraft is carried over as far as the office caused it. Purchases may be a finder's, so a manager decides about
-  those (:mod:`mesh.payments.views.wristbands.replaced_account`). The same goes for the office's adjustments if the old
-  account has a case. It has one if a late purchase consumed the same record as the reissue.
+  those (:mod:`mesh.payments.views.wristbands.replaced_account`).
+* If the old account has a case, a manager also decides about an overdraft from the office's adjustments. It has one if
+  a late purchase consumed the same record as the reissue.
 
 For example, a till moves 150.00. A late top-up of 50.00 raises the replacement to 200.00, and a correction of -45.00
-would lower it to 105.00. A late purchase of 45.00 would leave it at 150.00, and the old account at -45.00. If that
-purchase opens a case, the correction stays on the old account too, which then has -90.00.
+would lower it to 105.00. A late purchase of 45.00 would leave it at 150.00, and the old account at -45.00. With both
+the correction and a purchase that opens a case, nothing is carried over, and the old account has -90.00.
 
 Nothing is signed for this: like the rest of an account, it depends only on the set of entries.
 """

@@ -105,7 +105,7 @@ class ReplacedAccount:
 
         After a charge of any amount, this is at most the growth of the shortfall since its manager saw it. If that was
         90.00 and the charge was 0.00, and another earlier purchase of 7.00 arrives, only 7.00 is undecided. A finder's
-        purchase is growth too, so it reopens as much of the guest's purchases as the manager left uncharged.
+        purchase of 10.00 is growth too, so it reopens up to 10.00 of the guest's uncharged purchases.
         """
         due_minor = self.due_minor(with_purchases=not self._are_purchases_waived)
         deducted_minor = max(self.charged_minor, disposed_minor(self.account))
