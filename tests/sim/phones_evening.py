@@ -178,7 +178,7 @@ def model_of(world: World) -> contacts.ContactGraph:
     model._edges = [[] for _ in model._edges]
     for node, phone in enumerate(world.phones, len(model.zones)):
         for index, zone in enumerate(model.zones):
-            model._add_contact(node, index, Stays(stay for stay in phone.stays if stay.zone == zone).interval)
+            model._add_contact(node, index, Stays(stay for stay in phone.stays if stay.zone == zone))
     return model
 
 
