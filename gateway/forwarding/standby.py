@@ -7,21 +7,17 @@ arrive through the ledger, so only those of the *site* count: the devices to whi
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Final
 
 from gateway.download_api import is_limited_to_essential
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.errors import PeerError
-from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.online_check import CheckRequest, decode_check_request
 from mesh.payments.running.device import Device
 from mesh.payments.views.monitoring.heartbeats import LogHeartbeats
-from mesh.payments.views.night.liveness import GRACE_MS
-from mesh.replication.frontier import LogState
 
 _START_S: Final = 8.0
 """The time in which a device finds its peers, and a gateway that started with it writes its first heartbeat."""
@@ -35,11 +31,6 @@ _SUSPICION_S: Final = (30.0, 600.0)
 """After the first stall, which may be that of another site's entries, and after further ones."""
 _OUTAGE_S: Final = 8.0
 _DEFERENCE_S: Final = 10.0
-
-
-class _Heard(NamedTuple):
-    log: LogHeartbeats
-    overdue_at: float
 
 
 def _rank(device: DeviceCertificate) -> tuple[bool, bool, bool, int]:
@@ -68,7 +59,6 @@ class Standby:
         self._version = 0
         self._acknowledgers: set[int] = set()
         """The devices whose acknowledgements have arrived since the start."""
-        self._heard: dict[bytes, _Heard] = {}
         self._carriers: set[int] = set()
         self._offline: set[int] = set()
         """The better-ranked devices that failed while another uplink of the site worked."""
@@ -83,7 +73,7 @@ class Standby:
     def update(self, now: float, *, is_working: bool) -> None:
         """Review the decision. `is_working` is the state of this device's own uplink."""
         self._read_changes(now)
-        own, whole_site = _rank(self._device.certificate), list(self._find_site(now))
+        own, whole_site = _rank(self._device.certificate), list(self._device.site.find_members(now))
         has_unanswered_check = self._review_checks(now, whole_site)
         offices = (peer for peer in self._device.node.links.values() if Role.MANAGER in peer.roles)
         paths = [log.device for log in whole_site if log.has_uplink]
@@ -121,9 +111,7 @@ class Standby:
     def _read_changes(self, now: float) -> None:
         frontier, views = self._device.node.frontier, self._device.views
         for log in frontier.changed_since(self._version):
-            if log.genesis.lane is Lane.TELEMETRY:
-                self._read_heartbeat(log, now)
-            elif is_acknowledgement_log(log.genesis):
+            if is_acknowledgement_log(log.genesis):
                 self._suspects.pop(serial := log.genesis.certificate.serial, None)
                 self._acknowledgers |= {serial} if self._version else set()
             elif log.genesis.lane is Lane.MONEY and self._version and (heads := log.heads()):
@@ -145,28 +133,6 @@ class Standby:
         due = [check for due_at, check in self._checks if due_at <= now]
         del self._checks[: len(due)]
         return not all(device.views.checks.has_response(check.card, check.record_hash) for check in due)
-
-    def _read_heartbeat(self, log: LogState, now: float) -> None:
-        party = key_id(log.genesis.certificate.log_key)
-        newest, known = self._device.views.heartbeats.of(log.log_id), self._heard.get(party)
-        if newest is None or (known and any(head.log_id == log.log_id for head in known.log.genesis.known_heads)):
-            return  # A genesis lists the logs of the device's earlier processes.
-        self._heard[party] = _Heard(newest, now + newest.newest.next_s + GRACE_MS / 1000)
-        carriers = self._device.neighbours.carriers
-        (carriers.add if newest.has_uplink else carriers.discard)(party)
-
-    def _find_site(self, now: float) -> Iterator[LogHeartbeats]:
-        """Follow links outwards only, because a dead device's own heartbeat still lists its peers."""
-        device = self._device
-        parties = [key_id(peer.log_key) for peer in device.node.links.values()]
-        seen = {key_id(device.certificate.log_key)}
-        for party in parties:
-            heard = None if party in seen else self._heard.get(party)
-            seen.add(party)
-            if heard and now < heard.overdue_at and heard.log.device.serial not in device.trust.revocations:
-                yield heard.log
-                if Role.COURIER not in heard.log.device.roles:  # It may have left those links behind.
-                    parties += (link.peer for link in heard.log.newest.links)
 
     def _has_progress(self) -> bool:
         receipts, before = self._device.views.receipts, self._unsettled

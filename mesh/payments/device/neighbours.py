@@ -33,8 +33,6 @@ class Neighbours:
         self.clocks = ClockReadings()
         self.has_had_contact = False
         """True once this process has synced with a peer, or a phone has visited it."""
-        self.carriers: set[bytes] = set()
-        """The key ids of the devices that report a working uplink, as far as this device's own uplink follows them."""
         self._in_sync: dict[int, bytes] = {}
         """Key ids by serial."""
         self._offsets_ms: dict[int, int] = {}

@@ -33,6 +33,7 @@ from mesh.payments.running.alerts import Faults, quota_alerts, revocation_alerts
 from mesh.payments.running.history import OwnHistory, note_missing_store
 from mesh.payments.running.prover import Prover, load_proofs
 from mesh.payments.running.sealed_keys import load_link_seed, load_wristband_mac_key
+from mesh.payments.running.site import Site
 from mesh.payments.running.timekeeper import Timekeeper
 from mesh.payments.running.upstreams import Uplink, UpstreamHealth
 from mesh.payments.views.device_views import DeviceViews
@@ -131,6 +132,7 @@ class Device(Host):
         """Status hook, set by the forwarder: returns the health of each upstream."""
         self.uplinks: list[Uplink] = []
         """This device's own connection to the ledger, unless it is on standby."""
+        self.site = Site(identity.certificate, self.node, self.views, self.uplinks)
         self.check_requests: deque[tuple[int, bytes]] = deque(maxlen=_CHECK_REQUESTS_MAX)
         """The author's serial and the body of the newest online checks, until the uplink takes them."""
         self.reports_heard = 0

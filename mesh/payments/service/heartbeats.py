@@ -66,7 +66,7 @@ class HeartbeatWriter:
             or (bool(linked) and not previous.links)
             or was_down != (self._down_since_s is not None)
             or (previous.uplink is None) == bool(device.uplinks)
-            or not device.neighbours.carriers.isdisjoint(linked ^ {link.peer for link in previous.links})
+            or not device.site.carriers.isdisjoint(linked ^ {link.peer for link in previous.links})
             or previous.zone != device.node.zone
             or 1000 * abs(previous.skew_s - self._skew_s()) > 2 * CLOCK_NOISE_MS
             or has_moved(self._previous_clocks, self._clocks())

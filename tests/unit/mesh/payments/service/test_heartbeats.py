@@ -75,7 +75,7 @@ def test_standby_and_the_links_of_a_carrier_are_reported_early(tmp_path):
             assert newest(device).uplink is None
 
             carrier = key_id(PEER.certificate.log_key)
-            device.neighbours.carriers.add(carrier)
+            device.site.carriers.add(carrier)
             writer, left = HeartbeatWriter(device), replace(newest(device), links=(PeerLink(carrier, 0),))
             assert writer._is_outdated(left) and not writer._is_outdated(replace(left, links=(PeerLink(b"peer", 0),)))
 
