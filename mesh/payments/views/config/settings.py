@@ -15,6 +15,7 @@ from mesh.payments.formats.cash_rounding import INCREMENT_MINOR_MAX, NO_ROUNDING
 from mesh.payments.formats.chip_keys import FIRST_GENERATION, KEY_NUMBERS, LAST_GENERATION
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.ledger_address import is_ledger_address, parse_ledger_address
+from mesh.payments.formats.phone_uplink_address import is_phone_uplink, parse_phone_uplink
 from mesh.payments.remedies import Refusal, option
 from mesh.payments.views.config.bars import NO_BARS, Bars
 from mesh.payments.views.config.override_pin import STORED_PIN_BYTES
@@ -198,6 +199,19 @@ class OptionalFields:
         ),
     ] = None
     bars: Bars = NO_BARS
+    phone_uplink: Annotated[
+        str | None,
+        Setting(
+            url(is_phone_uplink, parse_phone_uplink),
+            "--phone-uplink",
+            "Phone uplink address",
+            "Public name of the ledger's server, such as balance.example.org, so that staff phones can deliver over "
+            "mobile data. An empty value turns that off.",
+            row="Phones deliver over mobile data to: {value}",
+            section="services",
+            form="ledger",
+        ),
+    ] = None
 
 
 DECLARATIONS: Final[dict[str, Setting | ValueType]] = {
