@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Callable, Container, Iterator, Sequence
+from functools import partial
 from typing import Final, TypeAlias
 
 from mesh.core.text import format_count
@@ -17,7 +18,8 @@ from mesh.dashboard.zone_map import render_map
 from mesh.dashboard.zones import count_states, group_by_zone
 from mesh.payments.views.night.faults import FAULT_CODES
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
-from mesh.payments.views.night.report import BY_COURIER, DeviceState, NightReport, Problem, Severity
+from mesh.payments.views.night.reach import PartialAmounts
+from mesh.payments.views.night.report import DeviceState, NightReport, Problem, Severity
 from mesh.web.markup import Content, Markup, render, tag
 
 Remedy: TypeAlias = Callable[[str], Content]
@@ -49,12 +51,14 @@ def render_page(
         return _problem(report, problem, remedy), control(problem)
 
     zones = group_by_zone(report)
+    amounts = PartialAmounts(report, partial(amount, report))
     pending = [problem for problem in report.problems if problem not in acknowledged and problem.code != _BARS_OFF]
     problems = _problems(pending, [problem for problem in report.problems if problem in acknowledged], show)
-    urgent = _tonight(report), problems, sections.cases(report), sections.backlogs(report)
-    first = urgent, sections.devices(report, zones, remedy), sections.losses(report), sections.drawers(report)
+    urgent = _tonight(report, amounts), problems, sections.cases(report), sections.backlogs(report)
+    devices = sections.devices(report, amounts, zones, remedy)
+    first = urgent, devices, sections.losses(report), sections.drawers(report, amounts)
     network = render_map(report, zones), sections.latency(report), sections.gateways(report), sections.couriers(report)
-    main = tag("main", tag("div.column", first), tag("div.column", _money(report), network))
+    main = tag("main", tag("div.column", first), tag("div.column", _money(report, amounts), network))
     return render([_verdict(report, pending), main])
 
 
@@ -101,18 +105,17 @@ def _summary(report: NightReport) -> Iterator[str]:
         yield f"At least {report.currency} {amount(report, missing_minor)} is not synced."
 
 
-def _tonight(report: NightReport) -> Markup | None:
+def _tonight(report: NightReport, amounts: PartialAmounts) -> Markup | None:
     night = next((one for one in report.nights if one.night == report.night), None)
     if night is None:
         return None
     figures = {"sales, deposits and tips": night.sales_minor, "top-ups less payouts": night.top_ups_minor}
-    items = (tag("li", tag("b", amount(report, minor)), " ", label) for label, minor in figures.items())
-    behind = sum(bar.shown_state in {DeviceState.SILENT, BY_COURIER} for bar in report.devices)
-    note = tag("li", f"Updates from {format_count(behind, 'bar')} are still to come.") if behind else None
+    items = (tag("li", tag("b", amounts.total(minor)), " ", label) for label, minor in figures.items())
+    note = tag("li", amounts.caveat()) if amounts.bars else None
     return sections.section("tonight", f"Night {report.night}, {report.currency}", tag("ul", items, note))
 
 
-def _money(report: NightReport) -> Markup:
+def _money(report: NightReport, amounts: PartialAmounts) -> Markup:
     money = report.money
     pending = {
         "at bars only": money.at_bars_minor,
@@ -120,13 +123,17 @@ def _money(report: NightReport) -> Markup:
         "at the gateway": money.at_gateway_minor,
     }
     is_blocked = any(problem.severity is Severity.BLOCKING for problem in report.problems)
-    steps = (
-        tag("li.pending" if is_blocked and pending.get(place) else "li", tag("b", amount(report, minor)), " ", place)
-        for place, minor in report.money_places().items()
-    )
+
+    def step(place: str, minor: int) -> Markup:
+        element = "li.pending" if is_blocked and pending.get(place) else "li"
+        return tag(element, tag("b", amounts.of_place(place, minor)), " ", place)
+
+    steps = tag("ol.way", (step(place, minor) for place, minor in report.money_places().items()))
     settled_minor, pending_minor = abs(money.in_ledger_minor), sum(map(abs, pending.values()))
     bar = tag("progress", max=settled_minor + pending_minor, value=settled_minor, aria_label="Settled share of sales")
-    content = tag("ol.way", steps), bar if settled_minor or pending_minor else None, sections.note(_sources(report))
+    is_share_known = bool(settled_minor or pending_minor) and not amounts.bars
+    caveat = sections.note(amounts.caveat()) if amounts.bars else None
+    content = steps, bar if is_share_known else None, sections.note(_sources(report)), caveat
     return sections.section("money", f"Where the money is, whole event, {report.currency}", content)
 
 

@@ -7,9 +7,10 @@ from typing import Final, TypeVar
 
 from mesh.core.text import format_count
 from mesh.dashboard.text import amount, clock, name_list, natural_order
-from mesh.dashboard.zones import UNKNOWN_ZONE, Zone, count_states, is_forwarding, lag_by_serial, lamp
+from mesh.dashboard.zones import UNKNOWN_ZONE, Zone, count_states, lag_by_serial, lamp
 from mesh.payments.views.monitoring.urgent_updates import UpdateType
 from mesh.payments.views.night.backlogs import describe_updates
+from mesh.payments.views.night.reach import PartialAmounts
 from mesh.payments.views.night.report import (
     BY_COURIER,
     Case,
@@ -115,7 +116,9 @@ def backlogs(report: NightReport) -> Markup | None:
     return section("backlogs", "Urgent updates to deliver", table) if report.backlogs else None
 
 
-def devices(report: NightReport, zones: Sequence[Zone], remedy: Callable[[str], Content]) -> Markup:
+def devices(
+    report: NightReport, amounts: PartialAmounts, zones: Sequence[Zone], remedy: Callable[[str], Content]
+) -> Markup:
     lags = lag_by_serial(report)
     is_open = "" if len(report.devices) <= _UNFOLDED_DEVICES_MAX else None
 
@@ -125,7 +128,7 @@ def devices(report: NightReport, zones: Sequence[Zone], remedy: Callable[[str], 
         return (
             tag(f"span.lamp.{lamp(device)}", device.label or device.name),
             (device_state(report, device, lags.get(device.serial, 0)), action),
-            amount(report, device.money.unsettled_minor),
+            amounts.of_bar(device.serial, device.money.unsettled_minor),
         )
 
     def zone_table(zone: Zone) -> Markup:
@@ -183,11 +186,12 @@ def latency(report: NightReport) -> Markup:
 
 def gateways(report: NightReport) -> Markup:
     def row(gateway: Gateway) -> Sequence[Content]:
-        entries = gateway.unforwarded_entries
-        waiting = "–" if entries is None else format_count(entries, "entry", "entries")
+        entries = gateway.queued_entries
+        no_count = "–" if gateway.presence.is_active else "unknown"
+        waiting = no_count if entries is None else format_count(entries, "entry", "entries")
         return gateway.name, _gateway_state(report, gateway), waiting
 
-    ordered = sorted(report.gateways, key=is_forwarding)
+    ordered = sorted(report.gateways, key=lambda gateway: gateway.is_forwarding)
     table = _folded_table("gateways", ("Gateway", "State", "To upload"), ordered, row)
     return section("gateways", "Gateways", table if ordered else note("None reported."))
 
@@ -213,17 +217,18 @@ def couriers(report: NightReport) -> Markup | None:
     return section("couriers", "Couriers", table) if ordered else None
 
 
-def drawers(report: NightReport) -> Markup | None:
+def drawers(report: NightReport, amounts: PartialAmounts) -> Markup | None:
     labels = {device.serial: device.label for device in report.devices}
 
     def row(drawer: Drawer) -> Sequence[Content]:
         name = labels.get(drawer.serial) or drawer.device
-        difference = amount(report, drawer.difference_minor or 0)
+        if drawer.counted_minor is None or drawer.difference_minor is None:
+            return name, amounts.of_bar(drawer.serial, drawer.expected_minor), "Not yet", "–"
         return (
-            name if drawer.z is None else f"{name}, Z report {drawer.z}",
+            f"{name}, Z report {drawer.z}",
             amount(report, drawer.expected_minor),
-            "Not yet" if drawer.counted_minor is None else amount(report, drawer.counted_minor),
-            "–" if drawer.difference_minor is None else tag("mark" if drawer.difference_minor else "span", difference),
+            amount(report, drawer.counted_minor),
+            tag("mark" if drawer.difference_minor else "span", amount(report, drawer.difference_minor)),
         )
 
     by_name = sorted(report.drawers, key=lambda drawer: natural_order(drawer.device))

@@ -16,7 +16,8 @@ from typing import Final
 from mesh.core.text import format_count
 from mesh.dashboard.sections import note, section
 from mesh.dashboard.text import clock
-from mesh.dashboard.zones import Zone, is_forwarding, lamp, presence_lamp, reachable_serials
+from mesh.dashboard.zones import Zone, lamp, presence_lamp
+from mesh.payments.views.night.reach import reachable_serials
 from mesh.payments.views.night.report import Link, NightReport
 from mesh.web.markup import Content, Markup, tag
 
@@ -205,7 +206,7 @@ def _ledger(boxes: Sequence[_Box]) -> Iterator[Markup]:
     """Draw the ledger, and an uplink from each zone that has a gateway."""
     middle, uplinks = _WIDTH / 2, []
     for box in (box for box in boxes if box.zone.gateways):
-        is_up = any(map(is_forwarding, box.zone.gateways))
+        is_up = any(gateway.is_forwarding for gateway in box.zone.gateways)
         x, y, lane = box.port[0], box.y + 16, middle + (box.port[0] - middle) / 4
         uplinks.append(is_up)
         yield tag("path.uplink" if is_up else "path.uplink.down", d=f"M{x} {y}Q{lane} {y} {lane} {y - 14}V26")

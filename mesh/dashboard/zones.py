@@ -67,25 +67,6 @@ def lag_by_serial(report: NightReport) -> dict[str, int]:
     return dict(lags)
 
 
-def reachable_serials(report: NightReport) -> set[str]:
-    """Return the devices that a path of links connects to the observer, or to a gateway whose uplink is up."""
-    neighbours: dict[str, list[str]] = defaultdict(list)
-    for link in report.links:
-        neighbours[link.first].append(link.second)
-        neighbours[link.second].append(link.first)
-    pending = [report.observer.serial, *(gateway.serial for gateway in report.gateways if is_forwarding(gateway))]
-    reached = set(pending)
-    while pending:
-        found = set(neighbours[pending.pop()]) - reached
-        reached |= found
-        pending += found
-    return reached
-
-
-def is_forwarding(gateway: Gateway) -> bool:
-    return gateway.presence.is_active and gateway.uplink_up is True
-
-
 def count_states(devices: Sequence[SellingDevice]) -> str:
     """Summarise states, such as "2 silent, 15 active"."""
     order = dict.fromkeys((DeviceState.SILENT, DeviceState.ACTIVE, BY_COURIER, *DeviceState))

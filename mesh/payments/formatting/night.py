@@ -10,6 +10,7 @@ from typing import Final
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.sales_table import format_giveaways
 from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.views.night.reach import PartialAmounts
 from mesh.payments.views.night.report import (
     BY_COURIER,
     DeviceState,
@@ -46,9 +47,11 @@ def night_lines(report: NightReport) -> Iterator[str]:
     """Yield the verdict and the problems, followed by the details."""
     wording = Wording(Currency(report.currency, report.exponent), report.unix_ms)
     states = Counter(STATE_LABELS[bar.shown_state] for bar in report.devices)
+    amounts = PartialAmounts(report, wording.money)
+    money_sections = _event_money if report.scope is ScopeKind.EVENT else _night_money
     sections = {
         "Problems, worst first": _problem_lines(report),
-        **(_event_money(report, wording) if report.scope is ScopeKind.EVENT else _night_money(report, wording)),
+        **money_sections(report, amounts, wording),
         "Posted by managers, included above": _amount_lines(report.adjusted_takings(), wording),
         "Nights": _nights_table(report.nights, wording),
         f"Bars: {', '.join(f'{number} {state}' for state, number in sorted(states.items()))}": _abridged_table(
@@ -59,7 +62,7 @@ def night_lines(report: NightReport) -> Iterator[str]:
         "Gateways": _gateway_table(report.gateways, wording),
         "Cash drawers": _abridged_table(
             ("Drawer", "Shift", "Expected", "Counted", "Difference"),
-            [(_drawer_cells(drawer, wording), drawer.difference_minor == 0) for drawer in report.drawers],
+            [(_drawer_cells(drawer, amounts, wording), drawer.difference_minor == 0) for drawer in report.drawers],
             "counts show no difference",
             "<<>",
         ),
@@ -109,33 +112,36 @@ def _problem_lines(report: NightReport) -> Iterator[str]:
         yield f"   {problem.remedy}"
 
 
-def _event_money(report: NightReport, wording: Wording) -> dict[str, Iterable[str]]:
+def _event_money(report: NightReport, amounts: PartialAmounts, wording: Wording) -> dict[str, Iterable[str]]:
     sources = {label: amount for label, amount in report.money_sources().items() if amount}
     source_lines = [*_summed_lines(sources, wording), *_unsettled_top_ups(report, wording)]
     if at_risk_minor := report.totals.at_risk_minor:
         source_lines.append(f"Open cases put another {wording.money(at_risk_minor)} at risk.")
     return {
-        "Where the money is, whole event": _summed_lines(_label_places(report.money_places()), wording),
+        "Where the money is, whole event": _place_lines(report.money_places(), amounts),
         "Where it came from": source_lines,
     }
 
 
-def _night_money(report: NightReport, wording: Wording) -> dict[str, Iterable[str]]:
+def _night_money(report: NightReport, amounts: PartialAmounts, wording: Wording) -> dict[str, Iterable[str]]:
     title = "after the end of the event" if report.scope is ScopeKind.CORRECTIONS else f"in night {report.night}"
     money, totals = report.money, report.totals
-    top_ups = _amount_lines({"top-ups less payouts": money.top_ups_minor}, wording)
+    top_ups = format_table([("Top-ups less payouts", amounts.total(money.top_ups_minor))], "<>")
     suspense_minor = totals.suspense_minor + totals.untrusted_top_ups_minor
     unpaid = {"lost": totals.lost_minor, "in suspense": suspense_minor, "at risk": totals.at_risk_minor}
     event = {"owed to guests": report.owed_to_guests_minor} | {key: minor for key, minor in unpaid.items() if minor}
     return {
-        f"Sales less refunds {title}": _summed_lines(_label_places(report.sales_places()), wording),
+        f"Sales less refunds {title}": _place_lines(report.sales_places(), amounts),
         f"Top-ups {title}": [*top_ups, *_unsettled_top_ups(report, wording)],
         "Whole event so far": _amount_lines(event, wording),
     }
 
 
-def _label_places(amounts: Mapping[str, int]) -> dict[str, int]:
-    return {PLACE_LABELS[place]: amount for place, amount in amounts.items()}
+def _place_lines(places: Mapping[str, int], amounts: PartialAmounts) -> Iterator[str]:
+    rows = [(PLACE_LABELS[place].capitalize(), amounts.of_place(place, minor)) for place, minor in places.items()]
+    yield from format_table([*rows, ("Total", amounts.total(sum(places.values())))], "<>")
+    if amounts.bars:
+        yield amounts.caveat()
 
 
 def _amount_lines(amounts: Mapping[str, int], wording: Wording) -> list[str]:
@@ -190,7 +196,7 @@ def _gateway_table(gateways: Sequence[Gateway], wording: Wording) -> list[str]:
             gateway.name,
             _presence_text(gateway.presence, wording),
             _uplink_text(gateway, wording),
-            "Unknown" if gateway.unforwarded_entries is None else f"{gateway.unforwarded_entries:,}",
+            "Unknown" if gateway.queued_entries is None else f"{gateway.queued_entries:,}",
         )
         for gateway in gateways
     ]
@@ -204,9 +210,8 @@ def _uplink_text(gateway: Gateway, wording: Wording) -> str:
     return "Connected" if gateway.uplink_up else f"Cannot upload{since}"
 
 
-def _drawer_cells(drawer: Drawer, wording: Wording) -> tuple[str, ...]:
-    expected = wording.money(drawer.expected_minor)
+def _drawer_cells(drawer: Drawer, amounts: PartialAmounts, wording: Wording) -> tuple[str, ...]:
     if drawer.counted_minor is None or drawer.difference_minor is None:
-        return drawer.device, "Open", expected, "not yet"
+        return drawer.device, "Open", amounts.of_bar(drawer.serial, drawer.expected_minor), "not yet"
     counted, difference = wording.money(drawer.counted_minor), wording.money(drawer.difference_minor)
-    return drawer.device, f"Z {drawer.z}", expected, counted, difference
+    return drawer.device, f"Z {drawer.z}", wording.money(drawer.expected_minor), counted, difference

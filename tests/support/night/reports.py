@@ -8,10 +8,12 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import replace
+from xml.etree import ElementTree
 
 import trio
 
 from mesh.dashboard.feed import ReportFeed
+from mesh.dashboard.page import render_page
 from mesh.dashboard.server import DashboardServer, open_endpoint
 from mesh.payments.views.night.report import (
     Case,
@@ -147,6 +149,14 @@ def festival_night(bar_name="Bar {}", zone_name="Field {}"):
         cases=tuple(map(double_spend, range(30))),
         drawers=tuple(Drawer(device.name, device.serial, 9000, None, None, None) for device in devices),
     )
+
+
+def parse(report):
+    return ElementTree.fromstring(f"<page>{render_page(report)}</page>")
+
+
+def text_of(page, identifier):
+    return "".join(page.find(f".//*[@id='{identifier}']").itertext())
 
 
 @contextmanager

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import permutations
 from typing import Any, Final, TypeAlias
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import Role
+from mesh.core.kinds import SELLING, Role
 from mesh.core.zone import plain_zone
 from mesh.limits import CARRYING_PHONES_MAX
 from mesh.payments.entries.heartbeat import ContactType
@@ -19,6 +19,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.liveness import DeviceLiveness, Liveness
 from mesh.payments.views.night.power_cuts import find_dark_devices
+from mesh.payments.views.night.reach import linked_serials
 from mesh.payments.views.night.report import Contact, Courier, Gateway, Link, Presence, TapLatency
 from mesh.payments.views.night.undelivered import listed_zones
 
@@ -72,9 +73,10 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
     in_use = _devices_in_use(views, devices)
     heard = (presence.heard_ms for serial, presence in devices.items() if serial != own)
     links = _links(devices, liveness, live, now_ms)
+    gateways = [_update_own(gateway, live) for gateway in _gateways(in_use, devices, liveness)]
     return PresenceSection(
         devices=devices,
-        gateways=tuple(_update_own(gateway, live) for gateway in _gateways(in_use, devices, liveness)),
+        gateways=tuple(_mark_standby_bars(gateways, in_use, links)),
         links=links,
         couriers=(*_phones(holdings, visits, zones), *_courier_devices(in_use, devices, links)),
         latency=_tap_latency(views),
@@ -161,6 +163,19 @@ def _update_own(gateway: Gateway, live: LiveStatus | None) -> Gateway:
     if gateway.uplink_up is not True and services and all(service["reached"] for service in services):
         return Gateway(gateway.name, gateway.serial, gateway.presence, True, None, None)
     return gateway
+
+
+def _mark_standby_bars(
+    gateways: Sequence[Gateway], devices: Iterable[DeviceCertificate], links: Iterable[Link]
+) -> Iterator[Gateway]:
+    """A bar needs no uplink while its network has one. Where a phone relays, bars keep trying their own in vain."""
+    served = linked_serials(links, (gateway.serial for gateway in gateways if gateway.is_forwarding))
+    served_bars = served & {str(device.serial) for device in devices if device.roles & SELLING}
+    for gateway in gateways:
+        if gateway.uplink_up is False and gateway.serial in served_bars:
+            yield Gateway(gateway.name, gateway.serial, gateway.presence, None, None, None, is_standby=True)
+        else:
+            yield gateway
 
 
 def _links(

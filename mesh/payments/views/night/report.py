@@ -140,7 +140,16 @@ class Gateway:
     uplink_down_since_ms: int | None
     unforwarded_entries: int | None
     is_standby: bool = False
-    """True if it reports no uplink, while another device reports a working one."""
+    """True if it has no uplink, while another device reports a working one."""
+
+    @property
+    def is_forwarding(self) -> bool:
+        return self.presence.is_active and self.uplink_up is True
+
+    @property
+    def queued_entries(self) -> int | None:
+        """The entries that it has to upload now; None if unknown."""
+        return self.unforwarded_entries if self.presence.is_active else None
 
 
 @dataclass(frozen=True, slots=True)

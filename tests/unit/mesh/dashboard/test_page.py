@@ -4,7 +4,6 @@ from dataclasses import fields, is_dataclass, replace
 from enum import Enum
 from itertools import combinations
 from math import dist
-from xml.etree import ElementTree
 
 import pytest
 
@@ -12,17 +11,19 @@ from mesh.dashboard.page import render_page
 from mesh.dashboard.sections import ROWS_MAX
 from mesh.dashboard.text import amount
 from mesh.payments.views.night.report import DeviceState, Drawer, EventTotals, MoneyPlaces, Observer, Problem, Severity
-from tests.support.night.reports import HOUR_MS, NOW_MS, bar, complete_night, festival_night, silence, troubled_night
+from tests.support.night.reports import (
+    HOUR_MS,
+    NOW_MS,
+    bar,
+    complete_night,
+    festival_night,
+    parse,
+    silence,
+    text_of,
+    troubled_night,
+)
 
 HOSTILE = "\"'><script>&"
-
-
-def parse(report):
-    return ElementTree.fromstring(f"<page>{render_page(report)}</page>")
-
-
-def text_of(page, identifier):
-    return "".join(page.find(f".//*[@id='{identifier}']").itertext())
 
 
 def with_hostile_text(value):

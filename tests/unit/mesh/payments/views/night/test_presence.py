@@ -196,3 +196,14 @@ def test_heartbeats_expose_an_idle_copy_of_a_device():
     copy = site.logs["copy"] = LogWriter(A, Lane.TELEMETRY, number=99, time_ms=at(5))
     copy.append(Kind.HEARTBEAT, Heartbeat(10, "south").encode())
     assert site.problems(25, live) == {("runs_twice", "bar A", Severity.WARNING)}
+
+
+def test_failing_uplink_of_a_bar_is_no_problem_while_a_linked_bar_uploads():
+    site, live = Site(), status(GATE, SPARE_GATE)
+    site.beat(A, 0, B, next_s=10, uplink=UplinkState(None, 0))
+    site.beat(B, 0, A, C, next_s=10, uplink=UplinkState(30, 12))
+    site.beat(C, 0, B, uplink=UplinkState(30, 12))
+    assert site.problems(5, live) == set()
+    assert {gateway.name for gateway in site.section(5, live).gateways if gateway.is_standby} == {"bar B", "bar C"}
+    site.beat(C, 6, uplink=UplinkState(36, 12))
+    assert site.problems(7, live) == {("uplink_down", "bar C", Severity.WARNING)}, "the same zone is not enough"
