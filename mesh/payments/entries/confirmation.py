@@ -9,6 +9,7 @@ docs/spec/updates.md is normative.
 
 from __future__ import annotations
 
+import hashlib
 import struct
 from collections.abc import Collection, Iterable, Mapping
 from itertools import pairwise
@@ -25,6 +26,11 @@ UPDATE_ID_BYTES: Final = 8
 
 Confirmation: TypeAlias = Mapping[bytes, Collection[int]]
 """The ids of updates, by the key id of the device that has them."""
+
+
+def access_point_id(telemetry_log_id: bytes) -> int:
+    """Return the id that a process confirms to announce that it serves phones. A restart thus withdraws that."""
+    return int.from_bytes(hashlib.sha256(b"tapmesh/access-point/" + telemetry_log_id).digest()[:UPDATE_ID_BYTES])
 
 
 def pack_ids(ids: Iterable[int]) -> bytes:

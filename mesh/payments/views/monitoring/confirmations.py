@@ -8,6 +8,7 @@ from collections.abc import Set as AbstractSet
 from functools import cache
 from typing import Final
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind
 from mesh.core.revocation import encode_serial
@@ -15,6 +16,7 @@ from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
 from mesh.payments.entries.confirmation import UPDATE_ID_BYTES, decode_confirmation, pack_ids, unpack_ids
 from mesh.payments.entries.fields import BODY, KIND
+from mesh.payments.entries.wristband_record import key_id
 from mesh.replication.trust import TrustView
 
 DEVICES_PER_AUTHOR_MAX: Final = 256
@@ -57,6 +59,11 @@ class ConfirmationsView:
             earlier, missing = self._checked.get(device, (frozenset(), set()))
             self._checked[device] = asked, _without((missing & asked) | new_since(earlier), rows[device])
         return {device: missing for device in devices if (missing := self._checked[device][1])}
+
+    def has_confirmed(self, device: DeviceCertificate, update_id: int) -> bool:
+        """Return True if a device has confirmed this id for itself."""
+        known = self._by_author.get(encode_serial(device.serial)) or {}
+        return not _without({update_id}, [known.get(key_id(device.log_key), b"")])
 
     def _rows_by_device(self) -> defaultdict[bytes, list[bytes]]:
         rows = defaultdict(list)

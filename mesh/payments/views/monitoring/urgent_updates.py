@@ -61,6 +61,10 @@ class UrgentUpdate:
     """The wristband that it blocks."""
     ticket: bytes | None = None
 
+    @property
+    def is_urgent(self) -> bool:
+        return self.type not in {UpdateType.PRICES, UpdateType.STAFF, UpdateType.STOCK, UpdateType.SETTINGS}
+
     def rank(self) -> tuple[int, int]:
         """Return a sort key that follows the order of `UpdateType`."""
         return list(UpdateType).index(self.type), self.id
