@@ -141,7 +141,7 @@ def change_venue(form: Submission) -> Done:
     return _apply(form, SettingsChange(typed=_edited(form, "venue")))
 
 
-@routes.action("/settings/ledger", "Saving the ledger's address")
+@routes.action("/settings/ledger", "Saving the addresses")
 def change_ledger(form: Submission) -> Done:
     typed = _edited(form, "ledger")
     if warning := trio.run(check_ledger_address, form.venue, typed.get("ledger")):

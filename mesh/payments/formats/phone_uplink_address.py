@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-from urllib.parse import urlsplit
+import re
+from typing import Final
 
 from mesh.errors import LocalError
 from mesh.payments.formats.access_code import BadPageAddress, parse_page_address
+from mesh.payments.formats.ledger_address import LEDGER_PORT
+
+# Browsers trust no certificate for a name without a dot. Plain HTTP is for rehearsals on one computer.
+_ADDRESS: Final = re.compile(
+    r"(?P<server>https://[^./:]{1,63}(\.[^./:]{1,63})+|http://127\.0\.0\.1)(:(?P<port>[0-9]+))?(?P<path>/.*)"
+)
 
 
 def parse_phone_uplink(text: str) -> str:
@@ -31,13 +38,12 @@ def is_phone_uplink(value: object) -> bool:
 def _canonical(text: str) -> str | None:
     try:
         address = parse_page_address(text)
-        parts = urlsplit(address)
-        if parts.port == 0 or "." not in parts.netloc:
-            return None
-    except (BadPageAddress, ValueError):
+    except BadPageAddress:
         return None
-    if parts.scheme == "http":
-        # A rehearsal on one computer, without a proxy. The courier page may contact no other host without TLS.
-        return address if parts.hostname == "127.0.0.1" else None
-    # The server's root belongs to the guest page. See deploy/nginx/.
-    return f"{address}phones/" if parts.path == "/" else address
+    match = _ADDRESS.fullmatch(address)
+    if match is None or not 0 < int(match["port"] or 443) < 2**16:
+        return None
+    if match["path"] != "/" or address.startswith("http:"):
+        return address
+    # This is the address of the ledger or of the guest page. See deploy/nginx/ for the path beside them.
+    return f"{match['server']}/phones/" if match["port"] == str(LEDGER_PORT) else f"{address}phones/"

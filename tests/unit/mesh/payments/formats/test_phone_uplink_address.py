@@ -11,6 +11,7 @@ from mesh.payments.formats.phone_uplink_address import is_phone_uplink, parse_ph
     [
         (" Balance.example.org ", "https://balance.example.org/phones/"),
         ("https://balance.example.org/", "https://balance.example.org/phones/"),
+        ("https://balance.example.org:7443", "https://balance.example.org/phones/"),
         ("balance.example.org/phones", "https://balance.example.org/phones/"),
         ("https://example.org:8443/Staff/", "https://example.org:8443/Staff/"),
         ("http://127.0.0.1:7446", "http://127.0.0.1:7446/"),
@@ -30,6 +31,7 @@ def test_turned_off(typed):
     "typed",
     [
         "on",
+        "https://example..org/phones/",
         "http://example.org/phones/",
         "http://localhost:7446/",
         "https://example.org:99999/phones/",
