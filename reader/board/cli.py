@@ -18,6 +18,7 @@ from reader.board.access_point import WifiOptions
 from reader.board.links import Profile
 from reader.board.machine import Machine
 from reader.board.mesh_radio import MeshOptions
+from reader.board.nginx import set_up_phone_uplink
 from reader.board.wifi import WifiRequest
 from reader.cli import CardTerminalType
 from reader.register.printer import Printer
@@ -141,6 +142,21 @@ def guest_page(machine: Machine, settings: Path, domain: str | None, ledger: str
     from reader.board.guest_page import set_up  # noqa: PLC0415 - keeps --help fast
 
     set_up(machine, settings, domain and domain.lower(), ledger)
+
+
+@board.command("phone-uplink")
+@click.option("--domain", metavar="HOST", required=True, help="This server's name, with its certificate from certbot.")
+@click.pass_obj
+def phone_uplink(machine: Machine, domain: str) -> None:
+    """Set up nginx, so that staff phones reach this server over mobile data.
+
+    'tapmesh board guest-page --domain' includes this step.
+
+    \b
+    Examples:
+      sudo tapmesh board phone-uplink --domain balance.example.org
+    """
+    set_up_phone_uplink(machine, domain.lower())
 
 
 @board.command()

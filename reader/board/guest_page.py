@@ -6,7 +6,6 @@ The page has a user of its own, who may read the ledger's file but none of the d
 from __future__ import annotations
 
 import json
-import re
 import shutil
 import time
 from pathlib import Path
@@ -15,17 +14,16 @@ from typing import Final
 from mesh.payments.service.preflight import load_preflight
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import read_secret_lines
+from reader.board import nginx
 from reader.board.device import BoardDevice, find_device
-from reader.board.machine import BoardError, Machine, deploy_file
+from reader.board.machine import BoardError, Machine
 
 UNIT: Final = "tapmesh-guest-page.service"
 STATE: Final = "/var/lib/private/tapmesh-guest-page"
 _SETTINGS: Final = "/etc/tapmesh/guest-page.json"
 _ENVIRONMENT: Final = "/etc/tapmesh/guest-page.env"
-_NGINX_SITE: Final = "/etc/nginx/conf.d/tapmesh-guest-page.conf"
 _LEDGER_FILE: Final = "settlement.db"
 _ENDPOINT: Final = Endpoint("127.0.0.1", 7445)
-_DOMAIN: Final = re.compile(r"[a-z0-9]+([.-]+[a-z0-9]+)*")
 _START_S_MAX: Final = 120.0
 _POLL_S: Final = 0.25
 # The service repeats this at each start, so that a restored ledger is readable too. SQLite gives the write-ahead log
@@ -50,7 +48,7 @@ def set_up(machine: Machine, settings: Path, domain: str | None, database: str |
         parameters = {"settings_file": settings, "ledger_address": ledger, "state": machine.path(STATE)}
         load_preflight("guest-page").check(parameters | {"endpoint": _ENDPOINT})
         if domain is not None:
-            _require_certificate(machine, domain)
+            nginx.require_certificate(machine, domain)
         text = "".join(read_secret_lines(settings, meaning="the guest page's settings"))
         machine.write_for("guest-page", _SETTINGS, f"{text}\n", private=True)
         quoted = json.dumps(ledger, ensure_ascii=False)
@@ -59,22 +57,12 @@ def set_up(machine: Machine, settings: Path, domain: str | None, database: str |
             _share_ledger(device)
         _start(machine)
         if domain is not None:
-            _start_nginx(machine, domain)
+            nginx.serve(machine, domain)
     address = f"http://{_ENDPOINT}/" if domain is None else f"https://{domain}/"
-    if domain is None and not machine.path(_NGINX_SITE).exists():
+    if domain is None and nginx.served_domain(machine) is None:
         machine.say("Guests cannot reach it yet: add --domain, or put your own HTTPS proxy in front of it.")
     machine.say("At the office, run 'tapmesh payouts fetch' once: it tests the page, and sends it any printed codes.")
     machine.say(f"READY: the guest page runs on {address}, and starts by itself at every boot.")
-
-
-def _require_certificate(machine: Machine, domain: str) -> None:
-    if not _DOMAIN.fullmatch(domain):
-        raise BoardError("--domain takes a host name, such as balance.example.org. Nothing was changed")
-    if not (machine.has_program("nginx") and machine.path(f"/etc/letsencrypt/live/{domain}/fullchain.pem").exists()):
-        raise BoardError(
-            f"nginx or the certificate for {domain} is missing. Run 'sudo apt-get install nginx python3-certbot-nginx' "
-            f"and 'sudo certbot certonly --nginx -d {domain}', then repeat this command. Nothing was changed"
-        )
 
 
 def _drop_ins(device: BoardDevice) -> list[str]:
@@ -105,15 +93,6 @@ def _start(machine: Machine) -> None:
         machine.pause(_POLL_S)
     machine.show_journal(UNIT)
     raise BoardError("the guest page does not run. Correct the cause above, then repeat this command")
-
-
-def _start_nginx(machine: Machine, domain: str) -> None:
-    machine.write(_NGINX_SITE, deploy_file("nginx", "tapmesh-guest-page.conf").replace("balance.example.org", domain))
-    if (checked := machine.run("nginx", "-t")).returncode:
-        machine.remove(_NGINX_SITE)
-        raise BoardError(f"nginx refuses its configuration, so the page's was removed again: {checked.stderr.strip()}")
-    machine.start("nginx.service")
-    machine.systemctl("reload", "nginx.service")
 
 
 def retire(device: BoardDevice, target: Path) -> None:

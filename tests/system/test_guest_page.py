@@ -1,7 +1,5 @@
 """A guest claims a balance in Chromium, through the nginx configuration in deploy/, on the real program."""
 
-import re
-import socket
 import ssl
 from contextlib import ExitStack, closing
 from http.client import HTTPSConnection
@@ -12,51 +10,14 @@ from gateway.guest_page.attempts import FAILURES_IN_A_BURST
 from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.guest_page import GuestPageClient, claim_key
 from mesh.payments.formats.access_code import access_link
-from tests.support.backends.webhook import write_certificate
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.forms import Visitor
 from tests.support.deadline import DEADLINE_S
 from tests.support.guest_page import IBAN, OTHER_IBAN, GuestEvent, create_office
-from tests.support.paths import TREE
+from tests.support.network.nginx import start_nginx
 from tests.support.processes.commands import GUEST_PAGE
-from tests.support.processes.daemons import Daemon
 from tests.support.processes.deployment import LISTEN, port_of
-from tests.support.processes.programs import Program, eventually, free_tcp_ports, run_ok
-
-
-def write_nginx_config(directory, https_port, http_port, page_port):
-    """Change only what a test must: the addresses and the paths."""
-    site = (TREE / "deploy/nginx/tapmesh-guest-page.conf").read_text("utf-8")
-    for pattern, replacement in (
-        (r"listen \[::\].*", ""),
-        ("listen 443", f"listen 127.0.0.1:{https_port}"),
-        ("listen 80", f"listen 127.0.0.1:{http_port}"),
-        (":7445", f":{page_port}"),
-        ("/etc/letsencrypt/[^;]*", f"{directory}/tls.pem"),
-        ("/var/log/nginx", str(directory)),
-    ):
-        site, count = re.subn(pattern, replacement, site)
-        assert count, pattern
-    temporary = " ".join(f"{kind}_temp_path {directory};" for kind in "client_body proxy fastcgi uwsgi scgi".split())
-    config = f"daemon off; master_process off; pid {directory}/pid; events {{}} http {{ {temporary}\n{site} }}"
-    (directory / "nginx.conf").write_text(config, "utf-8")
-    write_certificate(directory / "tls.pem")
-    return directory / "nginx.conf"
-
-
-def is_listening(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
-def start_nginx(stack, program, directory, page_port):
-    """Return the HTTPS port."""
-    directory.mkdir()
-    port, http_port = free_tcp_ports(2)
-    command = [program, "-e", "stderr", "-c", write_nginx_config(directory, port, http_port, page_port)]
-    stack.enter_context(Daemon(command, directory / "daemon.log", as_root=True))
-    eventually(lambda: is_listening(port))
-    return port
+from tests.support.processes.programs import Program, eventually, run_ok
 
 
 def request(port, method, path, body=None, **headers):
@@ -74,7 +35,7 @@ def test_guest_scans_claims_and_corrects_and_the_office_fetches(tmp_path, requir
         run_ok(GUEST_PAGE, "settings", "--venue", event.office, "--out", settings)
         paths = ("--settings", settings, "--ledger", event.ledger_address, "--dir", tmp_path / "page")
         program = stack.enter_context(Program(GUEST_PAGE, "run", *paths, *LISTEN, "--json"))
-        port = start_nginx(stack, require_program("nginx"), proxy, port_of(program))
+        port = start_nginx(stack, require_program("nginx"), proxy, page_port=port_of(program))
         monkeypatch.setenv("SSL_CERT_FILE", str(proxy / "tls.pem"))
         address = f"https://127.0.0.1:{port}/"
         link = access_link(address, event.settings.access_key, event.band.card)
