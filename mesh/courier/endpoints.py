@@ -1,7 +1,7 @@
 """The HTTP server through which phones download and upload encrypted log chunks (parcels).
 
 ====  ==================  ==========================================================================================
-GET   /                   the courier page and its files, in the language of the phone's browser
+GET   /                   the courier page (:mod:`mesh.courier.page`)
 GET   /here               this device's venue and name, and a digest that changes whenever its logs do
 POST  /carry              the phone's inventory; the response lists chunks to transfer or drop, and where to go next
 GET   /summary            the ranges of logs that this device stores
@@ -17,9 +17,8 @@ Clients are not authenticated. Downloads are encrypted, and uploads are verified
 from __future__ import annotations
 
 import json
-import re
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from http import HTTPStatus
 from typing import Final
@@ -29,6 +28,7 @@ import trio
 from mesh.courier.chunk_source import ChunkSource
 from mesh.courier.exchange import DeviceState, Inventory, VisitPlan, store_chunk
 from mesh.courier.messages import InventoryRequest, describe_plan, parse_inventory, parse_summary_id
+from mesh.courier.page import Page, PageServer
 from mesh.courier.parcels import ChunkName, UnknownKey, parse_chunk_name
 from mesh.courier.policy import Policy
 from mesh.courier.snapshot import is_key_range
@@ -37,17 +37,12 @@ from mesh.errors import PeerError
 from mesh.limits import PHONES_CONNECTIONS_MAX
 from mesh.shell.devices.host import Host
 from mesh.shell.system.output import Json
-from mesh.translations import LANGUAGES, shipped_catalogue
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import JSON, Request, Response
-from mesh.web.pages import PAGE_HEADERS, SHARED_FILES, error_response, load_files
+from mesh.web.pages import PAGE_HEADERS, error_response
 from mesh.web.server import serve_client
 from mesh.web.site import parse_ip
 
-FILES: Final = {"/": "phone.html"} | {
-    f"/{name}": name for name in ("phone.css", "phone_storage.js", "phone_errands.js", "phone_view.js", "phone.js")
-}
-_STATUS_SCRIPT: Final = {"/phone_status.js": "phone_status.js"}
 ACCESS_POINT_HOSTNAME: Final = "carry.internal"
 """The DNS name that every access point may use in addition to its address."""
 REQUEST_BYTES_MAX: Final = SUMMARY_BYTES_MAX
@@ -58,8 +53,6 @@ _SUMMARY_PATH: Final = "/summary/"
 _PARCEL_CONTENT_TYPE: Final = "application/octet-stream"
 _NO_CONTENT: Final = Response(HTTPStatus.NO_CONTENT, _PARCEL_CONTENT_TYPE, b"", headers=PAGE_HEADERS)
 
-CATALOGUE_PATH: Final = "/phone_catalogue.js"
-
 
 class Endpoints(ABC):
     """The courier endpoints of one running device. An application adds the fields that its status script shows."""
@@ -67,12 +60,11 @@ class Endpoints(ABC):
     summary_bytes_max = REQUEST_BYTES_MAX
     """The limit for a summary, and so for any request."""
 
-    def __init__(
-        self, device: Host, policy: Policy, files: Mapping[str, Response], catalogue: Mapping[str, str]
-    ) -> None:
-        self._device, self._keys, self._files = device, policy.keys, files
+    def __init__(self, device: Host, policy: Policy, page: Page, catalogue: Mapping[str, str]) -> None:
+        self._device = device
+        self._keys = policy.keys
         self.chunks = ChunkSource(device, policy)
-        self._catalogues = PageCatalogues(files.values(), catalogue)
+        self._page = PageServer(page, catalogue)
         self._limit = ConnectionLimit(PHONES_CONNECTIONS_MAX)
         self._summaries = SummaryCache(self.summary_bytes_max)
         self._partial_plans = 0
@@ -105,8 +97,6 @@ class Endpoints(ABC):
 
     async def _get(self, request: Request) -> Response:
         path = request.path
-        if path == CATALOGUE_PATH:
-            return await self._catalogues.respond(request.headers.get("accept-language", ""))
         if path == "/here":
             return _json_response(self._describe_device())
         if path == "/summary":
@@ -114,7 +104,7 @@ class Endpoints(ABC):
             return Response(HTTPStatus.OK, "text/plain", summary, headers=PAGE_HEADERS)
         if path.startswith(_PARCEL_PATH):
             return await self._send_parcel(parse_chunk_name(path.removeprefix(_PARCEL_PATH)))
-        return self._files.get(path) or error_response(HTTPStatus.NOT_FOUND, "page not found")
+        return await self._page.respond(path, request.headers.get("accept-language", ""))
 
     async def _post(self, request: Request) -> Response:
         if request.method == "POST" and request.path == "/carry":
@@ -134,6 +124,7 @@ class Endpoints(ABC):
             "venue": device.root.venue_id.hex(),
             "place": device.certificate.name,
             "summaries": True,
+            "page": self._page.version,
             "state": f"{device.node.frontier.digest().hex()[:16]}.{self._partial_plans}",
         }
 
@@ -172,11 +163,6 @@ class Endpoints(ABC):
         return _NO_CONTENT
 
 
-def load_page(package: str) -> dict[str, Response]:
-    """Return the page's files by path, with the status script of the application in `package`."""
-    return load_files(__package__, FILES) | load_files("mesh.web", SHARED_FILES) | load_files(package, _STATUS_SCRIPT)
-
-
 def is_allowed_host(host: str) -> bool:
     """Accept only IP addresses and known names in the Host header, to prevent DNS rebinding."""
     name = host.rsplit(":", 1)[0] if not host.endswith("]") else host
@@ -185,26 +171,3 @@ def is_allowed_host(host: str) -> bool:
 
 def _json_response(content: dict[str, Json]) -> Response:
     return Response(HTTPStatus.OK, JSON, json.dumps(content, ensure_ascii=False).encode("utf-8"), headers=PAGE_HEADERS)
-
-
-class PageCatalogues:
-    """Translations of the messages in the page's `files`. Those of the register are not sent to phones."""
-
-    def __init__(self, files: Iterable[Response], own_catalogue: Mapping[str, str]) -> None:
-        self._ids = [found.decode() for file in files for found in re.findall(rb'\b_\("([^"]+)"', file.body)]
-        self._own = self._select(own_catalogue)
-        self._parsing = trio.CapacityLimiter(1)
-
-    async def respond(self, accept_language: str) -> Response:
-        """Use the browser's first language if it is shipped, else the venue's own file, else its next shipped one."""
-        preferred = [*re.findall(r"(?:^|,)\s*([a-z]{2,3})\b", accept_language.lower()), "en"]
-        if self._own and preferred[0] not in LANGUAGES:
-            language, catalogue = "", self._own
-        else:
-            language = next(code for code in preferred if code in LANGUAGES)
-            catalogue = self._select(await trio.to_thread.run_sync(shipped_catalogue, language, limiter=self._parsing))
-        script = f'const LANGUAGE = "{language}", TRANSLATIONS = new Map({json.dumps(list(catalogue.items()))});\n'
-        return Response(HTTPStatus.OK, "text/javascript; charset=utf-8", script.encode(), headers=PAGE_HEADERS)
-
-    def _select(self, catalogue: Mapping[str, str]) -> dict[str, str]:
-        return {message_id: catalogue[message_id] for message_id in self._ids if message_id in catalogue}

@@ -52,6 +52,7 @@ const pause = (time) => new Promise((resolve) => { wake = resolve; setTimeout(re
 // Runs one round if the device has changed, and returns the time to wait before the next.
 async function visitDevice() {
   const device = json(await send("GET", "/here", null, PROBE_TIMEOUT_MS));
+  await updatePage(device);
   if (device.venue !== about.venue || device.event !== about.event) {
     about = { venue: device.venue, event: device.event, currency: device.currency, decimals: device.decimals };
     await tryWrite((table) => table("about").put(about, "event"));

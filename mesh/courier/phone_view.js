@@ -2,7 +2,7 @@
 // Renders the courier page from the state in phone_storage.js, phone_errands.js and phone.js.
 // Each application has its own phone_status.js, which decides what the page says and which chunks are vital.
 
-// Translates a message with phone_catalogue.js, which the device generates. Babel extracts the calls (docs/TRANSLATING.md).
+// Translates a message with the catalogue that the device puts in the page. Babel extracts the calls (docs/TRANSLATING.md).
 function _(id, values = {}) {
   return (TRANSLATIONS.get(id) ?? id).replace(/\{\{|\}\}|\{(\w+)\}/g, (token, name) => name ? values[name] : token[0]);
 }
@@ -35,7 +35,8 @@ function storageWarning() {
 // --- Rendering -------------------------------------------------------------------------------------------------------
 
 function renderLabels() {
-  document.documentElement.lang = LANGUAGE;
+  element("#loading").hidden = true;
+  element("main").hidden = false;
   element("#word").textContent = _("Connecting");
   element("summary").textContent = _("Keep this page open and the screen on");
   element("#help").textContent = sentences(

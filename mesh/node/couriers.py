@@ -10,9 +10,10 @@ import trio
 
 from mesh.core.entry import decode_entry
 from mesh.core.lineage import log_order
-from mesh.courier.endpoints import Endpoints, is_allowed_host, load_page
+from mesh.courier.endpoints import Endpoints, is_allowed_host
 from mesh.courier.exchange import DeviceState
 from mesh.courier.messages import InventoryRequest
+from mesh.courier.page import load_page
 from mesh.courier.policy import Amount
 from mesh.courier.snapshot import LogSnapshot, Tier
 from mesh.errors import LocalError

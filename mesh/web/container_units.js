@@ -13,7 +13,8 @@ function track(container, type) {
 }
 
 async function convert(sheet) {
-  const text = (await (await fetch(sheet.href)).text()).replace(COMMENT, "");
+  const source = sheet.href ? await (await fetch(sheet.href)).text() : sheet.ownerNode.textContent;
+  const text = source.replace(COMMENT, "");
   while (sheet.cssRules.length) sheet.deleteRule(0);
   // The content security policy forbids <style> elements, and insertRule takes a single rule.
   sheet.insertRule(`@media all { ${text.replace(UNIT, "calc($1 * var(--$2))")} }`);

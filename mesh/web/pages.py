@@ -13,12 +13,17 @@ from typing import Final
 
 from mesh.web.http import Response
 
-_CONTENT_SECURITY_POLICY: Final = (
-    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
-    "form-action 'none'; frame-ancestors 'none'"
-)
+
+def security_policy(scripts: str = "'self'", styles: str = "'self'", connect_to: str = "'self'") -> str:
+    """Return a content security policy that allows only these sources."""
+    return (
+        f"default-src 'none'; script-src {scripts}; style-src {styles}; connect-src {connect_to}; img-src data:; "
+        "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+    )
+
+
 PAGE_HEADERS: Final[Mapping[str, str]] = {
-    "content-security-policy": _CONTENT_SECURITY_POLICY,
+    "content-security-policy": security_policy(),
     "cross-origin-resource-policy": "same-origin",
     "referrer-policy": "no-referrer",
     "x-content-type-options": "nosniff",

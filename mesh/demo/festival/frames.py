@@ -1,6 +1,6 @@
 """A reverse proxy that lets the festival's page frame a register or the courier page.
 
-Those pages forbid all framing, and their programs have no option to allow it. The proxy changes that one rule in the
+Those pages forbid all framing, and their programs have no option to allow it. The proxy changes that rule in the
 responses. It translates only its own address in requests, so the program still refuses other hosts, origins and keys.
 """
 
@@ -50,6 +50,8 @@ class FrameProxy:
         head, end, body = response.partition(_END_OF_HEAD)
         parents = " ".join(f"http://{name}:{self.parent_port}" for name in sorted(LOOPBACK_NAMES))
         head = head.replace(b"frame-ancestors 'none'", f"frame-ancestors {parents}".encode())
+        # A cached page would name the parent of an earlier run.
+        head = head.replace(b"cache-control: max-age", b"cache-control: no-store, max-age")
         await client.send_all(head + end + body)
         await splice(client, upstream)
 

@@ -1,6 +1,6 @@
 """The printable poster for staff phones, with QR codes to join the bars' Wi-Fi and to open the courier page.
 
-It also explains how to stop a phone from leaving a Wi-Fi without internet access, or from preferring mobile data.
+It also explains how to make a phone stay on a Wi-Fi without internet access, and rejoin it at the next bar.
 """
 
 from __future__ import annotations
@@ -19,17 +19,20 @@ from mesh.web.qr import qr_svg
 _ESCAPED: Final = str.maketrans({character: f"\\{character}" for character in '\\;,":'})
 _TEXTS: Final = {
     "heading": _("Courier: carry the sales on your phone"),
+    "scan_once": _("Scan each code once with your phone's camera app, then keep the tab open."),
     "join_heading": _("Join the Wi-Fi"),
     "no_internet": _("This Wi-Fi has no internet. If your phone asks, choose to stay connected."),
+    "android": _("On Android, also choose “Don't ask again” or “Always connect”, so that it rejoins at every bar."),
     "open_heading": _("Open the page"),
     "normal_tab": _("Use a normal tab. A private tab loses its data when you close it."),
-    "mobile_data": _("If the page does not open, turn off mobile data. If asked, allow access to nearby devices."),
+    "mobile_data": _(
+        "Leave mobile data on, unless the page cannot connect at a bar. If asked, allow access to nearby devices."
+    ),
     "follow_heading": _("Follow the page"),
     "follow": _(
         "Stay here until the page tells you where to go, and keep it open when you get there. Nothing is transferred "
         "while the phone is locked. The Wi-Fi and the page are the same at every bar."
     ),
-    "gateway": _("Sales go to a gateway, the device that uploads them. The page shows its name."),
 }
 
 

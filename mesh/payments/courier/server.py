@@ -9,9 +9,10 @@ from typing import Final
 import trio
 
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.courier.endpoints import Endpoints, load_page
+from mesh.courier.endpoints import Endpoints
 from mesh.courier.exchange import DeviceState, VisitPlan
 from mesh.courier.messages import InventoryRequest
+from mesh.courier.page import Page, load_page
 from mesh.courier.parcels import ChunkName
 from mesh.limits import CARRIED_INTERVAL_S
 from mesh.payments.courier.errands import Errand, describe_errands, plan_errands, prioritise
@@ -41,6 +42,11 @@ _KEY_ALERT: Final = Alert(
     "the encryption key for couriers needs replacing: phones may need extra trips, and cannot deliver to older devices",
     "run 'tapmesh venue publish' in the office, then send a courier to every zone",
 )
+
+
+def load_payment_page() -> Page:
+    # A cached page outlives changes to the uplink's address, so its policy cannot name that address.
+    return load_page(__package__, ["phone_status.js"], connect_to="'self' https: http://127.0.0.1:*")
 
 
 async def serve_phones(program: Program, at: Endpoint) -> None:
@@ -80,9 +86,7 @@ class PhoneServer(Endpoints):
         self._keyring = Keyring(
             device.views, device.root, device.certificate, load_link_seed(device.identity), os.urandom
         )
-        super().__init__(
-            device, PaymentPolicy(device.views, self._keyring), load_page(__package__), own_catalogue or {}
-        )
+        super().__init__(device, PaymentPolicy(device.views, self._keyring), load_payment_page(), own_catalogue or {})
         device.alerts.add_source(lambda: [_KEY_ALERT] if self._keyring.needs_repair else [])
         self._pickups = PickupQueue()
         self._pickup_queued = trio.Event()

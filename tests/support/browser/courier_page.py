@@ -1,11 +1,11 @@
 """The courier page without a device, for tests and screenshots that set its state."""
 
 import json
-import re
 
 import trio
 
-from mesh.courier.endpoints import CATALOGUE_PATH, PageCatalogues, load_page
+from mesh.courier.page import PageServer
+from mesh.payments.courier.server import load_payment_page
 
 LOG = "ab" * 16
 SALES = {
@@ -19,13 +19,9 @@ SALES = {
 
 
 def open_courier_page(browser, directory, language="en"):
-    """Open the page from files in `directory`, as a device serves it to a browser with this language."""
-    served = load_page("mesh.payments.courier")
-    served[CATALOGUE_PATH] = trio.run(PageCatalogues(served.values(), {}).respond, language)
-    html = re.sub(rb'(src|href)="/', rb'\1="', served.pop("/").body)
-    (directory / "phone.html").write_bytes(html)
-    for path, response in served.items():
-        (directory / path[1:]).write_bytes(response.body)
+    """Open the page from a file in `directory`, as a device serves it to a browser with this language."""
+    served = trio.run(PageServer(load_payment_page(), {}).respond, "/", language)
+    (directory / "phone.html").write_bytes(served.body)
     page = browser.open((directory / "phone.html").as_uri(), 390, 844)
     page.call("Page.bringToFront")
     page.until("misses > 0")

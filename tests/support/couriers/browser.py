@@ -25,6 +25,10 @@ class _Relay(socketserver.BaseRequestHandler):
                 for end in select.select(list(other), [], [])[0]:
                     if not (data := end.recv(65_536)) or self.server.target != port:
                         return
+                    if end is node and self.server.cut_at and self.server.cut_at in data:
+                        self.request.sendall(data.partition(self.server.cut_at)[0])
+                        self.server.disconnected.wait()
+                        return
                     other[end].sendall(data)
 
 
@@ -43,15 +47,33 @@ class BrowserPhone:
 
     def arrive(self, url):
         """Come into range of a node, and wait for a round that transfers nothing."""
-        self._relay.target = urlsplit(url).port
+        self.join(url)
         if not self._is_open:
-            self.page.navigate(f"http://{HOST}:{self._relay.server_address[1]}/")
-            self.page.watch_errors()
-            self._is_open = True
+            self.open()
         self.page.until("(wake(), Boolean(here) && visit.isSynced && state === here.state)")
 
-    def leave(self):
+    def join(self, url, *, cut_at=None):
+        """Come into range of a node. A response stalls at the bytes `cut_at`, until the phone disconnects."""
+        self._relay.disconnected.clear()
+        self._relay.cut_at = cut_at
+        self._relay.target = urlsplit(url).port
+
+    def scan(self, path="/"):
+        """Start loading the page in an empty tab."""
+        self.page.navigate("about:blank")
+        self.page.navigate(f"http://{HOST}:{self._relay.server_address[1]}{path}")
+
+    def open(self, path="/"):
+        self.scan(path)
+        self.page.watch_errors()
+        self._is_open = True
+
+    def disconnect(self):
         self._relay.target = None
+        self._relay.disconnected.set()
+
+    def leave(self):
+        self.disconnect()
         self.page.until("(wake(), !here)")
         assert self.page.errors() == []
 
@@ -64,6 +86,8 @@ def open_phone(chromium, profile, language="en"):
     """Start the program `chromium` with its profile in the directory `profile`."""
     with socketserver.ThreadingTCPServer((HOST, 0), _Relay) as relay:
         relay.target, relay.daemon_threads = None, True
+        relay.cut_at = None
+        relay.disconnected = threading.Event()
         threading.Thread(target=relay.serve_forever, args=(0.05,)).start()
         try:
             with Chromium(chromium, profile, f"--accept-lang={language}") as browser:

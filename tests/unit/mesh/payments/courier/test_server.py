@@ -14,9 +14,10 @@ import trio
 import trio.testing
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.courier.endpoints import REQUEST_BYTES_MAX, PageCatalogues, load_page
+from mesh.courier.endpoints import REQUEST_BYTES_MAX
+from mesh.courier.page import PageServer
 from mesh.limits import PARCELS_PER_PHONE_MAX
-from mesh.payments.courier.server import PhoneServer
+from mesh.payments.courier.server import PhoneServer, load_payment_page
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.service.program import Program
 from tests.support.factory import LogWriter, Wristband
@@ -83,9 +84,9 @@ async def test_page_gets_only_its_own_messages_in_the_browsers_language(server, 
 
 
 async def test_venues_own_file_serves_phones_whose_language_is_not_shipped():
-    catalogues = PageCatalogues(load_page("mesh.payments.courier").values(), {"ARRIVED": "AANGEKOMEN"})
-    assert b"AANGEKOMEN" in (await catalogues.respond("nl-NL,nl;q=0.9,en;q=0.8")).body
-    assert b"AANGEKOMEN" not in (await catalogues.respond("en-GB")).body
+    page = PageServer(load_payment_page(), {"ARRIVED": "AANGEKOMEN"})
+    assert b"AANGEKOMEN" in (await page.respond("/", "nl-NL,nl;q=0.9,en;q=0.8")).body
+    assert b"AANGEKOMEN" not in (await page.respond("/", "en-GB")).body
 
 
 @pytest.mark.parametrize(
