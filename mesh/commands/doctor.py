@@ -15,6 +15,7 @@ from mesh.commands.doctor_programs import check_programs, parse_invocation, sele
 from mesh.commands.inspection import print_json
 from mesh.commands.options import dir_option
 from mesh.commands.output import EXIT_LOCAL, EXIT_STORAGE, echo
+from mesh.payments.courier.doctor import check_phone_uplink
 from mesh.payments.doctor import device
 from mesh.payments.doctor.checks import NOT_READY, READY, Diagnosis, DoctorCheck, ExaminedDevice, Severity, is_ready
 from mesh.payments.doctor.network import check_network
@@ -137,6 +138,8 @@ def _load_checks(examined: ExaminedDevice, *, network: bool) -> Iterator[DoctorC
             yield loaded
     if network and examined.is_in_mesh:
         yield check_network
+    if network:
+        yield check_phone_uplink
 
 
 def _print_check(check: Diagnosis) -> None:

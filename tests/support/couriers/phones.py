@@ -31,10 +31,11 @@ class Phone:
     program: str
     profile: Path
     stack: ExitStack = field(default_factory=ExitStack)
+    options: tuple[str, ...] = ()
 
     def open(self) -> Page:
         """Start the browser, or start it again, on the page."""
-        browser = Chromium(self.program, self.profile, inside=self.host.namespace.inside)
+        browser = Chromium(self.program, self.profile, *self.options, inside=self.host.namespace.inside)
         return self.stack.enter_context(browser).open(PAGE, *PHONE)
 
     def kill(self) -> None:
