@@ -16,9 +16,9 @@ from mesh.dashboard import sections
 from mesh.dashboard.text import amount, clock, name_list
 from mesh.dashboard.zone_map import render_map
 from mesh.dashboard.zones import count_states, group_by_zone
+from mesh.payments.formatting.partial_amounts import PartialAmounts
 from mesh.payments.views.night.faults import FAULT_CODES
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
-from mesh.payments.views.night.reach import PartialAmounts
 from mesh.payments.views.night.report import DeviceState, NightReport, Problem, Severity
 from mesh.web.markup import Content, Markup, render, tag
 
@@ -54,7 +54,7 @@ def render_page(
     amounts = PartialAmounts(report, partial(amount, report))
     pending = [problem for problem in report.problems if problem not in acknowledged and problem.code != _BARS_OFF]
     problems = _problems(pending, [problem for problem in report.problems if problem in acknowledged], show)
-    urgent = _tonight(report, amounts), problems, sections.cases(report), sections.backlogs(report)
+    urgent = _tonight(report, amounts), problems, sections.cases(report), sections.stops(report)
     devices = sections.devices(report, amounts, zones, remedy)
     first = urgent, devices, sections.losses(report), sections.drawers(report, amounts)
     network = render_map(report, zones), sections.latency(report), sections.gateways(report), sections.couriers(report)

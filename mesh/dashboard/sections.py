@@ -1,4 +1,4 @@
-"""The sections below the problems: double spends, undelivered updates, devices, couriers, drawers and more."""
+"""The sections below the problems: double spends, courier stops, devices, couriers, drawers and more."""
 
 from __future__ import annotations
 
@@ -6,16 +6,17 @@ from collections.abc import Callable, Iterable, Sequence, Sized
 from typing import Final, TypeVar
 
 from mesh.core.text import format_count
-from mesh.dashboard.text import amount, clock, name_list, natural_order
-from mesh.dashboard.zones import UNKNOWN_ZONE, Zone, count_states, lag_by_serial, lamp
+from mesh.dashboard.text import amount, clock, name_list, natural_order, wording_of
+from mesh.dashboard.zones import Zone, count_states, lag_by_serial, lamp
+from mesh.payments.formatting.partial_amounts import PartialAmounts
+from mesh.payments.formatting.stops import STOP_HEADINGS, STOPS_TITLE, stop_cells
 from mesh.payments.views.monitoring.urgent_updates import UpdateType
-from mesh.payments.views.night.backlogs import describe_updates
-from mesh.payments.views.night.reach import PartialAmounts
 from mesh.payments.views.night.report import (
     BY_COURIER,
     Case,
     CaseTap,
     Courier,
+    CourierStop,
     DeviceState,
     Drawer,
     Gateway,
@@ -23,13 +24,14 @@ from mesh.payments.views.night.report import (
     NightReport,
     Presence,
     SellingDevice,
-    ZoneBacklog,
 )
+from mesh.payments.views.night.stops import Reason
 from mesh.payments.views.reports.labels import LOSS_LABELS
 from mesh.web.markup import Content, Markup, tag
 
 ROWS_MAX: Final = 300
 """The length of any one list. `tapmesh night --json` has no limit."""
+PRESSING_REASONS: Final = frozenset({Reason.URGENT, Reason.OVERDUE})
 _UNFOLDED_ROWS: Final = 4
 _UNFOLDED_DEVICES_MAX: Final = 12
 _Item = TypeVar("_Item")
@@ -106,14 +108,13 @@ def _block_status(report: NightReport, case: Case) -> Markup | None:
     return tag("p.block", tag("mark", "Block not confirmed at"), " ", name_list(list(dict.fromkeys(places))))
 
 
-def backlogs(report: NightReport) -> Markup | None:
-    def row(backlog: ZoneBacklog) -> Sequence[Content]:
-        needs_courier = any(update.is_whole_zone for update in backlog.updates)
-        zone = tag("mark" if needs_courier else "span", backlog.zone or UNKNOWN_ZONE)
-        return zone, name_list(backlog.bars) or "No contact yet", describe_updates(backlog.updates)
+def stops(report: NightReport) -> Markup | None:
+    def row(stop: CourierStop) -> Sequence[Content]:
+        place, *details = stop_cells(stop, wording_of(report))
+        return tag("mark" if stop.reason in PRESSING_REASONS else "span", place), *details
 
-    table = _folded_table("backlogs", ("Zone", "Bars", "Not confirmed"), report.backlogs, row)
-    return section("backlogs", "Urgent updates to deliver", table) if report.backlogs else None
+    table = _folded_table("stops", STOP_HEADINGS, report.stops, row)
+    return section("stops", STOPS_TITLE, table) if report.stops else None
 
 
 def devices(

@@ -16,16 +16,16 @@ _THOUSANDS: Final = re.compile(r"(?<=\d)(?=(?:\d{3})+$)")
 
 def amount(report: NightReport, amount_minor: int) -> str:
     """Format an amount without its currency, with a narrow space between thousands."""
-    digits = _wording(report).money(amount_minor).rpartition(" ")[2]
+    digits = wording_of(report).money(amount_minor).rpartition(" ")[2]
     whole, point, decimals = digits.replace("-", "−").partition(".")
     return _THOUSANDS.sub("\N{NARROW NO-BREAK SPACE}", whole) + point + decimals
 
 
 def clock(report: NightReport, time_ms: int) -> str:
-    return _wording(report).clock(time_ms)
+    return wording_of(report).clock(time_ms)
 
 
-def _wording(report: NightReport) -> Wording:
+def wording_of(report: NightReport) -> Wording:
     return Wording(Currency(report.currency, report.exponent), report.unix_ms)
 
 

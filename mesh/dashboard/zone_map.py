@@ -14,10 +14,10 @@ from operator import attrgetter
 from typing import Final
 
 from mesh.core.text import format_count
-from mesh.dashboard.sections import note, section
-from mesh.dashboard.text import clock
+from mesh.dashboard.sections import PRESSING_REASONS, note, section
+from mesh.dashboard.text import amount, clock
 from mesh.dashboard.zones import Zone, lamp, presence_lamp
-from mesh.payments.views.night.reach import reachable_serials
+from mesh.payments.formatting.stops import REASON_LABELS
 from mesh.payments.views.night.report import Link, NightReport
 from mesh.web.markup import Content, Markup, tag
 
@@ -56,6 +56,12 @@ class _Node:
 
 
 @dataclass(frozen=True, slots=True)
+class _Caption:
+    text: str
+    style: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class _Box:
     zone: Zone
     x: float
@@ -66,6 +72,7 @@ class _Box:
     """The baseline of the first line below the devices."""
     nodes: Mapping[str, _Node]
     """By serial number, relative to the box."""
+    captions: Sequence[_Caption]
 
     @property
     def port(self) -> tuple[float, float]:
@@ -77,25 +84,51 @@ def render_map(report: NightReport, zones: Sequence[Zone]) -> Markup:
     title = "Site map"
     if not zones:
         return section("map", title, note("No devices yet."))
-    boxes, reachable = list(_lay_out(zones)), reachable_serials(report)
-    content = _zone_links(report.links, boxes), _ledger(boxes), [_box(report, box, reachable) for box in boxes]
+    boxes = list(_lay_out(report, zones))
+    content = _zone_links(report.links, boxes), _ledger(boxes), [_box(report, box) for box in boxes]
     height = boxes[-1].y + boxes[-1].height + 1
     picture = tag("svg.map", content, viewBox=f"-1 0 {_WIDTH + 2} {height}", role="img", aria_label=title)
     legend = [tag(f"li.lamp.{style}", text) for style, text in _LEGEND.items()]
     return section("map", title, picture, tag("ul.legend", legend))
 
 
-def _lay_out(zones: Sequence[Zone]) -> Iterator[_Box]:
+def _lay_out(report: NightReport, zones: Sequence[Zone]) -> Iterator[_Box]:
     y: float = _TOP
     width = _WIDTH if len(zones) == 1 else _COLUMN_WIDTH
     for index in range(0, len(zones), 2):
-        row = [(zone, _place_nodes(zone, width)) for zone in zones[index : index + 2]]
-        lowest = max((node.y + node.height for _, nodes in row for node in nodes.values()), default=0)
+        row = [(zone, _place_nodes(zone, width), list(_captions(report, zone))) for zone in zones[index : index + 2]]
+        lowest = max((node.y + node.height for _, nodes, _ in row for node in nodes.values()), default=0)
         text_y = max(_TITLE_HEIGHT + _GRAPH_HEIGHT, lowest) + _LINE - 4
-        height = text_y + max(min(len(zone.couriers), _COURIERS_MAX) for zone, _ in row) * _COURIER_HEIGHT + 12
-        for column, (zone, nodes) in enumerate(row):
-            yield _Box(zone, column * (_WIDTH - width), y, width, height, text_y, nodes)
+        height = text_y + max(_footer_height(zone, captions) for zone, _, captions in row) + 12
+        for column, (zone, nodes, captions) in enumerate(row):
+            yield _Box(zone, column * (_WIDTH - width), y, width, height, text_y, nodes, captions)
         y += height + _GAP
+
+
+def _footer_height(zone: Zone, captions: Sequence[_Caption]) -> int:
+    return len(captions) * _LINE + min(len(zone.couriers), _COURIERS_MAX) * _COURIER_HEIGHT
+
+
+def _captions(report: NightReport, zone: Zone) -> Iterator[_Caption]:
+    """Yield the lines about a zone's first stop. The table of stops has them all."""
+    if not zone.stops:
+        if zone.is_cut_off and zone.presences:
+            times = (presence.heard_ms for presence in zone.presences if presence.heard_ms is not None)
+            yield _last_contact(report, max(times, default=None))
+        return
+    position = min(zone.stops)
+    stop = zone.stops[position]
+    style = "warning" if stop.reason in PRESSING_REASONS else ""
+    yield _Caption(f"Stop {position}: {REASON_LABELS[stop.reason].lower()}", style)
+    if stop.bar is not None:
+        yield _Caption(f"At {stop.bar}")
+    yield _last_contact(report, stop.heard_ms)
+    if stop.clone_limit_minor is not None:
+        yield _Caption(f"Clone risk {amount(report, stop.clone_limit_minor)}")
+
+
+def _last_contact(report: NightReport, heard_ms: int | None) -> _Caption:
+    return _Caption("No contact yet" if heard_ms is None else f"Last contact {clock(report, heard_ms)}")
 
 
 def _place_nodes(zone: Zone, width: float) -> dict[str, _Node]:
@@ -124,7 +157,7 @@ def _place(index: int, total: int, width: float) -> tuple[float, float, float, f
     return 18 + column * _LINE, _TITLE_HEIGHT + 12 + row * _LINE, 11, 11
 
 
-def _box(report: NightReport, box: _Box, reachable: set[str]) -> Markup:
+def _box(report: NightReport, box: _Box) -> Markup:
     nodes = box.nodes
     links = [link for link in report.links if link.first in nodes or link.second in nodes]
     inner = [link for link in links if link.first in nodes and link.second in nodes]
@@ -133,23 +166,34 @@ def _box(report: NightReport, box: _Box, reachable: set[str]) -> Markup:
     lines = (_line(link.lag_entries, _curve(nodes[link.first], nodes[link.second], box.width / 2)) for link in inner)
     silent = sum(node.style.endswith("silent") for node in nodes.values())
     lag = max((link.lag_entries for link in links), default=None)
-    is_cut_off = bool(nodes) and reachable.isdisjoint(nodes)
-    state = "No peers" if lag is None else _describe_lag(lag)
-    if is_cut_off:
-        is_served = any(device.presence.courier_due_ms is not None for device in box.zone.devices)
-        state = "Synced by courier" if is_served else "No connection"
+    is_cut_off = box.zone.is_cut_off
     y = box.text_y
+    captions = (
+        _label(caption.style, caption.text, box.width - 10, x=10, y=y + line * _LINE)
+        for line, caption in enumerate(box.captions, 1)
+    )
     return tag(
         "g",
         tag("rect.zone.cut-off" if is_cut_off else "rect.zone", width=box.width, height=box.height, rx=8),
         _label("name", box.zone.name, box.width - 20, x=10, y=18),
         lines,
         map(_node, nodes.values()),
-        tag("text.warning" if lag and not is_cut_off else "text", state, x=10, y=y) if nodes else None,
+        tag("text.warning" if lag and not is_cut_off else "text", _zone_state(box.zone, lag), x=10, y=y)
+        if nodes
+        else None,
         tag("text.warning", f"{silent} silent", x=box.width - 10, y=y, text_anchor="end") if silent else None,
+        captions,
         _couriers(report, box),
         transform=f"translate({box.x} {box.y})",
     )
+
+
+def _zone_state(zone: Zone, lag_entries: int | None) -> str:
+    if zone.is_cut_off:
+        return "No connection"
+    if not lag_entries and any(device.has_unknown_payments for device in zone.devices):
+        return "Partly in sync"
+    return "Connected" if lag_entries is None else _describe_lag(lag_entries)
 
 
 def _describe_lag(entries: int) -> str:
@@ -177,7 +221,8 @@ def _node(node: _Node) -> Markup:
 def _couriers(report: NightReport, box: _Box) -> Iterator[Content]:
     """Draw the couriers that were seen last. The table of couriers has them all."""
     for index, courier in enumerate(box.zone.couriers[:_COURIERS_MAX]):
-        y, sources = box.text_y + index * _COURIER_HEIGHT + _LINE + 2, courier.carrying_from
+        y = box.text_y + (len(box.captions) + 1) * _LINE + index * _COURIER_HEIGHT + 2
+        sources = courier.carrying_from
         seen = "Connected" if courier.is_connected else f"Last seen {clock(report, courier.seen_ms)}"
         yield tag(
             "rect.phone.connected" if courier.is_connected else "rect.phone", x=11, y=y - 8, width=12, height=21, rx=3

@@ -11,6 +11,7 @@ from mesh.dashboard.text import natural_order
 from mesh.payments.views.night.report import (
     BY_COURIER,
     Courier,
+    CourierStop,
     DeviceState,
     Gateway,
     NightReport,
@@ -29,6 +30,16 @@ class Zone:
     gateways: list[Gateway] = field(default_factory=list)
     """A reader that also forwards is in both lists."""
     couriers: list[Courier] = field(default_factory=list)
+    stops: dict[int, CourierStop] = field(default_factory=dict)
+    """By their position in the report's list, from 1."""
+
+    @property
+    def presences(self) -> list[Presence]:
+        return [device.presence for device in self.devices] + [gateway.presence for gateway in self.gateways]
+
+    @property
+    def is_cut_off(self) -> bool:
+        return not any(presence.is_connected for presence in self.presences)
 
 
 def group_by_zone(report: NightReport) -> list[Zone]:
@@ -44,6 +55,8 @@ def group_by_zone(report: NightReport) -> list[Zone]:
         zone(gateway.presence.zone).gateways.append(gateway)
     for courier in sorted(report.couriers, key=lambda courier: -courier.seen_ms):
         zone(courier.zone).couriers.append(courier)
+    for position, stop in enumerate(report.stops, 1):
+        zone(stop.zone).stops[position] = stop
     return [zones[name] for name in sorted(zones, key=lambda name: (not name, natural_order(name)))]
 
 

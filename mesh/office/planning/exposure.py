@@ -61,12 +61,12 @@ class CloneThreat:
     @property
     def spent_minor(self) -> int:
         """Maximum spending by all copies of a wristband in one partition without a till."""
-        return min(self.unlimited_minor, self.limits.ceiling_minor)
+        return self._within_balance(self.limits.spendable_minor(self.per_tap_cap_minor, has_till=False))
 
     @property
     def till_spent_minor(self) -> int:
         """Like `spent_minor`, in a partition with a till."""
-        return self._within_balance(self.limits.ceiling_minor)
+        return self._within_balance(self.limits.spendable_minor(self.per_tap_cap_minor, has_till=True))
 
     @property
     def unlimited_minor(self) -> int:

@@ -6,7 +6,7 @@ import json
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 from zipfile import ZipFile
@@ -213,6 +213,7 @@ def _replay(
             )
         except NoSuchNight as error:
             raise BadArchive(f"it has no entries for night {manifest.night}") from error
+        report = replace(report, stops=())  # They depend on lists that an archive withholds.
         untrusted = tuple(sorted({holdings.geneses[log_id].certificate.name for log_id in holdings.untrusted_from}))
         yield holdings, CheckedArchive(signer, report, total, holdings.entries, len(manifest.withheld), untrusted)
 

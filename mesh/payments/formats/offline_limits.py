@@ -61,6 +61,12 @@ class OfflineLimits:
     period: int
     """The current venue period, 0 to 63. A manager advances it, never a clock."""
 
+    def spendable_minor(self, per_tap_cap_minor: int, *, has_till: bool) -> int:
+        """Return the most that all copies of a wristband can spend in one partition."""
+        if has_till:  # One payout or reissue can take the whole ceiling.
+            return self.ceiling_minor
+        return min(self.ceiling_minor, per_tap_cap_minor * self.taps_max)
+
 
 @dataclass(frozen=True, slots=True)
 class Caps:

@@ -8,9 +8,10 @@ from itertools import starmap
 from typing import Final
 
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.partial_amounts import PartialAmounts
 from mesh.payments.formatting.sales_table import format_giveaways
+from mesh.payments.formatting.stops import STOP_HEADINGS, STOPS_TITLE, stop_cells
 from mesh.payments.formatting.table import format_section, format_table, join_sections
-from mesh.payments.views.night.reach import PartialAmounts
 from mesh.payments.views.night.report import (
     BY_COURIER,
     DeviceState,
@@ -51,6 +52,7 @@ def night_lines(report: NightReport) -> Iterator[str]:
     money_sections = _event_money if report.scope is ScopeKind.EVENT else _night_money
     sections = {
         "Problems, worst first": _problem_lines(report),
+        STOPS_TITLE: _stop_table(report, wording),
         **money_sections(report, amounts, wording),
         "Posted by managers, included above": _amount_lines(report.adjusted_takings(), wording),
         "Nights": _nights_table(report.nights, wording),
@@ -110,6 +112,11 @@ def _problem_lines(report: NightReport) -> Iterator[str]:
     for problem in report.problems:
         yield f"{_MARKS[problem.severity]} {problem.text}"
         yield f"   {problem.remedy}"
+
+
+def _stop_table(report: NightReport, wording: Wording) -> list[str]:
+    rows = [stop_cells(stop, wording) for stop in report.stops]
+    return format_table([STOP_HEADINGS, *rows], "<<<>") if rows else []
 
 
 def _event_money(report: NightReport, amounts: PartialAmounts, wording: Wording) -> dict[str, Iterable[str]]:

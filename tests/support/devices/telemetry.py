@@ -57,6 +57,7 @@ class Site:
     def __init__(self, observer=GATE, clocks=(), courier_zones=()):
         self.certificate, self.clocks, self.logs = observer.certificate, dict(clocks), {}
         self.settled = {}
+        self.enrolled = [observer]
         self.config = VenueConfig(
             "Site", EUR, ("north",), 5000, b"", b"", b"", rules=RULES_LATEST, courier_zones=courier_zones
         )
@@ -92,7 +93,8 @@ class Site:
         """Fold every entry twice, in random order."""
         self.views, logs = DeviceViews(VENUE.root), self.logs.values()
         self.views.venue = SimpleNamespace(document=lambda: self.config)
-        self.views.devices.add(self.certificate)
+        for device in self.enrolled:
+            self.views.devices.add(device.certificate)
         self.geneses = {log.log_id: parse_genesis(log.entries[0], VENUE.root) for log in logs}
         self.last_ms = {log.log_id: decode_entry(log.entries[-1]).time_ms for log in logs}
         entries = 2 * [(log.log_id, entry) for log in logs for entry in log.entries[1:]]

@@ -20,6 +20,7 @@ from mesh.payments.views.night.report import (
     CaseTap,
     Contact,
     Courier,
+    CourierStop,
     DeviceMoney,
     DeviceState,
     Drawer,
@@ -38,6 +39,7 @@ from mesh.payments.views.night.report import (
     TapLatency,
     ZoneBacklog,
 )
+from mesh.payments.views.night.stops import Reason
 from mesh.shell.net.network import Endpoint
 from tests.support.deadline import DEADLINE_S
 
@@ -48,7 +50,13 @@ HOUR_MS = 3_600_000
 def bar(name, zone, state=DeviceState.ACTIVE, missing_minor=0):
     is_silent, is_closed = state is DeviceState.SILENT, state is DeviceState.CLOSED
     contact = Contact("Phone 7", True, NOW_MS - HOUR_MS)
-    presence = Presence(state is DeviceState.ACTIVE, NOW_MS - HOUR_MS * is_silent, zone, contact)
+    presence = Presence(
+        state is DeviceState.ACTIVE,
+        NOW_MS - HOUR_MS * is_silent,
+        zone,
+        contact,
+        is_connected=state is DeviceState.ACTIVE,
+    )
     money = DeviceMoney(412_050, 0 if is_closed else 12_500, missing_minor)
     action = "Send someone there with a phone." if is_silent else None
     return SellingDevice(
@@ -109,6 +117,7 @@ def troubled_night():
         nights=(NightFigures(1, False, 18_385_250, 21_505_700),),
         cases=(case,),
         latency=TapLatency(40_211, 59, 74, 108, 152, "Lake bar"),
+        stops=(CourierStop("forest", None, Reason.URGENT, ("block", "revocation"), NOW_MS - HOUR_MS, None, 15_000),),
         backlogs=(
             ZoneBacklog("forest", ("Forest bar", "Lake bar"), (block, PendingUpdate("revocation", None, True))),
             ZoneBacklog("main", ("Bar C",), (replace(block, is_whole_zone=False),)),
@@ -120,7 +129,13 @@ def complete_night():
     report = troubled_night()
     devices = tuple(bar(device.name, device.presence.zone, DeviceState.CLOSED) for device in report.devices)
     return replace(
-        report, is_complete=True, verdict="All 6 bars are accounted for", problems=(), devices=devices, backlogs=()
+        report,
+        is_complete=True,
+        verdict="All 6 bars are accounted for",
+        problems=(),
+        devices=devices,
+        backlogs=(),
+        stops=(),
     )
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formats.currency import Currency
-from mesh.payments.views.night.backlogs import backlogs_section
+from mesh.payments.views.night.backlogs import backlogs_section, stops_section
 from mesh.payments.views.night.bars import BarDescription, retired_ledger_problems, unsettled_problems
 from mesh.payments.views.night.card_refunds import card_refund_problems
 from mesh.payments.views.night.cases import cases_section
@@ -84,6 +84,7 @@ class NightReporter:
         nights = self._nights
         self._giveaways_of = cache(lambda number: giveaways_section(holdings, nights[number - 1]))
         self._backlogs, self._backlog_problems = backlogs_section(holdings, self._presence.devices)
+        self._stops = tuple(stops_section(views, self._presence.network))
 
     def report(
         self, night: NightChoice | None = None, *, night_only: bool = False, closing: bool = False
@@ -155,6 +156,7 @@ class NightReporter:
             nights=money.nights,
             adjusted=money.adjusted,
             giveaways=giveaways,
+            stops=self._stops,
         )
 
 

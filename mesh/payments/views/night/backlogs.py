@@ -1,15 +1,20 @@
-"""The night report's section on urgent updates that have not reached every bar (docs/spec/updates.md)."""
+"""The night report's sections on places that are cut off or lack updates (docs/spec/updates.md)."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
+from mesh.core.kinds import Role
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UpdateType
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.report import PendingUpdate, Presence, Problem, Severity, ZoneBacklog
-from mesh.payments.views.night.undelivered import find_undelivered, locate_devices
+from mesh.payments.views.night.network import Network
+from mesh.payments.views.night.report import CourierStop, PendingUpdate, Presence, Problem, Severity, ZoneBacklog
+from mesh.payments.views.night.stops import Stop, find_stops
+from mesh.payments.views.night.undelivered import find_undelivered, find_undelivered_lists, locate_devices
 from mesh.payments.views.wristbands.number import wristband_number
 
 _NOUNS: Final[Mapping[str, str]] = {
@@ -19,7 +24,33 @@ _NOUNS: Final[Mapping[str, str]] = {
     UpdateType.DECISION: "case decision",
     UpdateType.REISSUE: "wristband replacement",
     UpdateType.TICKET: "duplicate ticket alert",
+    UpdateType.PRICES: "price list",
+    UpdateType.STAFF: "staff list",
+    UpdateType.STOCK: "stock list",
+    UpdateType.SETTINGS: "settings change",
 }
+
+
+def stops_section(views: DeviceViews, network: Network) -> Iterator[CourierStop]:
+    """Yield the couriers' stops, each with its exposure to a clone."""
+    config = views.venue.document()
+    holders = {network.observer.serial}
+    urgent = find_undelivered(views, views.urgent_updates.all(), network.zones, holders)
+    lists = find_undelivered_lists(views, network.zones, holders)
+    for stop in find_stops(views, network, [*urgent, *lists]):
+        updates = tuple(update.type.value for update in stop.updates)
+        limit_minor = _clone_limit_minor(stop, network, config) if stop.is_cut_off and config is not None else None
+        yield CourierStop(stop.zone, stop.bar, stop.reason, updates, stop.heard_ms, stop.due_ms, limit_minor)
+
+
+def _clone_limit_minor(stop: Stop, network: Network, config: VenueConfig) -> int:
+    """Each partition accepts a clone up to the offline limits. Bars that were never heard count as one partition."""
+    has_till: defaultdict[frozenset[int] | None, bool] = defaultdict(bool)
+    for bar in stop.bars:
+        partition = network.islands[bar.serial] if bar.serial in network.heard_ms else None
+        has_till[partition] |= Role.TILL in bar.roles
+    tills = has_till.values() if stop.bars else [True]  # A zone without known bars may have a till.
+    return sum(config.limits.spendable_minor(config.per_tap_cap_minor, has_till=till) for till in tills)
 
 
 def backlogs_section(
@@ -47,7 +78,7 @@ def _problem(backlog: ZoneBacklog) -> Problem | None:
     updates = [update for update in backlog.updates if update.is_whole_zone]
     if backlog.zone is None or not updates:
         return None
-    text = f"Zone {backlog.zone} has not confirmed receiving {describe_updates(updates)}."
+    text = f"Zone {backlog.zone} has not confirmed receiving {describe_updates(update.type for update in updates)}."
     if any(update.wristband is not None for update in updates):
         text += " A blocked wristband may still pay there."
     remedy = f"Check the network or uplink of {backlog.zone}. If it has neither, send a courier there and back."
@@ -55,8 +86,8 @@ def _problem(backlog: ZoneBacklog) -> Problem | None:
     return Problem("undelivered", Severity.WARNING, backlog.zone, text, remedy, occurrence=occurrence)
 
 
-def describe_updates(updates: Iterable[PendingUpdate]) -> str:
+def describe_updates(types: Iterable[str]) -> str:
     """Count updates by type, as in "2 wristband blocks and 1 revocation"."""
-    counts = Counter(_NOUNS.get(update.type, update.type) for update in updates)
+    counts = Counter(_NOUNS.get(type_, type_) for type_ in types)
     *others, last = (f"{count:,} {noun}{'' if count == 1 else 's'}" for noun, count in counts.items())
     return f"{', '.join(others)} and {last}" if others else last

@@ -18,10 +18,10 @@ from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.liveness import DeviceLiveness, Liveness
+from mesh.payments.views.night.network import Network, Observer, survey_network
 from mesh.payments.views.night.power_cuts import find_dark_devices
-from mesh.payments.views.night.reach import linked_serials
 from mesh.payments.views.night.report import Contact, Courier, Gateway, Link, Presence, TapLatency
-from mesh.payments.views.night.undelivered import listed_zones
+from mesh.payments.views.night.undelivered import listed_zones, locate_devices
 
 LiveStatus: TypeAlias = Mapping[str, Any]
 """The status document of a running program (docs/spec/status.md)."""
@@ -46,6 +46,7 @@ class PresenceSection:
     """The devices that are not revoked, and not switched off for good."""
     clock_offsets_ms: Mapping[int, int]
     """How far each device's clock is ahead of the observer's, by serial."""
+    network: Network
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -70,13 +71,18 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
     awaited = _await_couriers(holdings, devices, evidence, now_ms)
     dark = find_dark_devices(views, liveness, {serial: plain_zone(zones[serial]) for serial in awaited})
     devices |= awaited | {serial: replace(devices[serial], is_active=False) for serial in dark}
+    observer = Observer(own, now_ms, linked or (), _reaches_ledger(holdings.certificate, live))
+    network = survey_network(views, liveness, observer, locate_devices(views, zones))
+    # An observer that has stopped has no links, so it reports what was last known to reach the ledger.
+    for serial in network.connected if live is None else network.local:
+        devices[serial] = replace(devices[serial], is_connected=devices[serial].is_active)
     in_use = _devices_in_use(views, devices)
     heard = (presence.heard_ms for serial, presence in devices.items() if serial != own)
     links = _links(devices, liveness, live, now_ms)
     gateways = [_update_own(gateway, live) for gateway in _gateways(in_use, devices, liveness)]
     return PresenceSection(
         devices=devices,
-        gateways=tuple(_mark_standby_bars(gateways, in_use, links)),
+        gateways=tuple(_mark_standby_bars(gateways, in_use, network)),
         links=links,
         couriers=(*_phones(holdings, visits, zones), *_courier_devices(in_use, devices, links)),
         latency=_tap_latency(views),
@@ -89,7 +95,21 @@ def presence_section(holdings: Holdings, now_ms: int, live: LiveStatus | None) -
         ),
         in_use=tuple(in_use),
         clock_offsets_ms={serial: liveness.offset_ms(serial) for serial in devices},
+        network=network,
     )
+
+
+def _reaches_ledger(own: DeviceCertificate, live: LiveStatus | None) -> bool:
+    return Role.SETTLEMENT in own.roles or has_working_uplink(live)
+
+
+def has_working_uplink(live: LiveStatus | None) -> bool:
+    return any(ledger["reached"] and not ledger["trouble"] for ledger in _ledger_upstreams(live))
+
+
+def _ledger_upstreams(live: LiveStatus | None) -> list[Mapping[str, Any]]:
+    upstreams = None if live is None else live.get("upstreams")
+    return [upstream for upstream in upstreams or () if upstream["upstream"].startswith("https:")]
 
 
 def _devices_in_use(views: DeviceViews, presence: Mapping[int, Presence]) -> list[DeviceCertificate]:
@@ -156,8 +176,9 @@ def _gateways(
 
 def _update_own(gateway: Gateway, live: LiveStatus | None) -> Gateway:
     """The observer's program knows the state of its uplink before its next heartbeat says so."""
-    upstreams = live.get("upstreams") if live is not None and live["serial"] == gateway.serial else None
-    services = [upstream for upstream in upstreams or () if upstream["upstream"].startswith("https:")]
+    if live is None or live["serial"] != gateway.serial:
+        return gateway
+    services = _ledger_upstreams(live)
     if gateway.uplink_up is not False and any(service["trouble"] for service in services):
         return replace(gateway, uplink_up=False, is_standby=False)
     if gateway.uplink_up is not True and services and all(service["reached"] for service in services):
@@ -166,13 +187,14 @@ def _update_own(gateway: Gateway, live: LiveStatus | None) -> Gateway:
 
 
 def _mark_standby_bars(
-    gateways: Sequence[Gateway], devices: Iterable[DeviceCertificate], links: Iterable[Link]
+    gateways: Sequence[Gateway], devices: Iterable[DeviceCertificate], network: Network
 ) -> Iterator[Gateway]:
     """A bar needs no uplink while its network has one. Where a phone relays, bars keep trying their own in vain."""
-    served = linked_serials(links, (gateway.serial for gateway in gateways if gateway.is_forwarding))
-    served_bars = served & {str(device.serial) for device in devices if device.roles & SELLING}
+    uplinks = {int(gateway.serial) for gateway in gateways if gateway.uplink_up and gateway.presence.is_running}
+    bars = (device.serial for device in devices if device.roles & SELLING)
+    served = {serial for serial in bars if not uplinks.isdisjoint(network.islands.get(serial, ()))}
     for gateway in gateways:
-        if gateway.uplink_up is False and gateway.serial in served_bars:
+        if gateway.uplink_up is False and int(gateway.serial) in served:
             yield Gateway(gateway.name, gateway.serial, gateway.presence, None, None, None, is_standby=True)
         else:
             yield gateway

@@ -13,7 +13,7 @@ from mesh.core.kinds import SELLING, Role
 from mesh.core.text import format_list
 from mesh.payments.remedies import advise, option
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.presence import LiveStatus, PresenceSection
+from mesh.payments.views.night.presence import LiveStatus, PresenceSection, has_working_uplink
 from mesh.payments.views.night.report import Gateway, Presence, Problem, Severity
 from mesh.payments.views.night.wording import Wording
 
@@ -46,11 +46,11 @@ def _gateway_problems(
     holdings: Holdings, gateways: Sequence[Gateway], wording: Wording, *, is_complete: bool
 ) -> Iterator[Problem]:
     """A gateway's failure blocks an incomplete night unless another device may still be forwarding."""
-    has_uplink = any(_is_running(gateway.presence) and gateway.uplink_up is not False for gateway in gateways)
+    has_uplink = any(gateway.presence.is_running and gateway.uplink_up is not False for gateway in gateways)
     severity = Severity.WARNING if has_uplink or is_complete else Severity.BLOCKING
     bars = {device.serial for device in holdings.views.devices.all() if device.roles & SELLING}
     reported_elsewhere = {holdings.certificate.serial, *bars}
-    failing = [gateway for gateway in gateways if _is_running(gateway.presence) and gateway.uplink_up is False]
+    failing = [gateway for gateway in gateways if gateway.presence.is_running and gateway.uplink_up is False]
     # In an outage every bar tries. The first of each zone stands for the others.
     first = {gateway.presence.zone: gateway for gateway in reversed(failing)}
     for gateway in gateways:
@@ -60,7 +60,7 @@ def _gateway_problems(
             text = f"{name} has been unable to upload to the settlement service{since}. Sales stay queued."
             remedy = f"Check the internet connection of {name}, and that the settlement service is running."
             yield Problem("uplink_down", severity, name, text, remedy, occurrence=_minute(since_ms))
-        elif not _is_running(gateway.presence) and int(gateway.serial) not in reported_elsewhere:
+        elif not gateway.presence.is_running and int(gateway.serial) not in reported_elsewhere:
             state = (
                 "has made no contact yet" if heard_ms is None else f"has been silent since {wording.clock(heard_ms)}"
             )
@@ -72,10 +72,6 @@ def _gateway_problems(
 def _minute(time_ms: int | None) -> str:
     """Identify an outage by its start, whose estimate varies slightly between reports."""
     return "" if time_ms is None else str(time_ms // 60_000)
-
-
-def _is_running(presence: Presence) -> bool:
-    return presence.is_active or presence.awaits_courier
 
 
 def _observer_problem(
@@ -113,8 +109,7 @@ def _is_cut_off(own: DeviceCertificate, live: LiveStatus, others: Sequence[Prese
     hears_others = any(other.is_active for other in others)
     if Role.SETTLEMENT in own.roles:
         return not hears_others
-    ledgers = (one for one in live.get("upstreams") or () if one["upstream"].startswith("https:"))
-    if hears_others and any(ledger["reached"] and not ledger["trouble"] for ledger in ledgers):
+    if hears_others and has_working_uplink(live):
         return False
     is_served = live.get("has_had_contact", True) and any(other.awaits_courier for other in others)
     return not live["peers"] and (Role.MANAGER in own.roles or not is_served)  # No courier visits an office.
@@ -130,7 +125,7 @@ def _no_recent_contact(holdings: Holdings, section: PresenceSection, wording: Wo
     own = holdings.certificate
     bars = [section.devices[one.serial] for one in section.in_use if one.roles & SELLING and one.serial != own.serial]
     last_ms = _last_contact_ms(bars, wording)
-    if last_ms is None or wording.now_ms - last_ms <= RECENT_MS or any(map(_is_running, bars)):
+    if last_ms is None or wording.now_ms - last_ms <= RECENT_MS or any(bar.is_running for bar in bars):
         return None
     text = f"No update from any bar since {wording.clock(last_ms)}. Any later sales are not shown."
     remedy = "If the bars are open again, check their network. Otherwise there is nothing to do."

@@ -80,6 +80,13 @@ class Presence:
     """When the next update is expected, if only couriers bring them. None if a neighbour has seen the device fail."""
     awaits_courier: bool = False
     """True until `courier_due_ms`, or before any bar opens. It is then no problem if the device is not active."""
+    is_connected: bool = False
+    """True if it is active, and its entries arrive without a courier."""
+
+    @property
+    def is_running(self) -> bool:
+        """True unless an update is overdue."""
+        return self.is_active or self.awaits_courier
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +133,15 @@ class SellingDevice:
         """The state for people, to whom a bar is not silent while it awaits its courier."""
         is_unheard = self.state in {DeviceState.SILENT, DeviceState.NOT_OPENED}
         return BY_COURIER if is_unheard and self.presence.awaits_courier else self.state
+
+    @property
+    def has_unknown_payments(self) -> bool:
+        """True if it may have taken payments that the report lacks."""
+        if self.is_complete:
+            return False
+        if self.state in {DeviceState.CLOSED, DeviceState.REVOKED, DeviceState.WRITTEN_OFF}:
+            return bool(self.missing_entries or self.money.missing_minor)
+        return not self.presence.is_connected
 
 
 @dataclass(frozen=True, slots=True)
@@ -304,6 +320,23 @@ class ZoneBacklog:
 
 
 @dataclass(frozen=True, slots=True)
+class CourierStop:
+    """A place that is cut off or lacks an update (docs/spec/updates.md)."""
+
+    zone: str
+    bar: str | None
+    """The device to visit, if the zone has several networks."""
+    reason: str
+    """One of "urgent", "lists", "no_contact", "overdue" and "waiting"."""
+    updates: tuple[str, ...]
+    """The type of each update that it has not confirmed."""
+    heard_ms: int | None
+    due_ms: int | None
+    clone_limit_minor: int | None
+    """The most that the copies of one wristband can spend there; None unless it is cut off."""
+
+
+@dataclass(frozen=True, slots=True)
 class TapLatency:
     """The duration of approved taps at all readers."""
 
@@ -377,6 +410,8 @@ class NightReport:
     adjusted: AdjustedTotals = AdjustedTotals()
     giveaways: tuple[GiveawayTotal, ...] = ()
     """Those of this night, whatever the scope."""
+    stops: tuple[CourierStop, ...] = ()
+    """Most urgent first, as couriers get them."""
 
     @property
     def owed_to_guests_minor(self) -> int:

@@ -34,6 +34,7 @@ _KEYS: Final[dict[type, tuple[str, ...]]] = {
         "nights",
         "adjusted",
         "giveaways",
+        "stops",
     ),
     report.Observer: ("name", "serial", "is_running", "newest_ms", "is_stale"),
     report.EarlierNight: ("night", "is_complete"),
@@ -52,7 +53,15 @@ _KEYS: Final[dict[type, tuple[str, ...]]] = {
         "action",
         "label",
     ),
-    report.Presence: ("is_active", "heard_ms", "zone", "reached_by", "courier_due_ms", "awaits_courier"),
+    report.Presence: (
+        "is_active",
+        "heard_ms",
+        "zone",
+        "reached_by",
+        "courier_due_ms",
+        "awaits_courier",
+        "is_connected",
+    ),
     report.Contact: ("name", "is_phone", "time_ms"),
     report.DeviceMoney: ("held_minor", "unsettled_minor", "missing_minor", "sales_minor", "top_ups_minor"),
     report.Gateway: (
@@ -81,6 +90,7 @@ _KEYS: Final[dict[type, tuple[str, ...]]] = {
     report.CaseTap: ("device", "time_ms", "operation", "amount_minor", "is_top_up_void"),
     report.TapLatency: ("taps", "p50_ms", "p90_ms", "p99_ms", "p999_ms", "slowest_device"),
     report.ZoneBacklog: ("zone", "bars", "updates"),
+    report.CourierStop: ("zone", "bar", "reason", "updates", "heard_ms", "due_ms", "clone_limit_minor"),
     report.PendingUpdate: ("type", "wristband", "is_whole_zone"),
     report.EventTotals: (
         "at_risk_minor",

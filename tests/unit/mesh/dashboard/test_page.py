@@ -90,7 +90,9 @@ def test_bars_that_await_a_courier_are_not_shown_as_silent():
     forest = bar("Forest bar", "forest", DeviceState.SILENT)
     forest = replace(forest, presence=replace(forest.presence, courier_due_ms=NOW_MS + 60_000, awaits_courier=True))
     page = parse(replace(troubled_night(), devices=(forest,), problems=()))
-    assert "a courier is due by" in text_of(page, "devices") and "by courier" in text_of(page, "map")
+    assert "a courier is due by" in text_of(page, "devices") and "Forest bar: awaiting a courier" in text_of(
+        page, "map"
+    )
     assert "silent" not in text_of(page, "devices").lower()
 
 
@@ -133,7 +135,7 @@ def test_the_map_has_every_device_and_shows_lag_couriers_and_the_uplink():
 @pytest.mark.parametrize("zones", [1, 2])
 def test_devices_on_the_map_do_not_overlap_or_leave_their_zone(count, zones):
     devices = tuple(bar(f"Bar {number}", f"zone {number % zones}") for number in range(count * zones))
-    page = parse(replace(troubled_night(), devices=devices, gateways=(), couriers=()))
+    page = parse(replace(troubled_night(), devices=devices, gateways=(), couriers=(), stops=()))
     box = next(group for group in page.iter("g") if group.get("transform"))
     (_, _, width, height), *shapes = (
         [float(rect.get(name, 0)) for name in ("x", "y", "width", "height")] for rect in box.iter("rect")
@@ -151,7 +153,7 @@ def test_the_map_does_not_call_the_ledger_unreachable_if_its_gateway_is_silent()
 
 def test_a_device_that_knows_nothing_has_a_page():
     empty = dict.fromkeys(("problems", "devices", "gateways", "links", "couriers", "drawers", "losses", "cases"), ())
-    page = parse(replace(troubled_night(), **empty, money=MoneyPlaces(), latency=None))
+    page = parse(replace(troubled_night(), **empty, money=MoneyPlaces(), latency=None, stops=()))
     assert "No devices yet" in text_of(page, "map")
 
 
@@ -165,9 +167,9 @@ def test_amounts_follow_the_currency(exponent, minor, text):
 def test_case_names_the_zones_and_bars_that_are_not_known_to_have_its_block():
     page = parse(troubled_night())
     assert "Block not confirmed at forest, Bar C" in text_of(page, "cases")
-    assert "forestForest bar, Lake bar1 wristband block and 1 revocation" in text_of(page, "backlogs")
+    assert "forestUrgent update: 1 wristband block and 1 revocation not confirmed" in text_of(page, "stops")
     delivered = parse(complete_night())
-    assert "Block not confirmed" not in text_of(delivered, "cases") and delivered.find(".//*[@id='backlogs']") is None
+    assert "Block not confirmed" not in text_of(delivered, "cases") and delivered.find(".//*[@id='stops']") is None
 
 
 def test_resolved_case_shows_its_cost_and_the_money_adds_up():

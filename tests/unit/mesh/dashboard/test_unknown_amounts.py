@@ -6,14 +6,22 @@ from dataclasses import replace
 import pytest
 
 from mesh.payments.formatting.night import night_lines
-from mesh.payments.views.night.report import DeviceMoney, DeviceState, Drawer, MoneyPlaces, NightFigures, ScopeKind
+from mesh.payments.views.night.report import (
+    DeviceMoney,
+    DeviceState,
+    Drawer,
+    MoneyPlaces,
+    NightFigures,
+    Presence,
+    ScopeKind,
+)
 from tests.support.night.reports import bar, parse, text_of, troubled_night
 
 CONNECTED = bar("Till", "main")
 CLOSED = bar("Tent", "forest", DeviceState.CLOSED)
 OUT_OF_CONTACT = {
     "silent": bar("Tent", "forest", DeviceState.SILENT),
-    "heard of only through a courier": bar("Tent", "forest"),
+    "heard of only through a courier": replace(bar("Tent", "forest"), presence=Presence(is_active=True)),
     "not known to have opened": bar("Tent", "forest", DeviceState.NOT_OPENED),
     "retired": bar("Tent", "forest", DeviceState.RETIRED),
     "closed with missing entries": replace(CLOSED, is_complete=False, missing_entries=3),

@@ -1,0 +1,38 @@
+"""The amounts of a night report that are only partly known, because a bar is out of contact."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from mesh.core.text import format_count
+from mesh.payments.views.night.report import NightReport
+
+_PLACES_OUT_OF_SIGHT: Final = frozenset({"at bars only", "on phones"})
+
+
+class PartialAmounts:
+    """Formats a report's amounts with `money`, and marks those that may lack a bar's payments."""
+
+    def __init__(self, report: NightReport, money: Callable[[int], str]) -> None:
+        self._money = money
+        self.bars = {bar.serial for bar in report.devices if bar.has_unknown_payments}
+        """The serials of the bars whose payments are not all known."""
+
+    def of_bar(self, serial: str, known_minor: int) -> str:
+        return self._partial(known_minor) if serial in self.bars else self._money(known_minor)
+
+    def of_place(self, place: str, known_minor: int) -> str:
+        """Format an item of :meth:`NightReport.money_places`."""
+        return self._partial(known_minor) if self.bars and place in _PLACES_OUT_OF_SIGHT else self._money(known_minor)
+
+    def total(self, known_minor: int) -> str:
+        """Format a total that is shown with the caveat."""
+        return "unknown" if self.bars and not known_minor else self._money(known_minor)
+
+    def caveat(self) -> str:
+        return f"Payments may be missing from {format_count(len(self.bars), 'bar')}." if self.bars else ""
+
+    def _partial(self, known_minor: int) -> str:
+        # The known part is no lower bound, because refunds and payouts may be missing too.
+        return f"{self._money(known_minor)} + unknown" if known_minor else "unknown"
