@@ -31,7 +31,6 @@ from mesh.web.markup import Content, Markup, tag
 
 ROWS_MAX: Final = 300
 """The length of any one list. `tapmesh night --json` has no limit."""
-PRESSING_REASONS: Final = frozenset({Reason.URGENT, Reason.OVERDUE})
 _UNFOLDED_ROWS: Final = 4
 _UNFOLDED_DEVICES_MAX: Final = 12
 _Item = TypeVar("_Item")
@@ -111,7 +110,7 @@ def _block_status(report: NightReport, case: Case) -> Markup | None:
 def stops(report: NightReport) -> Markup | None:
     def row(stop: CourierStop) -> Sequence[Content]:
         place, *details = stop_cells(stop, wording_of(report))
-        return tag("mark" if stop.reason in PRESSING_REASONS else "span", place), *details
+        return tag("span" if stop.reason == Reason.WAITING else "mark", place), *details
 
     table = _folded_table("stops", STOP_HEADINGS, report.stops, row)
     return section("stops", STOPS_TITLE, table) if report.stops else None

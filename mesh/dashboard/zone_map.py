@@ -14,11 +14,12 @@ from operator import attrgetter
 from typing import Final
 
 from mesh.core.text import format_count
-from mesh.dashboard.sections import PRESSING_REASONS, note, section
+from mesh.dashboard.sections import note, section
 from mesh.dashboard.text import amount, clock
 from mesh.dashboard.zones import Zone, lamp, presence_lamp
 from mesh.payments.formatting.stops import REASON_LABELS
 from mesh.payments.views.night.report import Link, NightReport
+from mesh.payments.views.night.stops import Reason
 from mesh.web.markup import Content, Markup, tag
 
 _WIDTH: Final = 400
@@ -118,7 +119,7 @@ def _captions(report: NightReport, zone: Zone) -> Iterator[_Caption]:
         return
     position = min(zone.stops)
     stop = zone.stops[position]
-    style = "warning" if stop.reason in PRESSING_REASONS else ""
+    style = "" if stop.reason == Reason.WAITING else "warning"
     yield _Caption(f"Stop {position}: {REASON_LABELS[stop.reason].lower()}", style)
     if stop.bar is not None:
         yield _Caption(f"At {stop.bar}")

@@ -55,7 +55,7 @@ def night_lines(report: NightReport) -> Iterator[str]:
         STOPS_TITLE: _stop_table(report, wording),
         **money_sections(report, amounts, wording),
         "Posted by managers, included above": _amount_lines(report.adjusted_takings(), wording),
-        "Nights": _nights_table(report.nights, wording),
+        "Nights": _nights_table(report.nights, amounts.caveat(), wording),
         f"Bars: {', '.join(f'{number} {state}' for state, number in sorted(states.items()))}": _abridged_table(
             ("Bar", "Status", "Next step"),
             [(_bar_cells(bar, wording), bar.is_complete) for bar in report.devices],
@@ -164,7 +164,7 @@ def _unsettled_top_ups(report: NightReport, wording: Wording) -> Iterator[str]:
         yield f"Of the top-ups less payouts, {wording.money(unsettled_minor)} is not settled yet."
 
 
-def _nights_table(nights: Sequence[NightFigures], wording: Wording) -> list[str]:
+def _nights_table(nights: Sequence[NightFigures], caveat: str, wording: Wording) -> list[str]:
     """Return nothing while the event has a single night."""
     if len(nights) < 2:
         return []
@@ -174,7 +174,8 @@ def _nights_table(nights: Sequence[NightFigures], wording: Wording) -> list[str]
     ]
     amounts.append(("Whole event", sum(one.sales_minor for one in nights), sum(one.top_ups_minor for one in nights)))
     rows = [(label, wording.money(sales), wording.money(top_ups)) for label, sales, top_ups in amounts]
-    return format_table([("Period", "Sales less refunds", "Top-ups less payouts"), *rows], "<>")
+    table = format_table([("Period", "Sales less refunds", "Top-ups less payouts"), *rows], "<>")
+    return [*table, caveat] if caveat else table
 
 
 def _bar_cells(bar: SellingDevice, wording: Wording) -> tuple[str, ...]:

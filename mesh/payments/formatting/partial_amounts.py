@@ -24,6 +24,8 @@ class PartialAmounts:
 
     def of_place(self, place: str, known_minor: int) -> str:
         """Format an item of :meth:`NightReport.money_places`."""
+        if place == "on wristbands":
+            return self.total(known_minor)
         return self._partial(known_minor) if self.bars and place in _PLACES_OUT_OF_SIGHT else self._money(known_minor)
 
     def total(self, known_minor: int) -> str:

@@ -52,6 +52,7 @@ _KEYS: Final[dict[type, tuple[str, ...]]] = {
         "money",
         "action",
         "label",
+        "has_unknown_payments",
     ),
     report.Presence: (
         "is_active",

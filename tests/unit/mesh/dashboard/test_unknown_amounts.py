@@ -48,7 +48,7 @@ def test_sales_of_a_bar_that_is_out_of_contact_are_unknown(situation):
     page = parse(report)
     for section in ("tonight", "devices", "drawers"):
         assert "unknown" in text_of(page, section) and "0.00" not in text_of(page, section)
-    assert "unknown at bars onlyunknown on phones" in text_of(page, "money")
+    assert "unknown on wristbandsunknown at bars onlyunknown on phones" in text_of(page, "money")
     assert page.find(".//*[@id='money']/progress") is None
     for scope in (ScopeKind.EVENT, ScopeKind.NIGHT):
         text = printed(replace(report, scope=scope))
