@@ -21,6 +21,7 @@ import trio
 
 from gateway.upstreams.http_errors import CONNECTION_LOST, TIMED_OUT, RequestFailed, as_tls_error, describe_cause
 from gateway.upstreams.proxy import BadProxy, Proxy, is_local, select_proxy
+from gateway.upstreams.resolver import FallbackResolver
 from gateway.upstreams.watchdog import POLL_S, Watchdog, measure_progress, tcp_keepalive_options
 from mesh.limits import HANDSHAKE_S_MAX, HTTP_REQUEST_S_MAX, HTTP_SILENCE_S_MAX
 from mesh.shell.net.causes import root_cause
@@ -45,6 +46,7 @@ class HttpClient:
         check_server: Called before every request with the server's certificate (DER), and raises to send nothing.
         reconnects: If False, a request fails if the server has closed the previous connection; the next one connects.
         detects_outages: If True, a request on a dead connection fails within seconds.
+        resolver: Chooses the address of a direct connection. The TLS server name and `Host` stay the same.
     """
 
     def __init__(
@@ -57,6 +59,7 @@ class HttpClient:
         check_server: Callable[[bytes], None] | None = None,
         reconnects: bool = True,
         detects_outages: bool = False,
+        resolver: FallbackResolver | None = None,
     ) -> None:
         self._server = server
         self._tls = tls
@@ -64,6 +67,7 @@ class HttpClient:
         self._truncates = truncates
         self._check_server = check_server
         self._reconnects = reconnects
+        self._resolver = resolver
         self._watchdog = Watchdog() if detects_outages else None
         self._proxy: Proxy | None = None
         self._transport: httpx2.AsyncHTTPTransport | None = None
@@ -133,6 +137,7 @@ class HttpClient:
         if self._transport is None:
             proxy = select_proxy(self._server.host, self._server.port) if self._tls else None
             self._transport = self._create_transport(proxy)
+        exchange.resolver = self._resolver if self._proxy is None else None
         url = httpx2.URL(f"{'https' if self._tls else 'http'}://{self._server}")
         headers = {
             "host": url.netloc.decode("ascii"),
@@ -177,6 +182,8 @@ class HttpClient:
             reason, tls_error = f"{self._proxy} is unavailable: {reason}", None
         elif self._proxy is not None:
             reason = f"through {self._proxy}, {reason}"
+        elif exchange.resolver is not None and (dns_problem := exchange.resolver.problem):
+            reason = f"{dns_problem}; at its last address, {exchange.host}: {reason}" if exchange.host else dns_problem
         return RequestFailed(reason, exchange.is_sent, timed_out, exchange.is_sent and exchange.is_reused, tls_error)
 
 
@@ -198,6 +205,9 @@ class _Exchange(httpx2.AsyncByteStream):
         self._may_connect = reconnects or stream is None or self._socket.fileno() < 0
         self.scope = trio.move_on_after(HANDSHAKE_S_MAX)
         self._started_at = trio.current_time()
+        self.resolver: FallbackResolver | None = None
+        self.host: str | None = None
+        """What the resolver chose to dial."""
         self.is_reused = True
         self.has_tunnel = False
         self.is_sent = False
@@ -236,6 +246,10 @@ class _Exchange(httpx2.AsyncByteStream):
         match event.partition(".")[2]:
             case "connect_tcp.started" if not self._may_connect:
                 raise RequestFailed(CONNECTION_LOST)
+            case "connect_tcp.started" if self.resolver is not None:
+                self.host = details["host"] = await self.resolver.resolve(details["host"])
+                if self.host is None:
+                    raise RequestFailed(self.resolver.problem)
             case "connect_tcp.complete" | "start_tls.complete":
                 self.stream, self.is_reused = details["return_value"], False
             case "start_tls.started":
@@ -245,9 +259,7 @@ class _Exchange(httpx2.AsyncByteStream):
                 # httpcore omits the brackets around an IPv6 address.
                 details["request"].url.target = str(self._server).encode("idna")
             case "send_request_headers.started":
-                if self._check_server is not None:
-                    assert self.stream is not None, "the connection is open"
-                    self._check_server(self.stream.get_extra_info("ssl_object").getpeercert(binary_form=True))
+                await self._verify_server()
                 self.is_sent = True
                 extend_deadline(self.scope, HTTP_SILENCE_S_MAX)
             case "send_request_body.complete" if self.is_sent:
@@ -259,6 +271,14 @@ class _Exchange(httpx2.AsyncByteStream):
                     self._socket.shutdown(socket.SHUT_RDWR)
             case _:
                 pass
+
+    async def _verify_server(self) -> None:
+        if self._check_server is not None:
+            assert self.stream is not None, "the connection is open"
+            self._check_server(self.stream.get_extra_info("ssl_object").getpeercert(binary_form=True))
+        if self.resolver is not None and not self.is_reused:
+            with suppress(OSError):  # The connection is lost already, which the request will report.
+                await self.resolver.on_verified(self._socket.getpeername()[0])
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         for offset in range(0, len(self._body), SEND_BYTES):

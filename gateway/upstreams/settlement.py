@@ -19,6 +19,7 @@ import trio
 from gateway import download_api, settlement_api
 from gateway.forward import ACK_BYTES
 from gateway.upstreams.http_errors import RequestFailed
+from gateway.upstreams.resolver import FallbackResolver
 from gateway.upstreams.retry_after import parse_http_date, retry_after_s
 from mesh.core.certificate import DeviceCertificate, parse_device_certificate
 from mesh.core.kinds import Role
@@ -132,6 +133,7 @@ class SettlementClient:
             check_server=self._check_server,
             reconnects=self._long_polls,
             detects_outages=not self._long_polls,
+            resolver=FallbackResolver(self._identity.directory),
         )
 
     async def heads(self) -> settlement_api.HeadsResponse:
