@@ -1,36 +1,56 @@
 """Decides whether a device carries its site's traffic to the ledger, or stands by (docs/spec/uplink.md). No I/O.
 
-A heartbeat reports its author's uplink as working or failing, or not at all while that is on standby. Heartbeats also
-arrive through the ledger, so only those of the *site* count: the devices to which a path of links leads from here.
+A heartbeat reports its author's uplink as working or failing, or not at all while that is on standby. Devices take over
+in turn, because they may share one slow link. None stands by for a phone, whose owner pays for the data.
 """
 
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from gateway.download_api import is_limited_to_essential
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import Lane, Role
-from mesh.core.log_flags import is_acknowledgement_log
+from mesh.core.kinds import Role
 from mesh.errors import PeerError
 from mesh.payments.formats.online_check import CheckRequest, decode_check_request
 from mesh.payments.running.device import Device
+from mesh.payments.running.site import STALL_S
 from mesh.payments.views.monitoring.heartbeats import LogHeartbeats
 
 _START_S: Final = 8.0
 """The time in which a device finds its peers, and a gateway that started with it writes its first heartbeat."""
 _TURN_S: Final = 6.0
 """The time that a better-ranked device gets to connect and to report that."""
-_TURNS_MAX: Final = 2
-_STALL_S, _STALL_TURN_S = 12.0, 2.0
-"""A working carrier publishes acknowledgements at least every `ACK_BATCH_INTERVAL_S`."""
+_STALL_TURN_S: Final = 2.0
+"""Shorter, because the first acknowledgement ends a stall."""
+_WHOLE_TURNS: Final = 2
 _CHECK_S: Final = 4.0
-_SUSPICION_S: Final = (30.0, 600.0)
-"""After the first stall, which may be that of another site's entries, and after further ones."""
+_CHECK_TURN_S: Final = 3.0
+"""If the bar that asked has no internet, one more device can get the response within `CHECK_TIMEOUT_S`."""
 _OUTAGE_S: Final = 8.0
 _DEFERENCE_S: Final = 10.0
+
+
+class _Check(NamedTuple):
+    author: int
+    asked_at: float
+    request: CheckRequest
+
+
+def count_turns(ahead: int, members: int) -> float:
+    """Return how many turns a device waits if `ahead` of its site's other `members` go first.
+
+    Only the last device may have internet, so all after the third share one turn, at ever shorter intervals.
+
+    >>> [round(count_turns(ahead, 200), 2) for ahead in (0, 1, 2, 3, 4, 20, 200)]
+    [0, 1, 2, 2.13, 2.21, 2.56, 3.0]
+    """
+    if ahead <= _WHOLE_TURNS:
+        return ahead
+    return _WHOLE_TURNS + math.log(1 + ahead - _WHOLE_TURNS, members)
 
 
 def _rank(device: DeviceCertificate) -> tuple[bool, bool, bool, int]:
@@ -38,6 +58,11 @@ def _rank(device: DeviceCertificate) -> tuple[bool, bool, bool, int]:
     roles = device.roles
     is_mobile = bool(roles & {Role.COURIER, Role.MANAGER})
     return not roles >= {Role.GATEWAY, Role.SETTLEMENT}, Role.GATEWAY not in roles, is_mobile, device.serial
+
+
+def _name_best(devices: Iterable[DeviceCertificate]) -> str:
+    best = min(devices, key=_rank, default=None)
+    return "" if best is None else best.name
 
 
 class Standby:
@@ -50,98 +75,84 @@ class Standby:
         """The name of the device for which this one stands by, if there is one."""
         self.other_path = ""
         """A device of the site that reports a working uplink, even a suspect, or else an office that relays."""
-        self.overdue_at = -math.inf
-        """The time from which entries that are not settled mean that no path works."""
         self.deference_s = 0.0
         """The delay before each attempt and before uploading, so that a better-ranked device ends an outage alone."""
         self._served_at = now if is_designated else now + _START_S
-        self._worked_at = self._progress_at = now
-        self._version = 0
-        self._acknowledgers: set[int] = set()
-        """The devices whose acknowledgements have arrived since the start."""
-        self._carriers: set[int] = set()
+        self._worked_at = now
+        self._on_standby_at: dict[int, float] = {}
+        """When each better-ranked device was last seen on standby."""
         self._offline: set[int] = set()
         """The better-ranked devices that failed while another uplink of the site worked."""
-        self._suspects: dict[int, float] = {}
-        """Until when each device is ignored, because entries did not settle while it claimed to work."""
-        self._unsettled: dict[bytes, tuple[int, int]] = {}
-        """The head and the settled seq of each money log that has grown."""
-        self._checks: list[tuple[float, CheckRequest]] = []
-        """The site's recent online checks, each with the time at which its response is due."""
+        self._checks: list[_Check] = []
         device.check_requests.clear()
 
     def update(self, now: float, *, is_working: bool) -> None:
         """Review the decision. `is_working` is the state of this device's own uplink."""
-        self._read_changes(now)
-        own, whole_site = _rank(self._device.certificate), list(self._device.site.find_members(now))
-        has_unanswered_check = self._review_checks(now, whole_site)
-        offices = (peer for peer in self._device.node.links.values() if Role.MANAGER in peer.roles)
-        paths = [log.device for log in whole_site if log.has_uplink]
-        paths += (office for office in offices if office.serial in self._acknowledgers)
-        self.other_path = min(paths, key=_rank).name if paths else ""
-        site = [log for log in whole_site if self._suspects.get(log.device.serial, now) <= now]
-        better = [log for log in site if _rank(log.device) < own]
+        site = self._device.site
+        members = site.review(now)
+        self.other_path = _name_best(site.find_paths(members))
+        if self._review_checks(now, members) and self.is_waiting:
+            site.suspect_carriers(members, now)
+            self.is_waiting = False
+        trusted = [log for log in members if not site.is_suspect(log.device.serial, now)]
+        better = self._find_better(trusted)
+        self._on_standby_at |= {log.device.serial: now for log in better if log.newest.uplink is None}
         # Rank decides between working uplinks. Any that may download sales spares an ordinary device its attempts.
-        carriers = [log.device for log in (better if is_working or self._is_designated else site) if log.has_uplink]
+        carriers = [log.device for log in (better if is_working or self._is_designated else trusted) if log.is_carrier]
         if not is_limited_to_essential(self._device.certificate):
             carriers = [carrier for carrier in carriers if not is_limited_to_essential(carrier)]
-        turn = min(_TURNS_MAX, sum(log.newest.uplink is None for log in better))
-        serials = {carrier.serial for carrier in carriers}
-        if has_progress := self._has_progress():
-            self.overdue_at = now + _STALL_S if self._unsettled else math.inf
-        if has_progress or serials - self._carriers or not self.is_waiting:
-            self._progress_at = now
-        self._carriers, self.carrier = serials, min(carriers, key=_rank).name if carriers else ""
-        if self.is_waiting and (has_unanswered_check or self._has_stalled(now, turn)):
-            self._suspects |= {serial: now + _SUSPICION_S[serial in self._suspects] for serial in serials}
-            self._unsettled.clear()
-            self.is_waiting = False
-        elif carriers:
-            self.is_waiting, self._served_at = True, now
-        elif now >= self._served_at + turn * _TURN_S:
+        self.carrier = _name_best(carriers)
+        if carriers:
+            self.is_waiting = True
+            self._served_at = now
+        elif self._has_turn(now, better, len(members)):
             self.is_waiting = False
         if is_working or self.is_waiting:
             self._worked_at = now
         trying = {log.device.serial for log in better if log.newest.uplink}
         if is_working or carriers:
-            self._offline = trying - serials
+            self._offline = trying - {carrier.serial for carrier in carriers}
         is_shared_outage = now - self._worked_at > _OUTAGE_S and bool(trying - self._offline)
         self.deference_s = _DEFERENCE_S if is_shared_outage else 0.0
 
-    def _read_changes(self, now: float) -> None:
-        frontier, views = self._device.node.frontier, self._device.views
-        for log in frontier.changed_since(self._version):
-            if is_acknowledgement_log(log.genesis):
-                self._suspects.pop(serial := log.genesis.certificate.serial, None)
-                self._acknowledgers |= {serial} if self._version else set()
-            elif log.genesis.lane is Lane.MONEY and self._version and (heads := log.heads()):
-                self.overdue_at = min(self.overdue_at, now + _STALL_S)
-                if not self._unsettled:
-                    self._progress_at = now
-                _, settled = self._unsettled.get(log.log_id) or (0, views.receipts.safe_seq(log.log_id))
-                self._unsettled[log.log_id] = max(heads).seq, settled
-        self._version = frontier.version
+    def _find_better(self, members: list[LogHeartbeats]) -> list[LogHeartbeats]:
+        own = _rank(self._device.certificate)
+        return [log for log in members if _rank(log.device) < own]
 
-    def _review_checks(self, now: float, site: list[LogHeartbeats]) -> bool:
+    def _has_turn(self, now: float, better: list[LogHeartbeats], members: int) -> bool:
+        # A device that has begun to connect keeps its turn: over a slow link, it reports a failing uplink at first.
+        vacant_at = min(now, self._served_at)
+        ahead = sum(self._on_standby_at.get(log.device.serial, -math.inf) >= vacant_at for log in better)
+        turns = count_turns(ahead, members)
+        return now >= min(self._served_at + turns * _TURN_S, self._device.site.stalled_at_s + turns * _STALL_TURN_S)
+
+    def _review_checks(self, now: float, members: list[LogHeartbeats]) -> bool:
         """Return True, once, for an overdue check. No guest waits for one whose author was not here when it arrived."""
         device = self._device
         while device.check_requests:
             author, body = device.check_requests.popleft()
-            if author == device.certificate.serial or any(log.device.serial == author for log in site):
+            if author == device.certificate.serial or any(log.device.serial == author for log in members):
                 with suppress(PeerError):
-                    self._checks.append((now + _CHECK_S, decode_check_request(body)))
-        due = [check for due_at, check in self._checks if due_at <= now]
-        del self._checks[: len(due)]
-        return not all(device.views.checks.has_response(check.card, check.record_hash) for check in due)
+                    self._checks.append(_Check(author, now, decode_check_request(body)))
+        pending = [check for check in self._checks if self._is_pending(check)]
+        self._checks = [check for check in pending if now < check.asked_at + self._patience_s(check, members)]
+        return len(self._checks) < len(pending)
 
-    def _has_progress(self) -> bool:
-        receipts, before = self._device.views.receipts, self._unsettled
-        for log_id in before:
-            receipts.verify(log_id)
-        settled = {log_id: receipts.safe_seq(log_id) for log_id in before}
-        self._unsettled = {one: (head, settled[one]) for one, (head, _) in before.items() if settled[one] < head}
-        return any(settled[log_id] > seq for log_id, (_, seq) in before.items())
+    def _is_pending(self, check: _Check) -> bool:
+        device = self._device
+        if check.author != device.certificate.serial and device.site.acknowledged_at_s > check.asked_at:
+            return False  # A path works, so the link is slow or the ledger cannot decide yet.
+        return not device.views.checks.has_response(check.request.card, check.request.record_hash)
 
-    def _has_stalled(self, now: float, turn: int) -> bool:
-        is_overdue = bool(self._unsettled) and now >= self._progress_at + _STALL_S + turn * _STALL_TURN_S
-        return is_overdue and self._device.node.backlog(now) is None  # Acknowledgements are synced last.
+    def _patience_s(self, check: _Check, members: list[LogHeartbeats]) -> float:
+        """The bar that asked goes first, and then one other device. For the rest, the check is like a sale."""
+        if check.author == self._device.certificate.serial:
+            return _CHECK_S
+        better = self._find_better(members)
+        ahead = [log for log in better if log.device.serial != check.author]
+        # The carrier, working or failed, has had its turn. A second keeps it, or else each slow check would add one.
+        if carrier := next((log for log in ahead if log.newest.uplink), None):
+            ahead.remove(carrier)
+        if not ahead:
+            return _CHECK_S + _CHECK_TURN_S
+        return STALL_S + count_turns(len(ahead), len(members)) * _STALL_TURN_S

@@ -19,7 +19,7 @@ import trio
 
 from gateway.forwarding.replicator import Replicator
 from gateway.forwarding.sender import AddressChosen, SenderNotice
-from gateway.forwarding.settlement import DeviceLogs, create_client, open_sender
+from gateway.forwarding.settlement import create_client, open_sender
 from gateway.forwarding.standby import Standby
 from gateway.upstreams.address_cache import UNVERIFIED, LedgerAddressCache
 from gateway.upstreams.discovery import discover_ledgers, with_interface_name
@@ -31,11 +31,11 @@ from mesh.payments.formats.ledger_address import LEDGER_PORT
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.running.rules_version import announce_rules_version
+from mesh.payments.running.site import REVIEW_S, STALL_S
 from mesh.payments.running.upstreams import UpstreamHealth
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.alerts import Alert
 
-_REVIEW_S: Final = 0.5
 _PROBE_PAUSE_S: Final = 2.0
 
 
@@ -93,18 +93,15 @@ class Uplink:
         """Count the entries to upload or, without a connection, the money entries that are not settled."""
         if self.senders and not self._find_substitute():
             return max(self.senders[address].remaining() for address in self.addresses)
-        return self._count_unsettled()
-
-    def _count_unsettled(self) -> int:
-        safe_seq = self._device.views.receipts.safe_seq
-        return sum(max(0, one.head.seq - safe_seq(one.log_id)) for one in DeviceLogs(self._device).money_heads())
+        return self._device.site.count_unsettled()
 
     def _find_substitute(self) -> str:
         """Name the device through which entries settle while an ordinary device's own attempts fail, if any."""
         if self.settings.is_designated or not all(sender.last_error for sender in self.senders.values()):
             return ""
-        is_settling = trio.current_time() < self.standby.overdue_at
-        return self.standby.other_path if is_settling or not self._count_unsettled() else ""
+        site = self._device.site
+        is_settling = site.progress.has_settled and trio.current_time() < site.progress.waiting_since_s + STALL_S
+        return self.standby.other_path if is_settling or not site.count_unsettled() else ""
 
     def statuses(self) -> list[UpstreamHealth]:
         known = [*self._preferred, *reversed(self._cache.serials)]
@@ -128,7 +125,7 @@ class Uplink:
             if self.settings.follows_hints and self.settings.mdns:
                 self._nursery.start_soon(self._discover)
             while True:
-                await trio.sleep(_REVIEW_S)
+                await trio.sleep(REVIEW_S)
                 await device.precedence.yield_to_tap()
                 await self.review()
 
@@ -233,7 +230,7 @@ class Uplink:
 
     async def _keep_probing(self) -> None:
         while True:
-            await trio.sleep(_PROBE_PAUSE_S + self._get_deference_s() if self.senders else _REVIEW_S)
+            await trio.sleep(_PROBE_PAUSE_S + self._get_deference_s() if self.senders else REVIEW_S)
             await self.probe()
             await trio.sleep(0 if self.senders else _PROBE_PAUSE_S)
 
@@ -259,7 +256,7 @@ class Uplink:
 
     async def _discover(self) -> None:
         while self._preferred and not any(sender.last_error for sender in self.senders.values()):  # noqa: ASYNC110
-            await trio.sleep(_REVIEW_S)
+            await trio.sleep(REVIEW_S)
         await discover_ledgers(
             self._device.identity,
             self.settings.interface,

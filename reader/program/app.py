@@ -90,15 +90,17 @@ async def serve(
     program: Program, radio: Antenna, screens: ScreenOptions, equipment: EquipmentOptions, stale_orders: Sequence[str]
 ) -> None:
     """Process orders and taps until the reader is told to quit, then log the shutdown."""
-    device, is_online = program.device, partial(_is_online, program)
+    device = program.device
+    clock = trio.lowlevel.current_clock()  # Taps are decided in another thread.
     venue = VenueViews(
         device.views,
         partial(author_name, device),
         device.surroundings.monotonic_us,
-        is_online,
+        lambda: _is_linked(program) or device.site.has_phone(clock.current_time()),
         is_metered=program.options.metered,
     )
     device.heard = venue.on_batch_received
+    device.site.on_connected = venue.on_connected
     features = LogFlag.RECORDS_PRINTS | LogFlag.RECORDS_GIVEAWAYS
     await device.with_pen(lambda writer: device.nonces.flag_money_logs(features))
     await resume_night(device)
@@ -323,6 +325,10 @@ def _report_missing_seller(program: Program) -> None:
 
 
 def _is_online(program: Program) -> bool:
+    return _is_linked(program) or program.device.site.is_relayed(trio.current_time())
+
+
+def _is_linked(program: Program) -> bool:
     """Return True if the reader is connected to a peer or directly to a settlement service."""
     return bool(program.network.links) or any(uplink.reached for uplink in program.device.uplinks)
 

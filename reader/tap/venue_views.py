@@ -209,6 +209,9 @@ class VenueViews:
     def on_check_requested(self, request: CheckRequest, tap_id: bytes) -> None:
         self._checks.add(request, tap_id, self._now_us(), self._views.receipts.own_progress)
 
+    def on_connected(self) -> None:
+        self._checks.on_connected()
+
     def poll_check(self, tap_id: bytes) -> OnlineCheckState | None:
         request = self._checks.awaited(tap_id)
         if request is None:

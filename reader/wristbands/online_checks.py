@@ -62,6 +62,10 @@ class OnlineCheckTracker:
         """Return True if no response at all has arrived since the last timeout, so that waiting is pointless."""
         return self._responses_at_timeout == response_count
 
+    def on_connected(self) -> None:
+        """Forget the last timeout, which says nothing about a new path to the service."""
+        self._responses_at_timeout = None
+
     def poll(
         self, response: CheckResponse | None, now_us: int, response_count: int, acknowledged: int = 0
     ) -> OnlineCheckState | None:

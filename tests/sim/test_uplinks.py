@@ -2,13 +2,15 @@
 
 import pytest
 
-from tests.simulators.uplink import episodes
+from tests.simulators.uplink import episodes, site_episodes
 from tests.simulators.uplink.layout import Layout
 from tests.simulators.uplink.run import check_script, check_uplinks
 from tests.support.tiers import seed_sweep
 
 FOUND_BUGS = (32, 277, 312)
 METERED = Layout("reader gateway reader", "courier", is_metered=True)
+LARGE = Layout("gateway" + 6 * " reader")
+OFFLINE_BARS = 2 * " reader:no-uplink"
 SCRIPTS = {
     "mistyped_address": (episodes.mistyped_address, Layout("gateway gateway till:no-uplink"), {}),
     "cleared_address": (episodes.cleared_address, Layout("till courier reader", "till"), {}),
@@ -36,6 +38,14 @@ SCRIPTS = {
     "busy": (episodes.busy, Layout("till:designated gateway courier:no-uplink", "reader:designated"), {}),
     "only_the_gateway_has_a_route": (episodes.single_path, METERED, {}),
     "only_the_office_has_a_route": (episodes.single_path, Layout("reader manager reader:offline"), {}),
+    "slow_checks": (site_episodes.slow_takeover, LARGE, {"checks": True}),
+    "slow_vacancy": (site_episodes.slow_takeover, LARGE, {"checks": False}),
+    "last_bar_ends_a_stall": (site_episodes.last_bar_takes_over, LARGE, {"cause": "sale"}),
+    "last_bar_sends_a_check": (site_episodes.last_bar_takes_over, LARGE, {"cause": "check"}),
+    "last_bar_fills_a_vacancy": (site_episodes.last_bar_takes_over, LARGE, {"cause": "vacancy"}),
+    "phones": (site_episodes.phones_during_an_outage, Layout("gateway reader" + OFFLINE_BARS), {}),
+    "hung_gateway_needs_a_phone": (site_episodes.hung_path_needs_a_phone, Layout("gateway" + OFFLINE_BARS), {}),
+    "hung_office_needs_a_phone": (site_episodes.hung_path_needs_a_phone, Layout("manager" + OFFLINE_BARS), {}),
 }
 """An episode, its layout, and the answers to its choices."""
 

@@ -59,6 +59,10 @@ class PastContact(NamedTuple):
     age_s: int
 
 
+RELAY_MARKER: Final = PastContact(ContactType.LEFT, bytes(KEY_ID_BYTES), UINT32_MAX)
+"""Says that the uplink is a phone's. Released devices would reject a new field, but ignore this contact."""
+
+
 class UplinkState(NamedTuple):
     down_s: int | None
     """The time for which an upstream has been unreachable; None if all are reachable."""
@@ -77,6 +81,11 @@ class Heartbeat:
     """The contacts that ended since the previous heartbeat."""
     uplink: UplinkState | None = None
     """None if the author has no upstream."""
+
+    @property
+    def is_relayed(self) -> bool:
+        """True if the author reaches the ledger only through a phone's mobile data."""
+        return RELAY_MARKER in self.contacts
 
     def encode(self) -> bytes:
         links = [(link.peer, link.lag_entries) for link in self.links]

@@ -33,7 +33,7 @@ from mesh.payments.running.alerts import Faults, quota_alerts, revocation_alerts
 from mesh.payments.running.history import OwnHistory, note_missing_store
 from mesh.payments.running.prover import Prover, load_proofs
 from mesh.payments.running.sealed_keys import load_link_seed, load_wristband_mac_key
-from mesh.payments.running.site import Site
+from mesh.payments.running.site import REVIEW_S, Site
 from mesh.payments.running.timekeeper import Timekeeper
 from mesh.payments.running.upstreams import Uplink, UpstreamHealth
 from mesh.payments.views.device_views import DeviceViews
@@ -195,6 +195,14 @@ class Device(Host):
         """Return True if new logs and receipt numbers must follow returned entries. Those of a copy never end."""
         # A restore on a slow clock can resemble a copy, so they always do until the first receipt after a skip.
         return self.history.mark.receipt <= self.history.mark.skipped_to or not self.runs_twice()
+
+    async def watch_site(self) -> None:
+        """Keep :attr:`site` up to date until cancelled."""
+        while True:
+            await self.precedence.yield_to_tap()
+            with self.views.changing:
+                self.site.review(trio.current_time())
+            await trio.sleep(REVIEW_S)
 
     def subscribe(self) -> trio.MemoryReceiveChannel[notices.DeviceNotice]:
         """Return a channel of notices, starting with all known revocations. Unbounded, because notices are rare."""

@@ -1,24 +1,35 @@
 """A device's *site*, and whether that reaches the ledger (docs/spec/uplink.md). No I/O.
 
 The site is the devices to which a path of links leads from here. Heartbeats also arrive through the ledger and by
-courier, so those of other devices say nothing about this place.
+courier, so those of other devices say nothing about this place. Acknowledgements overrule all claims to reach the
+ledger, because only the ledger can sign them.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Lane, Role
+from mesh.core.log_flags import is_acknowledgement_log
 from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.running.settlement_progress import SettlementProgress
 from mesh.payments.running.upstreams import Uplink
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.heartbeats import LogHeartbeats
 from mesh.payments.views.night.liveness import GRACE_MS
 from mesh.replication.frontier import LogState
 from mesh.replication.node import Node
+
+REVIEW_S: Final = 0.5
+STALL_S: Final = 12.0
+"""A working carrier publishes acknowledgements at least every `ACK_BATCH_INTERVAL_S`."""
+_RELAY_STALL_S: Final = 30.0
+"""A phone adds its own delay in both directions."""
+_SUSPICION_S: Final = (30.0, 600.0)
+"""After the first stall, which may be that of another site's entries, and after further ones."""
 
 
 class _Heard(NamedTuple):
@@ -36,23 +47,106 @@ class Site:
         self._uplinks = uplinks
         self._version = 0
         self._heard: dict[bytes, _Heard] = {}
-        self._relayed_until_s = -math.inf
         self.carriers: set[bytes] = set()
         """The key ids of the devices, of any site, that report a working uplink."""
+        self.progress = SettlementProgress(views)
+        self.acknowledged_at_s = -math.inf
+        """When the newest acknowledgement arrived."""
+        self.stalled_at_s = math.inf
+        """When the present stall was noticed; infinite if there is none."""
+        self.on_connected: Callable[[], None] = lambda: None
+        """Called under the views' lock when a new path to the ledger has appeared."""
+        self._relayed_since_s = self._relayed_until_s = -math.inf
+        self._stall_due_s = math.inf
+        self._paths: set[int] = set()
+        """The devices through which the ledger was reached at the last review."""
+        self._acknowledgers: set[int] = set()
+        """The devices whose acknowledgements have arrived since the start or the last stall."""
+        self._suspects: dict[int, float] = {}
+        """Until when each device is ignored, because entries did not settle while it claimed to work."""
 
     def on_relayed(self, until_s: float) -> None:
         """Note that a phone relays between this device and the ledger. A time in the past ends that."""
         self._relayed_until_s = until_s
 
+    def has_phone(self, now_s: float) -> bool:
+        """Return True if a phone claims to relay for this device. Any thread may call this."""
+        return now_s < self._relayed_until_s
+
+    def is_relayed(self, now_s: float) -> bool:
+        """Return True if a phone stands in for this device's own uplink, and entries settle."""
+        waiting_since_s = max(self.progress.waiting_since_s, self._relayed_since_s)
+        return self.has_phone(now_s) and not self._is_carrying() and now_s < waiting_since_s + _RELAY_STALL_S
+
     def reaches_ledger(self, now_s: float) -> bool:
         """Return True if the ledger is reached by this device, by a carrier of its site, or through a phone."""
-        return now_s < self._relayed_until_s or not self.needs_relay(now_s)
+        if self.is_relayed(now_s) or not self.needs_relay(now_s):
+            return True
+        is_settling = now_s < self.progress.waiting_since_s + _RELAY_STALL_S
+        return is_settling and any(log.newest.is_relayed for log in self.find_members(now_s))
 
     def needs_relay(self, now_s: float) -> bool:
         """Return True if nothing but a phone reaches the ledger from here."""
-        if any(uplink.reached for uplink in self._uplinks):
+        if self._is_carrying():
             return False
-        return not any(log.has_uplink for log in self.find_members(now_s))
+        paths = [path.serial for path in self.find_paths(self.find_members(now_s))]
+        if now_s >= self.progress.waiting_since_s + STALL_S:  # That a suspicion has expired does not make a path work.
+            return all(serial in self._suspects for serial in paths)
+        return all(self.is_suspect(serial, now_s) for serial in paths)
+
+    def count_unsettled(self) -> int:
+        """Count the money entries on this device that the ledger has not acknowledged."""
+        logs = (log for log in self._node.frontier.logs.values() if log.genesis.lane is Lane.MONEY)
+        safe_seq = self._views.receipts.safe_seq
+        return sum(max(0, head.seq - safe_seq(log.log_id)) for log in logs for head in log.heads())
+
+    def find_paths(self, members: Iterable[LogHeartbeats]) -> Iterator[DeviceCertificate]:
+        """Yield the members that claim to carry, and the offices that do, which write no heartbeats."""
+        yield from (log.device for log in members if log.is_carrier)
+        for peer in self._node.links.values():
+            if Role.MANAGER in peer.roles and peer.serial in self._acknowledgers:
+                yield peer
+
+    def is_suspect(self, serial: int, now_s: float) -> bool:
+        return now_s < self._suspects.get(serial, now_s)
+
+    def suspect_carriers(self, members: Iterable[LogHeartbeats], now_s: float) -> None:
+        """Ignore the members that claim to carry, for a while or until they publish an acknowledgement."""
+        for log in members:
+            serial = log.device.serial
+            if log.is_carrier and not self.is_suspect(serial, now_s):
+                self._suspects[serial] = now_s + _SUSPICION_S[serial in self._suspects]
+
+    def review(self, now_s: float) -> list[LogHeartbeats]:
+        """Notice stalls and new paths, and return the members. Call it every `REVIEW_S`, under the views' lock."""
+        members = list(self.find_members(now_s))
+        paths = {log.device.serial for log in members if log.has_uplink}
+        paths = {serial for serial in paths if not self.is_suspect(serial, now_s)}
+        if self._is_carrying() or self.has_phone(now_s):
+            paths.add(self._own.serial)
+        if not self.has_phone(now_s):
+            self._relayed_since_s = now_s
+        new_paths = paths - self._paths
+        self._paths = paths
+        if new_paths:
+            self.on_connected()
+        has_new_carrier = any(log.is_carrier and log.device.serial in new_paths for log in members)
+        if self.progress.update(now_s) or has_new_carrier:
+            self.stalled_at_s = self._stall_due_s = math.inf
+        self._detect_stall(members, now_s)
+        return members
+
+    def _detect_stall(self, members: Iterable[LogHeartbeats], now_s: float) -> None:
+        self._stall_due_s = min(self._stall_due_s, now_s + STALL_S) if self.progress.has_new_entries else math.inf
+        if now_s >= self._stall_due_s and self._node.backlog(now_s) is None:  # Acknowledgements are synced last.
+            self.stalled_at_s = min(self.stalled_at_s, now_s)
+            self._stall_due_s = math.inf
+            self.progress.on_stall()
+            self._acknowledgers.clear()
+            self.suspect_carriers(members, now_s)
+
+    def _is_carrying(self) -> bool:
+        return any(uplink.reached for uplink in self._uplinks)
 
     def find_members(self, now_s: float) -> Iterator[LogHeartbeats]:
         """Yield the other devices' heartbeats. Links count only outwards, as a dead device still lists its peers."""
@@ -71,6 +165,14 @@ class Site:
         for log in self._node.frontier.changed_since(self._version):
             if log.genesis.lane is Lane.TELEMETRY:
                 self._read_heartbeat(log, now_s)
+            elif not self._version:
+                continue  # What was stored before the start says nothing about the present.
+            elif is_acknowledgement_log(log.genesis):
+                self.acknowledged_at_s = now_s
+                self._acknowledgers.add(log.genesis.certificate.serial)
+                self._suspects.pop(log.genesis.certificate.serial, None)
+            elif log.genesis.lane is Lane.MONEY and (heads := log.heads()):
+                self.progress.on_grown(log.log_id, max(heads).seq, now_s)
         self._version = self._node.frontier.version
 
     def _read_heartbeat(self, log: LogState, now_s: float) -> None:

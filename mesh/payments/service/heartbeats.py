@@ -8,14 +8,14 @@ import trio
 
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.device.own_logs import EntryDraft
-from mesh.limits import HEARTBEAT_INTERVAL_S_MAX, UPSTREAM_IDLE_S
+from mesh.limits import HEARTBEAT_CONTACTS_MAX, HEARTBEAT_INTERVAL_S_MAX, UPSTREAM_IDLE_S
 from mesh.payments.device.clock_readings import has_moved
 from mesh.payments.device.heartbeat_schedule import HeartbeatSchedule
 from mesh.payments.device.neighbours import CLOCK_NOISE_MS
 from mesh.payments.entries.clocks import ClockOffset, encode_clocks
 from mesh.payments.entries.fields import UINT32_MAX
 from mesh.payments.entries.health import Fault, FaultCode
-from mesh.payments.entries.heartbeat import ContactType, Heartbeat, PeerLink, UplinkState
+from mesh.payments.entries.heartbeat import RELAY_MARKER, ContactType, Heartbeat, PeerLink, UplinkState
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.device import Device
 from mesh.shell.storage.own_logs import LogWriter
@@ -23,6 +23,8 @@ from mesh.shell.storage.own_logs import LogWriter
 POLL_S: Final = 0.5
 SLOW_WRITE_S: Final = 1.0
 """The disk is slow if two heartbeats in a row take longer than this. A register has a stricter check of its own."""
+_RELAYED_DEVICES_MAX: Final = 20
+"""A relayed device keeps the interval of a venue this small, because only its silence can say that the phone left."""
 _OFFICE_ROLES: Final = frozenset({Role.MANAGER, Role.SETTLEMENT})
 
 
@@ -51,7 +53,7 @@ class HeartbeatWriter:
             elif self._down_since_s is None:
                 self._down_since_s = now_s
             self._schedule.set_changed(self._previous is not None and self._is_outdated(self._previous), now_s)
-            if self._device.neighbours.has_phone_since(polled_s):
+            if self._device.neighbours.has_phone_since(polled_s) and not self._device.site.is_relayed(now_s):
                 self._schedule.on_phone(now_s)
             if now_s >= self._schedule.due_s:
                 await self._write(self._compose(now_s))
@@ -59,18 +61,23 @@ class HeartbeatWriter:
     def _is_outdated(self, previous: Heartbeat) -> bool:
         device = self._device
         linked = {key_id(peer.log_key) for peer in device.node.links.values()}
-        was_down = previous.uplink is not None and previous.uplink.down_s is not None
         return (
             device.neighbours.has_lost(linked)
             or any(contact.type is ContactType.LOST and contact.party in linked for contact in previous.contacts)
             or (bool(linked) and not previous.links)
-            or was_down != (self._down_since_s is not None)
-            or (previous.uplink is None) == bool(device.uplinks)
+            or self._has_uplink_changed(previous)
             or not device.site.carriers.isdisjoint(linked ^ {link.peer for link in previous.links})
             or previous.zone != device.node.zone
             or 1000 * abs(previous.skew_s - self._skew_s()) > 2 * CLOCK_NOISE_MS
             or has_moved(self._previous_clocks, self._clocks())
         )
+
+    def _has_uplink_changed(self, previous: Heartbeat) -> bool:
+        is_relayed = self._device.site.is_relayed(trio.current_time())
+        if is_relayed or previous.is_relayed:
+            return is_relayed != previous.is_relayed
+        was_down = previous.uplink is not None and previous.uplink.down_s is not None
+        return was_down != (self._down_since_s is not None) or (previous.uplink is None) == bool(self._device.uplinks)
 
     def _clocks(self) -> tuple[ClockOffset, ...]:
         return self._device.neighbours.clocks.offsets(self._device.surroundings.unix_ms(), trio.current_time())
@@ -89,21 +96,29 @@ class HeartbeatWriter:
             for other in device.devices.all()
             if other.roles - _OFFICE_ROLES and other.serial not in device.trust.revocations
         ]
+        contacts = device.neighbours.take_contacts(lags, now_s)
+        devices = len(on_site)
+        if device.site.is_relayed(now_s):
+            devices = min(devices, _RELAYED_DEVICES_MAX)
+            contacts = (*contacts, RELAY_MARKER)[-HEARTBEAT_CONTACTS_MAX:]
+        uplink = self._uplink(now_s)
         # An idle uplink delays a heartbeat on its way to the ledger, and again from there to another site.
         uplinks = [log.device for log in device.views.heartbeats.logs() if log.newest.uplink]
-        uplinks += [device.certificate] if device.uplinks else []
-        is_relayed = any(Role.SETTLEMENT not in one.roles for one in uplinks)
-        next_s = self._schedule.advance(len(on_site), now_s) + (2 * UPSTREAM_IDLE_S if is_relayed else 0)
+        uplinks += [device.certificate] if uplink else []
+        is_delayed = any(Role.SETTLEMENT not in author.roles for author in uplinks)
+        next_s = self._schedule.advance(devices, now_s) + (2 * UPSTREAM_IDLE_S if is_delayed else 0)
         return Heartbeat(
             next_s=min(next_s, HEARTBEAT_INTERVAL_S_MAX),
             zone=device.node.zone,
             skew_s=self._skew_s(),
             links=tuple(map(PeerLink._make, lags.items())),
-            contacts=device.neighbours.take_contacts(lags, now_s),
-            uplink=self._uplink(now_s),
+            contacts=contacts,
+            uplink=uplink,
         )
 
     def _uplink(self, now_s: float) -> UplinkState | None:
+        if self._device.site.is_relayed(now_s):
+            return UplinkState(None, self._device.site.count_unsettled())
         if not self._device.uplinks:
             return None
         down_s = None if self._down_since_s is None else int(now_s - self._down_since_s)

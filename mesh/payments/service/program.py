@@ -346,6 +346,7 @@ async def _run(
 def start_forwarding(program: Program, nursery: trio.Nursery) -> None:
     """Start the uplink and the backends. A device that is not set up for either waits for the ledger's address."""
     options, roles = program.options, program.device.certificate.roles
+    nursery.start_soon(program.device.watch_site)
     if options.upstreams or (options.program in _FORWARDS_BESIDE and Role.GATEWAY in roles):
         nursery.start_soon(load_service("upstreams"), program, options.upstreams)
     # In another program, a reader's acknowledgements would make its closed bar count as open.

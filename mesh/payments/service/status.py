@@ -92,6 +92,7 @@ class StatusReporter:
             "open": open_bars,
             "carried": _courier_loads(device.views),
             "upstreams": await self._upstreams(),
+            "relayed": device.site.needs_relay(now_s) and device.site.reaches_ledger(now_s),
             "own": own,
             "warnings": alerts_json([*alerts, *ledger_alerts]),
             "faults": [

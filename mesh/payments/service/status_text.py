@@ -81,7 +81,10 @@ def _mesh(status: StatusDocument) -> Iterator[str]:
     stored, size = status["held"], format_size(status["held"]["bytes"])
     yield f"Stored: {stored['entries']:,} entries in {format_count(stored['logs'], 'log')} ({size} on disk)"
     if status["running"]:
-        yield from _peers(status["peers"], status.get("upstreams") or ())
+        if status.get("relayed"):
+            yield "Connected to the ledger through a phone's mobile data"
+        if status["peers"] or not status.get("relayed"):
+            yield from _peers(status["peers"], status.get("upstreams") or ())
         if catch_up := status.get("catch_up"):
             yield _catch_up(catch_up)
         is_behind = catch_up or any(

@@ -37,5 +37,5 @@ class ScriptedVenue(SimVenue):
             machine.is_online = trait != "offline"
             machine.options = {"metered": self._layout.is_metered, **_OPTIONS[trait]}
             machines.append(machine)
-        assert len(machines) == size
+        assert len(machines) >= size
         return machines

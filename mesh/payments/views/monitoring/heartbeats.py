@@ -49,6 +49,11 @@ class LogHeartbeats:
         return self.newest.uplink is not None and self.newest.uplink.down_s is None
 
     @property
+    def is_carrier(self) -> bool:
+        """True if that uplink is the device's own, and not a phone's."""
+        return self.has_uplink and not self.newest.is_relayed
+
+    @property
     def time_ms(self) -> int:
         """The time of the newest, corrected for the author's clock skew."""
         return self.signed_ms - 1000 * self.newest.skew_s

@@ -70,7 +70,7 @@ def _reported_edges(log: LogHeartbeats, newest: Mapping[bytes, LogHeartbeats]) -
     heartbeat, skew_ms = log.newest, 1000 * log.newest.skew_s
     contacts = {contact.party: contact.time_ms + skew_ms for contact in log.contacts}
     contacts |= {link.peer: log.signed_ms for link in heartbeat.links}
-    if log.has_uplink:
+    if log.is_carrier:
         contacts[LEDGER] = log.signed_ms
     for party, time_ms in contacts.items():
         yield party, _Edge(_skew_ms(newest, party) - skew_ms, time_ms, False)

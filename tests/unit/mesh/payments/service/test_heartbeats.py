@@ -12,9 +12,14 @@ from mesh.payments.device.heartbeat_schedule import INTERVAL_S_MIN
 from mesh.payments.entries.end import EndBody
 from mesh.payments.entries.heartbeat import ContactType, PeerLink, UplinkState
 from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.formats.offline_limits import Limit
+from mesh.payments.formats.online_check import CheckRequest
 from mesh.payments.running.device import open_device
 from mesh.payments.service.heartbeats import HeartbeatWriter
+from mesh.payments.service.status import StatusReporter
+from mesh.payments.service.status_text import format_status
 from mesh.replication.events import InSync, PeerReady
+from reader.wristbands.online_checks import OnlineCheckTracker
 from tests.support.devices.checkpoints import run_virtually, runtime
 from tests.support.factory import Venue
 
@@ -31,6 +36,10 @@ async def beating(directory, **options):
         tasks.start_soon(HeartbeatWriter(device, **options).run)
         yield device
         tasks.cancel_scope.cancel()
+
+
+async def status_text(device):
+    return "\n".join(format_status(await StatusReporter(device).report()))
 
 
 def newest(device):
@@ -78,6 +87,43 @@ def test_standby_and_the_links_of_a_carrier_are_reported_early(tmp_path):
             device.site.carriers.add(carrier)
             writer, left = HeartbeatWriter(device), replace(newest(device), links=(PeerLink(carrier, 0),))
             assert writer._is_outdated(left) and not writer._is_outdated(replace(left, links=(PeerLink(b"peer", 0),)))
+
+    run_virtually(scenario)
+
+
+def test_relaying_phone_is_reported_as_a_working_uplink_until_its_time_ends(tmp_path):
+    async def scenario():
+        async with beating(BAR.write_directory(tmp_path / "bar")) as device:
+            for number in range(200):
+                device.devices.add(VENUE.device(f"other {number}", Role.READER).certificate)
+            await device.append(Lane.MONEY, Kind.SALE, b"")
+            await trio.sleep(100)
+            device.site.on_relayed(trio.current_time() + 20)
+            await trio.sleep(4)
+            assert newest(device).is_relayed
+            assert newest(device).uplink == UplinkState(None, 1)
+            assert newest(device).next_s == 60 + 2 * UPSTREAM_IDLE_S
+            assert "through a phone" in await status_text(device)
+            assert "No connection" not in await status_text(device)
+            await trio.sleep(20)
+            assert not newest(device).is_relayed
+            assert newest(device).uplink is None
+            assert "No connection" in await status_text(device)
+
+    run_virtually(scenario)
+
+
+def test_new_phone_makes_a_bar_wait_for_online_checks_again(tmp_path):
+    async def scenario():
+        async with beating(BAR.write_directory(tmp_path / "bar")) as device:
+            checks = OnlineCheckTracker()
+            device.site.on_connected = checks.on_connected
+            for is_new in (True, False):
+                checks.add(CheckRequest(bytes(8), bytes(32), next(iter(Limit))), b"order", 0)
+                checks.poll(None, 10**9, 0)
+                device.site.on_relayed(trio.current_time() + 40)
+                device.site.review(trio.current_time())
+                assert checks.is_unresponsive(0) is not is_new
 
     run_virtually(scenario)
 
