@@ -101,7 +101,7 @@ def test_relaying_phone_is_reported_as_a_working_uplink_until_its_time_ends(tmp_
             device.site.on_relayed(trio.current_time() + 20)
             await trio.sleep(4)
             assert newest(device).is_relayed
-            assert newest(device).uplink == UplinkState(None, 1)
+            assert newest(device).uplink == UplinkState(None, 2), "the sale and its genesis"
             assert newest(device).next_s == 60 + 2 * UPSTREAM_IDLE_S
             assert "through a phone" in await status_text(device)
             assert "No connection" not in await status_text(device)
