@@ -204,6 +204,8 @@ def _gateway_state(report: NightReport, gateway: Gateway) -> Content:
         return tag("mark", "No contact yet" if heard_ms is None else f"Silent since {clock(report, heard_ms)}")
     if gateway.uplink_up is False:
         return tag("mark", "Cannot upload" + ("" if down_ms is None else f" since {clock(report, down_ms)}"))
+    if gateway.is_relayed:
+        return "Online through a phone"
     return "Online" if gateway.uplink_up else "Standby" if gateway.is_standby else "Running; no upload reported yet"
 
 

@@ -111,7 +111,9 @@ def _footer_height(zone: Zone, captions: Sequence[_Caption]) -> int:
 
 
 def _captions(report: NightReport, zone: Zone) -> Iterator[_Caption]:
-    """Yield the lines about a zone's first stop. The table of stops has them all."""
+    """Yield the lines about a zone's relay and its first stop. The table of stops has them all."""
+    if any(gateway.is_relayed and gateway.is_forwarding for gateway in zone.gateways):
+        yield _Caption("Online through a phone")
     if not zone.stops:
         if zone.is_cut_off and zone.presences:
             times = (presence.heard_ms for presence in zone.presences if presence.heard_ms is not None)

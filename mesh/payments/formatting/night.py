@@ -214,6 +214,8 @@ def _gateway_table(gateways: Sequence[Gateway], wording: Wording) -> list[str]:
 def _uplink_text(gateway: Gateway, wording: Wording) -> str:
     if gateway.uplink_up is None or not gateway.presence.is_active:
         return "Standby" if gateway.is_standby and gateway.presence.is_active else "Unknown"
+    if gateway.is_relayed:
+        return "Through a phone"
     since = "" if gateway.uplink_down_since_ms is None else f" since {wording.clock(gateway.uplink_down_since_ms)}"
     return "Connected" if gateway.uplink_up else f"Cannot upload{since}"
 

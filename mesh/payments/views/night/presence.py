@@ -169,14 +169,22 @@ def _gateways(
                 if uplink.down_s is None
                 else liveness.local_ms(device.serial, log.signed_ms - 1000 * uplink.down_s)
             )
-            yield Gateway(name, serial, evidence, uplink.down_s is None, since_ms, uplink.unforwarded_entries)
+            yield Gateway(
+                name,
+                serial,
+                evidence,
+                uplink.down_s is None,
+                since_ms,
+                uplink.unforwarded_entries,
+                is_relayed=log.newest.is_relayed,
+            )
         elif Role.GATEWAY in device.roles:
             yield Gateway(name, serial, evidence, None, None, None, is_standby=has_carrier and log is not None)
 
 
 def _update_own(gateway: Gateway, live: LiveStatus | None) -> Gateway:
     """The observer's program knows the state of its uplink before its next heartbeat says so."""
-    if live is None or live["serial"] != gateway.serial:
+    if live is None or live["serial"] != gateway.serial or gateway.is_relayed:
         return gateway
     services = _ledger_upstreams(live)
     if gateway.uplink_up is not False and any(service["trouble"] for service in services):

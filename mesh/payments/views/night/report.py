@@ -157,6 +157,8 @@ class Gateway:
     unforwarded_entries: int | None
     is_standby: bool = False
     """True if it has no uplink, while another device reports a working one."""
+    is_relayed: bool = False
+    """True if its uplink is a phone's mobile data."""
 
     @property
     def is_forwarding(self) -> bool:

@@ -73,6 +73,7 @@ _KEYS: Final[dict[type, tuple[str, ...]]] = {
         "uplink_down_since_ms",
         "unforwarded_entries",
         "is_standby",
+        "is_relayed",
     ),
     report.Link: ("first", "second", "lag_entries", "reported_ms"),
     report.Courier: ("name", "zone", "seen_ms", "carrying_from", "is_connected"),

@@ -6,7 +6,7 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.office.planning.exposure import CloneThreat
-from mesh.payments.entries.heartbeat import UplinkState
+from mesh.payments.entries.heartbeat import RELAY_MARKER, UplinkState
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.formatting.night import night_lines
 from mesh.payments.views.night.backlogs import stops_section
@@ -74,9 +74,19 @@ def test_recent_heartbeat_from_a_courier_is_no_connection():
 
 def test_courier_zone_is_connected_while_a_phone_relays_for_one_of_its_bars():
     site = Site(SERVICE, courier_zones=(("north", 10),))
-    site.beat(A, 0, B, next_s=60, uplink=UplinkState(None, 0))
+    site.beat(A, 0, B, next_s=60, uplink=UplinkState(None, 0), contacts=(RELAY_MARKER,))
     site.beat(B, 0, A, next_s=60, uplink=UplinkState(30, 12))
     assert site.section(5, status(SERVICE)).devices[serial(B)].is_connected
     assert not stops(site, 5) and not site.problems(5, status(SERVICE))
     assert [stop.reason for stop in stops(site, 100)] == ["waiting"]
     assert "uplink_down" not in {code for code, _, _ in site.problems(100, status(SERVICE))}
+
+
+def test_relayed_bar_is_online_in_its_own_report_although_its_upstream_fails():
+    site = Site(A)
+    site.beat(A, 0, uplink=UplinkState(None, 0), contacts=(RELAY_MARKER,))
+    live = status(A, upstreams=[{"upstream": "https://ledger:7443", "reached": False, "trouble": "no route"}])
+    assert not site.problems(5, live)
+    report = replace(troubled_night(), gateways=site.section(5, live).gateways)
+    assert all("Online through a phone" in text_of(parse(report), section) for section in ("map", "gateways"))
+    assert "Through a phone" in " ".join(night_lines(report))
