@@ -120,6 +120,8 @@ async def change_settings(venue: Path, change: SettingsChange) -> ChangedSetting
     ]
     if edit.zones_removed:
         notes.append(_describe_removal(displaced))
+    if edit.phone_uplink:
+        notes.append("The phone uplink is untested. Once the server has this setting, run 'tapmesh doctor' there.")
     return ChangedSettings(config, has_changed, pin, tuple(notes))
 
 

@@ -207,7 +207,7 @@ class OptionalFields:
             "Phone uplink address",
             "Public name of the ledger's server, such as balance.example.org, so that staff phones can deliver over "
             "mobile data. An empty value turns that off.",
-            row="Phones deliver over mobile data to: {value}",
+            row="Phone uplink: {value}",
             section="services",
             form="ledger",
         ),

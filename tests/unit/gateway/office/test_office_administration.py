@@ -138,10 +138,11 @@ def test_ledger_address_is_checked_saved_and_removed(browser, venue):
 def test_phone_uplink_is_turned_on_with_a_host_name_and_off_again(browser, venue):
     refused = browser.submit(browser.get("/settings"), "/settings/ledger", phone_uplink="on")
     assert "the phone uplink needs" in refused.text.lower()
-    browser.submit(browser.get("/settings"), "/settings/ledger", phone_uplink="balance.example.org")
-    assert "mobile data to: https://balance.example.org/phones/" in tapmesh(venue, "venue", "show")
+    saved = browser.submit(browser.get("/settings"), "/settings/ledger", phone_uplink="balance.example.org")
+    assert "untested" in saved.text
+    assert "Phone uplink: https://balance.example.org/phones/" in tapmesh(venue, "venue", "show")
     browser.submit(browser.get("/settings"), "/settings/ledger", phone_uplink="")
-    assert "mobile data" not in tapmesh(venue, "venue", "show")
+    assert "Phone uplink" not in tapmesh(venue, "venue", "show")
 
 
 def test_other_settings_reach_the_configuration(browser, venue):
