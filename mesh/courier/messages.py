@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import dataclass
-from typing import Final
+from enum import StrEnum
+from typing import Final, NamedTuple
 
 from mesh.courier.exchange import Offer, VisitPlan
 from mesh.courier.load import LOAD_BYTES_MAX
@@ -17,6 +18,25 @@ from mesh.shell.system.output import Json
 
 _PHONE_ID_BYTES: Final = 8
 _SUMMARY_ID: Final = re.compile(r"[0-9a-f]{32}")
+_VISITS_MAX: Final = 256
+
+
+class Outcome(StrEnum):
+    SYNCED = "synced"
+    COLLECTED = "collected"
+    """The phone took entries whose authors now wait for acknowledgements."""
+    SKIPPED = "skipped"
+    """The courier could not get there, or found nothing running."""
+
+
+class Visit(NamedTuple):
+    """A phone's last attempt to visit a device, or a whole zone. It has an age, so that no two clocks are compared."""
+
+    zone: str
+    bar: str | None
+    age_ms: int | None = None
+    """None if the page is of an older release."""
+    outcome: Outcome = Outcome.SYNCED
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,11 +45,12 @@ class InventoryRequest:
     names: set[ChunkName]
     summaries: dict[str, str]
     """The zone of each summary, by its id."""
-    visited: dict[str, str]
-    """The zone of each device that the phone has a summary of, by its name."""
+    visits: list[Visit]
     budget_bytes: int
     unix_ms: int | None = None
     """The phone's clock, through which the clocks of separate zones are compared."""
+    is_remote: bool = False
+    """True if the phone asks over the internet, and so is not at this device."""
 
 
 def parse_inventory(body: bytes) -> InventoryRequest:
@@ -39,7 +60,9 @@ def parse_inventory(body: bytes) -> InventoryRequest:
         phone, names = bytes.fromhex(inventory["phone"]), inventory["names"]
         summaries = inventory.get("summaries", [])[:SUMMARIES_PER_PHONE_MAX]
         zones = {parse_summary_id(summary["id"]): str(summary["zone"]) for summary in summaries}
-        visited = {str(one["place"]): _parse_zone(one["zone"]) for one in summaries if "place" in one}
+        named = (summary for summary in summaries if "place" in summary)
+        visits = [Visit(_parse_zone(summary["zone"]), str(summary["place"])) for summary in named]
+        visits += map(_parse_visit, inventory.get("visits", [])[:_VISITS_MAX])
         budget_bytes = inventory.get("budget", LOAD_BYTES_MAX)
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise BadParcel("the request must be a JSON object with 'phone', 'names' and optional 'summaries'") from error
@@ -50,13 +73,23 @@ def parse_inventory(body: bytes) -> InventoryRequest:
     chunks = {parse_chunk_name(str(name)) for name in names}
     clock = inventory.get("unix_ms")
     unix_ms = clock if type(clock) is int and 0 <= clock <= TIME_MS_MAX else None
-    return InventoryRequest(phone, chunks, zones, visited, min(budget_bytes, LOAD_BYTES_MAX), unix_ms)
+    return InventoryRequest(phone, chunks, zones, visits, min(budget_bytes, LOAD_BYTES_MAX), unix_ms)
 
 
 def parse_summary_id(text: str) -> str:
     if not _SUMMARY_ID.fullmatch(text):
         raise BadParcel("a summary's id must be 32 hexadecimal digits")
     return text
+
+
+def _parse_visit(visit: object) -> Visit:
+    match visit:
+        case {"zone": zone, "bar": str() | None as bar, "age_ms": int(age_ms), "outcome": outcome} if (
+            0 <= age_ms <= TIME_MS_MAX and outcome in list(Outcome)
+        ):
+            return Visit(_parse_zone(zone), bar, age_ms, Outcome(outcome))
+        case _:
+            raise BadParcel("a visit must have 'zone', 'bar', an 'age_ms' of at least 0, and a known 'outcome'")
 
 
 def _parse_zone(zone: object) -> str:

@@ -4,6 +4,7 @@
 
 const PROBE_TIMEOUT_MS = 1500, IDLE_TIMEOUT_MS = 3000, PROCESSING_TIMEOUT_MS = 10000, POLL_CONNECTED_MS = 1000, POLL_SEARCHING_MS = 500;
 const FILE_NOTICE_MS = 60000;
+const REPLAN_MS = 15000; // Directions also change when only time passes.
 const PAUSE_PER_PLAN_TIME = 4; // A phone that stays at a busy device takes at most a fifth of its time.
 const NAMES_MAX = 14000; // These fit into one request. An overfull phone lists the rest after it has dropped some.
 const OLDER_NAMES_MAX = 4096, OLDER_LOAD_BYTES = 20e6; // For devices that know neither summaries nor the budget.
@@ -67,11 +68,11 @@ async function visitDevice() {
   if (!visit.isSynced) render();
   if (!visit.hasRetriedWrites) await retryWrites();
   visit.hasRetriedWrites = true;
-  if (device.state === state) return POLL_CONNECTED_MS;
+  if (device.state === state && performance.now() - visit.plannedAt < REPLAN_MS) return POLL_CONNECTED_MS;
 
   const started = performance.now(), plan = await sendInventory(), planMs = performance.now() - started;
   if (plan.more) visit.isSynced = false;
-  Object.assign(visit, { hasMore: plan.more, leftBehind: plan.left_behind });
+  Object.assign(visit, { forwards: here.forwards, hasMore: plan.more, leftBehind: plan.left_behind, plannedAt: started });
   const progress = await executePlan(plan);
   // One more round follows the last transfer: the device records from its inventory who carries the sales. At a busy
   // device that round has new chunks again, so the phone counts as up to date after it in any case.
@@ -84,7 +85,7 @@ async function visitDevice() {
 async function sendInventory() {
   const names = [...carried.keys()].slice(0, here.summaries ? NAMES_MAX : OLDER_NAMES_MAX);
   const listed = summariesExcept(here.place).filter((one) => !here.revoked?.includes(one.zone)).map(({ id, zone, place }) => ({ id, zone, place }));
-  const inventory = { phone, names, summaries: listed, unix_ms: Date.now() };
+  const inventory = { phone, names, summaries: listed, visits: recentVisits(), unix_ms: Date.now() };
   return json(await send("POST", "/carry", JSON.stringify(inventory), PROCESSING_TIMEOUT_MS));
 }
 
@@ -92,7 +93,7 @@ async function sendInventory() {
 async function executePlan(plan) {
   await onPlan(plan);
   const hadSummary = Boolean(visit.summary);
-  if (plan.errands && await adoptErrands(plan.errands, here.place, visit.summary, plan.lists?.errands)) {
+  if (await adoptDirections(plan, here.place)) {
     Object.assign(visit, { isSynced: false, changedAt: performance.now() });
   }
   const wanted = new Set(plan.want), asTransfer = (direction) => (chunk) => ({ ...chunk, direction });

@@ -11,6 +11,7 @@ const listErrands = () => errands.filter(({ expires }) => expires > Date.now());
 
 async function loadErrands() {
   errands = await get("about", ["errands", venue]).catch(() => null) ?? [];
+  route = await get("about", ["route", venue]).catch(() => null) ?? { stops: [], visits: [] };
 }
 
 function summaryHas({ text }, { log, seq }) {
@@ -62,11 +63,32 @@ function importErrands(listed) {
   return setErrands([...errands, ...isListOf(listed, isErrand) ? listed.filter(isNew) : []]);
 }
 
-// Returns [name, errands] for each place to go, the one with the most errands first.
-function destinations(some) {
-  const byName = new Map();
-  for (const errand of some) {
-    for (const name of errand.stops.map(({ zone, bar }) => bar ?? zone)) byName.set(name, [...byName.get(name) ?? [], errand]);
-  }
-  return [...byName].sort(([a, first], [b, second]) => second.length - first.length || a.localeCompare(b));
+// --- The route: the last device's list of stops, and where this phone has been ----------------------------------------
+
+const SKIP_MS = 15 * 60000, VISITS_MAX = 256;
+// Stops are as in `POST /carry`, and their times count from `plannedAt`. Visits are { zone, bar, outcome, at }, newest first.
+let route = { stops: [], visits: [] };
+
+const isSamePlace = (a, b) => (a.zone ?? "") === (b.zone ?? "") && (a.bar ?? null) === (b.bar ?? null);
+const routeAgeMs = () => Math.max(0, Date.now() - (route.plannedAt ?? 0));
+const saveRoute = () => tryWrite((table) => table("about").put(route, ["route", venue]));
+
+// A visit from before the phone's clock was set back has no usable age.
+const recentVisits = () => route.visits
+  .map(({ at, ...rest }) => ({ ...rest, age_ms: Date.now() - at }))
+  .filter(({ age_ms }) => age_ms >= 0 && age_ms < SUMMARY_AGE_MS_MAX);
+
+function noteVisit({ zone, bar }, outcome) {
+  const latest = { zone: zone ?? "", bar: bar ?? null, outcome, at: Date.now() };
+  route.visits = [latest, ...route.visits.filter((earlier) => !isSamePlace(earlier, latest))].slice(0, VISITS_MAX);
+}
+
+// Takes over the directions in the plan of the device `place`, which need not be in range. Returns true if an errand is new.
+async function adoptDirections(plan, place) {
+  const isHere = here?.place === place;
+  if (isHere) noteVisit({ zone: here.zone, bar: place }, plan.outcome ?? "synced");
+  Object.assign(route, { stops: plan.stops ?? [], plannedAt: Date.now() });
+  const hasNewErrand = Boolean(plan.errands) && await adoptErrands(plan.errands, place, isHere ? visit.summary : undefined, plan.lists?.errands);
+  await saveRoute();
+  return hasNewErrand;
 }

@@ -177,7 +177,7 @@ class CourierConfig:
 
 @dataclass(frozen=True, slots=True)
 class PhonesConfig:
-    """Staff phones that carry encrypted log chunks on a random walk between zones."""
+    """Staff phones that carry encrypted log chunks between zones."""
 
     count: int = 0
     dwell_s: float = 60.0
@@ -189,6 +189,8 @@ class PhonesConfig:
     """Probability that a killed browser also loses its storage."""
     load_bytes: int = 20_000_000
     """The byte budget of each phone."""
+    follow_page: bool = False
+    """If True, couriers go only where the page sends them. Otherwise they walk at random."""
 
 
 @dataclass(frozen=True, slots=True)

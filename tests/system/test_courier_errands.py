@@ -99,7 +99,9 @@ def text(page, selector):
 
 
 def until_carrying(page, amount):
-    page.until(f"{TO_A_GATEWAY} && element('#sum').textContent === {amount!r}")
+    """Until the forest has heard of the gateway, the page names the zone that it has had no contact with."""
+    to_main = f"({TO_A_GATEWAY} || element('#word').textContent === 'GO TO {MAIN}')"
+    page.until(f"{to_main} && element('#sum').textContent === {amount!r}")
 
 
 @pytest.fixture
@@ -124,7 +126,7 @@ def test_courier_who_follows_the_page_gets_a_clone_declined_in_both_zones(site, 
     assert site.sell(site.forest, "clone", "sale 11.00") == "green", "the forest does not know yet"
     page.until("![...carried.values()].some((chunk) => chunk.open)")
 
-    assert site.follow(page) == [(FOREST, ""), (MAIN, "11.00")]
+    assert site.follow(page) == [(FOREST, ""), (MAIN, "11.00"), (FOREST, "")]
     for bar in (site.main, site.forest, site.truck):
         assert [site.sell(bar, copy, "sale 1.00") for copy in ("original", "clone")] == ["held", "held"], bar.name
     assert "may not have reached" not in text(page, "#remark")
@@ -142,7 +144,7 @@ def test_sales_are_not_taken_for_delivered_when_the_phone_changes_network_in_mid
     phone.walk("forest")
     page.run("resume()")
     page.until(f"here?.zone === {json.dumps(FOREST)} && visit.isSynced")
-    assert site.follow(page) == [(MAIN, "40.00")]
+    assert site.follow(page) == [(MAIN, "40.00"), (FOREST, "")], "the acknowledgements go back"
 
 
 def test_errands_survive_a_restart_and_end_when_another_phone_was_faster(site, phone, tmp_path):
@@ -150,7 +152,8 @@ def test_errands_survive_a_restart_and_end_when_another_phone_was_faster(site, p
     phone.walk("forest")
     page = phone.open()
     until_carrying(page, "40.00")
-    assert site.follow(page) == [(MAIN, "40.00")]
+    assert site.follow(page) == [(MAIN, "40.00"), (FOREST, "")]
+    site.walk(page, MAIN)
     site.revoke("stolen 1")
     until_headline(page, f"GO TO {FOREST}")
     page.until("visit.isSynced")
@@ -166,15 +169,17 @@ def test_errands_survive_a_restart_and_end_when_another_phone_was_faster(site, p
     page = phone.open()
     until_carrying(page, "2.50")
     assert "Urgent update delivered to Forest Bar." in text(page, "#remark")
-    assert site.follow(page) == [(MAIN, "2.50")]
+    assert site.follow(page) == [(MAIN, "2.50"), (FOREST, "")]
+    site.walk(page, MAIN)
 
     site.revoke("stolen 2")
     until_headline(page, f"GO TO {FOREST}")
     phone.kill()
     site.forest.running.request("put in 5", "drawer")
     phone.profile, first_profile = tmp_path / "second phone", phone.profile
-    assert site.follow(phone.open()) == [(FOREST, ""), (MAIN, "")], "a drawer record has no amount"
+    assert site.follow(phone.open()) == [(FOREST, ""), (MAIN, ""), (FOREST, "")], "a drawer record has no amount"
     phone.kill()
+    phone.walk("main")
     phone.profile = first_profile
     page = phone.open()
     page.until("visit.isSynced && !errands.length")

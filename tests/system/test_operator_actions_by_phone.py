@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from mesh.payments.service.program import ACCESS_POINT
-from tests.support.couriers.phones import LEDGER, open_bar, phone, present, until_headline
+from tests.support.couriers.phones import IS_SETTLED, LEDGER, open_bar, phone, present, until_headline
 from tests.support.network.lan import INTERFACE
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH
 from tests.support.processes.deployment import enrol, ledger_report, load_bootstrap_bundle
@@ -92,7 +92,8 @@ class Festival:
         self.page.picture(self.directory / f"{step}-carrying.png")
         assert not is_acknowledged(self.far)
         self.visit("main")
-        until_headline(self.page, "ARRIVED")
+        self.page.until(IS_SETTLED)
+        until_headline(self.page, "GO TO far bar")
         self.finish_exchange()
         self.visit("far")
         assert is_acknowledged(self.far), step

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.support.browser.chromium import Chromium
-from tests.support.browser.courier_page import LOG, SALES, STATES, errand, open_courier_page, show_state
+from tests.support.browser.courier_page import LOG, SALES, STATES, errand, open_courier_page, show_state, stop
 from tests.support.browser.layout import wrong
 
 pytestmark = pytest.mark.full
@@ -42,19 +42,44 @@ def shown(page, picture):
     return page.run("['#word', '#sum', '#say'].map((part) => element(part).textContent)")
 
 
+def later_stops(page):
+    return page.run("[...document.querySelectorAll('#errands td:first-child')].map((cell) => cell.textContent)")
+
+
 def test_page_names_every_stop_and_keeps_the_money_in_view(page, tmp_path):
     stops = {"zone": LONG_NAME}, {"zone": "<b>lake</b>"}, {"zone": "main", "bar": "Food Truck"}
     page.run(f"setErrands({json.dumps([errand(*stops), errand(stops[0], name='b', kind='decision')])})")
     page.run(f"carried.set('sales', {json.dumps(SALES)})")
-    word, _, say = shown(page, tmp_path / "three-stops.png")
-    assert word == f"GO TO {LONG_NAME}"
-    assert "2 updates" in say and "Then go to <b>lake</b> and Food Truck." in say and "sales to the gateway" in say
+    word, amount, say = shown(page, tmp_path / "three-stops.png")
+    assert (word, amount) == (f"GO TO {LONG_NAME}", "29.50")
+    assert say.endswith("Urgent: 2 updates.")
+    assert later_stops(page) == ["<b>lake</b>", "Food Truck", "a gateway"]
 
-    page.run(f"setErrands({json.dumps([errand({'zone': 'main', 'gate': True})])})")
-    assert shown(page, tmp_path / "gate.png") == [
-        *("GO TO A GATEWAY", "29.50"),
-        "Take this phone to the gateway in zone main now, and keep this page open. Urgent: 1 blocked wristband.",
+
+def test_page_keeps_the_devices_order_between_zones_and_after_a_reload(page, tmp_path):
+    picture = tmp_path / "route.png"
+    stops = [
+        stop("main", "sales", "Main Bar"),
+        stop("forest", "overdue", access_points=["Tent", "Truck"]),
+        stop("lake", "waiting", wait_ms=600_000),
     ]
+    page.run(f"adoptDirections({json.dumps({'errands': [], 'stops': stops})}, 'Server')")
+    page.run("route = null; openVenue(venue)")
+    page.run(f"carried.set('sales', {json.dumps(SALES)})")
+    assert shown(page, picture)[:2] == ["GO TO Main Bar", "29.50"]
+    assert later_stops(page) == ["forest", "lake"]
+
+    page.run("carried.get('sales').gate = true")
+    assert shown(page, tmp_path / "overdue.png")[2] == (
+        "Take this phone to Tent or Truck in zone forest, and keep this page open. Overdue: no contact for 52 min."
+    )
+    page.run("element('#skip').click()")
+    assert shown(page, picture)[0] == "Delivered"
+    assert page.run("recentVisits().map(({ zone, outcome }) => [zone, outcome])") == [["forest", "skipped"]]
+    page.run("route.plannedAt -= 600000")
+    assert shown(page, picture)[0] == "GO TO lake"
+    page.run("route.visits[0].at -= SKIP_MS")
+    assert shown(page, picture)[0] == "GO TO forest"
 
 
 @pytest.mark.parametrize(("language", "headline"), [("en", "ARRIVED"), ("de", "ANGEKOMMEN"), ("fr", "ARRIVÉ")])

@@ -18,6 +18,7 @@ import pytest
 from mesh.payments.service.program import ACCESS_POINT
 from tests.support.backends.example_receiver import Shop, shop
 from tests.support.couriers.phones import (
+    IS_SETTLED,
     PLACES,
     TO_A_GATEWAY,
     Phone,
@@ -69,7 +70,7 @@ def test_clone_is_declined_in_the_next_zone_after_a_phone_visit(bars: list[Bar],
     assert page.run("element('#sum').textContent") == "26.50"
     assert north.running.until("carried")["bars"] == ["bar north"]
     phone.walk()
-    until_headline(page, "No connection")
+    page.until(f"!here && {TO_A_GATEWAY}")
     phone.kill()
 
     phone.walk("south")
@@ -106,7 +107,7 @@ def test_damaged_chunks_and_foreign_files_are_rejected_with_a_message(bars: list
     page = phone.open()
     page.until(TO_A_GATEWAY)
     phone.walk()
-    until_headline(page, "No connection")
+    page.until(f"!here && {TO_A_GATEWAY}")
     page.run(
         "inStore('readonly', at => at('parcels').getAllKeys()).then(keys => Promise.all(keys.map(async key => {"
         "  const parcel = new Uint8Array(await get('parcels', key)); parcel[parcel.length - 9] ^= 1;"
@@ -192,7 +193,7 @@ def test_offline_sales_settle_despite_phone_faults(
     south.order("sale 5.00")
     assert south.outcome()["event"] == "red", "the original was used in the north since it was copied"
     phone.walk("gate")
-    until_headline(page, "ARRIVED")
+    page.until(IS_SETTLED)
     books = ledger_report(tmp_path / "settlement")
     assert books["sales_minor"] == sold + 70
     assert books["balanced"] and not books["set_aside"]
@@ -201,7 +202,8 @@ def test_offline_sales_settle_despite_phone_faults(
     for zone in ("south", "north"):
         phone.walk(zone)
         done_at(page, zone)
-        assert page.run("element('#word').textContent") == "ARRIVED"
+        assert page.run(IS_SETTLED)
+    until_headline(page, "ARRIVED")
 
 
 @pytest.mark.full
@@ -218,7 +220,7 @@ def test_bundle_file_brings_keys_and_a_refused_parcel_is_fetched_again(bars, pho
     page.until("[...carried.values()].filter(piece => piece.urgent).length === 2")
     done_at(page, "north")
     phone.walk()
-    until_headline(page, "No connection")
+    page.until(f"!here && {TO_A_GATEWAY}")
     name = page.run("moneyChunks()[0].name")
     page.run(f"""(async () => {{
       const parcel = new Uint8Array(await get('parcels', [venue, {name!r}]));
@@ -239,7 +241,7 @@ def test_bundle_file_brings_keys_and_a_refused_parcel_is_fetched_again(bars, pho
 
     # The phone was told "settled", but devices no longer have a valid acknowledgement, as after a ledger restore.
     phone.walk()
-    until_headline(page, "No connection")
+    page.until(f"!here && {TO_A_GATEWAY}")
     page.run(f"mark({name!r}, {{ open: false, safe: true, gate: true }})")
     until_headline(page, "ARRIVED")
     phone.walk("south")

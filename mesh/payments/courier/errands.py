@@ -1,32 +1,26 @@
-"""Where a phone still has to take the updates (docs/spec/updates.md). No I/O.
+"""The stops as `POST /carry` reports them (docs/spec/updates.md). No I/O.
 
-A phone is sent to each zone that lacks an update. It is sent to a single bar only if that bar may depend on phones.
-Any other bar is probably switched off, and a courier could do nothing for it.
+An *errand* is the same list seen from one update: its entries, and the stops that lack it. With those, a phone can
+check a delivery itself. Pages of older releases also take their directions from them.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Final, NamedTuple
+from typing import Final
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.courier.snapshot import Snapshot, Tier
+from mesh.payments.courier.directions import Direction, Survey
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
-from mesh.payments.views.night.undelivered import UndeliveredUpdate
+from mesh.payments.views.night.stops import Stop
 from mesh.shell.system.output import Json
 
 ERRANDS_MAX: Final = 256
 """Further updates are listed once these have been delivered."""
-
-
-class Stop(NamedTuple):
-    """A whole zone, or one `bar` in it."""
-
-    zone: str
-    bar: str | None = None
-    gate: bool = False
-    """True for a whole zone with an uplink. The phone's sales have to go there, and the ledger passes updates on."""
+_ACCESS_POINTS_MAX: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,23 +29,14 @@ class Errand:
     stops: tuple[Stop, ...]
 
 
-def plan_errands(
-    undelivered: Iterable[UndeliveredUpdate], zones: Mapping[int, str], served: Collection[str], gates: Collection[str]
-) -> list[Errand]:
-    """Return a phone's errands. `served` names the bars that may depend on it.
-
-    `zones` has the zone of each device by serial, and `gates` the zones with an uplink.
-    """
-    errands = []
-    for item in undelivered:
-        on_route = (
-            Stop(zones[bar.serial], bar.name) for bar in item.bars if bar.name in served and bar.serial in zones
-        )
-        whole_zones = (Stop(zone, gate=zone in gates) for zone in item.zones)
-        stops = (*whole_zones, *(stop for stop in on_route if stop.zone not in item.zones))
-        if stops and item.update.entries:
-            errands.append(Errand(item.update, stops))
-    return errands[:ERRANDS_MAX]
+def list_errands(survey: Survey, *, urgent: bool) -> list[Errand]:
+    """Return the errands for the urgent updates, or else for the lists."""
+    stops: defaultdict[int, list[Stop]] = defaultdict(list)
+    for stop in survey.stops:
+        for update in stop.updates:
+            stops[update.id].append(stop)
+    updates = (item.update for item in survey.undelivered if item.update.is_urgent == urgent and item.update.entries)
+    return [Errand(update, tuple(stops[update.id])) for update in updates if update.id in stops][:ERRANDS_MAX]
 
 
 def prioritise(logs: Snapshot, errands: Sequence[Errand]) -> Snapshot:
@@ -67,20 +52,48 @@ def prioritise(logs: Snapshot, errands: Sequence[Errand]) -> Snapshot:
     return {**logs, **marked}
 
 
-def describe_errands(
-    errands: Sequence[Errand], undelivered: Iterable[UndeliveredUpdate], zones: Mapping[int, str]
+def describe_stops(
+    survey: Survey, directions: Sequence[Direction], gateways: Sequence[DeviceCertificate]
 ) -> dict[str, Json]:
-    bars = {bar.name: zones.get(bar.serial) for item in undelivered for bar in item.bars}
+    """Return a phone's directions and errands. Of the `gateways`, those never heard may yet serve phones."""
+    network = survey.network
+    places = survey.delivery_points or [gateway for gateway in gateways if gateway.serial not in network.heard_ms]
+    return _describe_errands(survey, urgent=True) | {
+        "lists": _describe_errands(survey, urgent=False),
+        "gateways": [{"name": device.name, "zone": network.zones.get(device.serial)} for device in places],
+        "stops": [_describe_direction(direction, network.observer.now_ms) for direction in directions],
+    }
+
+
+def _describe_direction(direction: Direction, now_ms: int) -> dict[str, Json]:
     return {
-        "errands": [_describe_errand(errand) for errand in errands],
+        "zone": direction.zone,
+        "bar": direction.bar,
+        "reason": direction.reason.value,
+        "access_points": list(direction.access_points[:_ACCESS_POINTS_MAX]),
+        "age_ms": None if direction.heard_ms is None else now_ms - direction.heard_ms,
+        "wait_ms": max(0, direction.ready_ms - now_ms),
+    }
+
+
+def _describe_errands(survey: Survey, *, urgent: bool) -> dict[str, Json]:
+    undelivered = (item for item in survey.undelivered if item.update.is_urgent == urgent)
+    bars = {bar.name: survey.network.zones.get(bar.serial) for item in undelivered for bar in item.bars}
+    return {
+        "errands": [
+            _describe_errand(errand, survey.network.connected) for errand in list_errands(survey, urgent=urgent)
+        ],
         "unconfirmed": [{"bar": name, "zone": bars[name]} for name in sorted(bars)],
     }
 
 
-def _describe_errand(errand: Errand) -> dict[str, Json]:
+def _describe_errand(errand: Errand, connected: frozenset[int]) -> dict[str, Json]:
     return {
         "id": f"{errand.update.id:016x}",
         "type": errand.update.type.value,
         "entries": [{"log": log_id.hex(), "seq": seq} for log_id, seq in errand.update.entries],
-        "stops": [{"zone": stop.zone, "bar": stop.bar, "gate": stop.gate} for stop in errand.stops],
+        "stops": [
+            {"zone": stop.zone, "bar": stop.bar, "gate": stop.bar is None and bool(stop.serials & connected)}
+            for stop in errand.stops
+        ],
     }

@@ -3,6 +3,7 @@
 
 const SUMMARY_INTERVAL_MS = 30000, SUMMARY_AGE_MS_MAX = 12 * 3600 * 1000;
 const CONFIRMATION_WAIT_MS = 15000; // The other bars of a zone normally confirm an update within this time.
+const ACKNOWLEDGEMENT_WAIT_MS = 15000; // A busy ledger publishes acknowledgements every 10 s.
 const HEADLINE_NAME_CHARS_MAX = 24; // A longer name would make the headline too small to read.
 
 const isVital = (chunk) => Boolean(chunk.urgent || chunk.open);
@@ -64,6 +65,56 @@ async function onPlan(plan) {
   await dropChunks(plan.drop);
 }
 
+// --- Stops -----------------------------------------------------------------------------------------------------------
+
+const undeliveredSales = () => moneyChunks().filter((chunk) => chunk.open && !chunk.gate);
+const hasSalesToDeliver = () => undeliveredSales().length > 0 || Boolean(here && !here.forwards && visit.leftBehind);
+const isReady = (stop) => (stop.wait_ms ?? 0) <= routeAgeMs();
+const uniquePlaces = (stops) => stops.filter((stop, at) => stops.findIndex((other) => isSamePlace(other, stop)) === at);
+const describePlace = ({ name, zone }) => zone ? _("{name} in zone {zone}", { name, zone }) : name;
+const nameOf = (stop) => stop.bar ?? stop.zone ?? _("a gateway");
+
+function errandsFor(stop) {
+  const candidates = stop.reason === "urgent" ? urgentErrands() : listErrands();
+  return candidates.filter((errand) => errand.stops.some((other) => isSamePlace(other, stop)));
+}
+
+// The phone may have done a job since the device listed it, or without the device being able to tell.
+function isPending(stop) {
+  if (stop.reason === "sales") return hasSalesToDeliver();
+  return ["urgent", "lists"].includes(stop.reason) ? errandsFor(stop).length > 0 : true;
+}
+
+// Returns the stops for what the phone carries. A device of an older release lists none, and nor does a loaded file.
+function impliedStops() {
+  const stopsOf = (some, reason) => uniquePlaces(some.flatMap(({ stops }) => stops)).map(({ zone, bar }) => ({ zone, bar, reason }));
+  const gateways = (about.gateways ?? []).slice(0, 3);
+  const toGateway = gateways.length === 1 ? { zone: gateways[0].zone, bar: gateways[0].name } : { access_points: gateways.map(describePlace) };
+  const hasConfirmation = visit.hasDeliveredLists && gateways.length && !visit.forwards;
+  return [
+    ...stopsOf(urgentErrands(), "urgent"),
+    ...route.stops.some(({ reason }) => reason === "sales") ? [] : [{ ...toGateway, reason: "sales" }],
+    ...stopsOf(listErrands(), "lists"),
+    ...hasConfirmation ? [{ ...toGateway, reason: "confirmation" }] : [],
+  ];
+}
+
+// Returns the open stops in the device's order, each place once. Those that can wait are last.
+function currentStops() {
+  const skips = recentVisits().filter(({ outcome, age_ms }) => outcome === "skipped" && age_ms < SKIP_MS);
+  const pending = [...route.stops, ...impliedStops()].filter((stop) => !skips.some((skip) => isSamePlace(skip, stop)) && isPending(stop));
+  return uniquePlaces([...pending.filter(isReady), ...pending.filter((stop) => !isReady(stop))]);
+}
+
+async function skipStop() {
+  const { stop } = currentStatus();
+  if (stop) noteVisit(stop, "skipped");
+  state = "";
+  render();
+  await saveRoute();
+}
+element("#skip").addEventListener("click", skipStop);
+
 // --- Messages --------------------------------------------------------------------------------------------------------
 
 function transferStatus(open) {
@@ -90,34 +141,41 @@ function isAwaitingConfirmations() {
   return pending.some(({ zone }) => zone === here.zone) && performance.now() - visit.changedAt < CONFIRMATION_WAIT_MS;
 }
 
-// Returns the headline and the sentence that lead to a gateway, optionally to one in `zone`.
-function gatewayDirections(zone) {
-  const gateways = (about.gateways ?? []).filter((one) => !zone || one.zone === zone);
-  const places = gateways.slice(0, 3).map((one) => one.zone ? _("{name} in zone {zone}", one) : one.name).join(` ${OR} `);
-  const isNamed = gateways.length === 1 && gateways[0].name.length <= HEADLINE_NAME_CHARS_MAX;
-  const word = isNamed ? _("GO TO {place}", { place: gateways[0].name }) : _("GO TO A GATEWAY");
-  if (places) return [word, _("Take this phone to {places}, and keep this page open.", { places })];
-  if (zone) return [word, _("Take this phone to the gateway in zone {zone} now, and keep this page open.", { zone })];
-  return [word, _("Take this phone to the gateway, and keep this page open.")];
+// The acknowledgements renew the offline limits where the sales came from, so the phone should take them along.
+function isAwaitingAcknowledgements(open) {
+  return here.forwards && open.length > 0 && performance.now() - visit.changedAt < ACKNOWLEDGEMENT_WAIT_MS;
 }
 
-function errandStatus(some, open, sum) {
-  const missed = here && some.find(({ stops }) => stops.some((stop) => isAtStop(here, stop)));
+function describeReason(stop) {
+  const minutes = Math.floor((stop.age_ms + routeAgeMs()) / 60000);
+  switch (stop.reason) {
+    case "urgent": return _("Urgent: {updates}.", { updates: describeUpdates(errandsFor(stop)) });
+    case "lists": return _("To deliver: {updates}.", { updates: describeUpdates(errandsFor(stop)) });
+    case "sales": return visit.leftBehind ? _("Then come back: not all sales fit on this phone.") : _("It carries sales from {bars}.", { bars: barsOf(undeliveredSales()) });
+    case "confirmation": return _("The office is waiting for a confirmation.");
+    case "acknowledgements": return _("Its sales are settled. Your visit renews its guests' limits.");
+    case "no_contact": return _("No known contact yet.");
+    case "overdue": return _("Overdue: no contact for {minutes} min.", { minutes });
+    default: return _("Last contact {minutes} min ago.", { minutes });
+  }
+}
+
+function describeWay({ zone, bar, access_points: accessPoints = [] }) {
+  const name = accessPoints.join(` ${OR} `) || bar;
+  if (name) return _("Take this phone to {places}, and keep this page open.", { places: describePlace({ name, zone }) });
+  if (zone) return _("Take this phone to a courier poster in zone {zone}, and keep this page open.", { zone });
+  return _("Take this phone to the gateway, and keep this page open.");
+}
+
+function stopStatus(stop, sum) {
+  const missed = here && ["urgent", "lists"].includes(stop.reason) && isAtStop(here, stop) && errandsFor(stop)[0];
   if (missed) {
     const say = _("Go back to {source}, then return here. {place} did not get an update.", { source: missed.source, place: here.place });
-    return { light: "amber", word: _("GO BACK"), sum: "", say };
+    return { light: "amber", word: _("GO BACK"), say, stop };
   }
-  const [[name, next], ...later] = destinations(some), hasSales = open.some((chunk) => !chunk.gate);
-  const { bar, gate } = next[0].stops.find((stop) => (stop.bar ?? stop.zone) === name), isOneTrip = hasSales && gate;
-  const [word, toGateway] = gatewayDirections(name);
-  const first = isOneTrip ? toGateway
-    : bar ? _("Take this phone to {bar} now, and keep this page open.", { bar })
-    : _("Take this phone to any bar in zone {zone} now, and keep this page open.", { zone: name });
-  const then = later.length > 2 ? _("Then visit the other {count} places in the list.", { count: later.length })
-    : later.length && _("Then go to {places}.", { places: list(later.map(([other]) => other)) });
-  const updates = describeUpdates(next), reason = next[0].expires ? _("To deliver: {updates}.", { updates }) : _("Urgent: {updates}.", { updates });
-  const say = sentences(first, then, hasSales && !gate && _("Afterwards, take the sales to the gateway."), reason);
-  return isOneTrip ? { light: "amber", word, sum, say } : { light: "amber", word: _("GO TO {place}", { place: name }), sum: "", say };
+  const place = stop.bar?.length <= HEADLINE_NAME_CHARS_MAX ? stop.bar : stop.zone;
+  const word = place ? _("GO TO {place}", { place }) : _("GO TO A GATEWAY");
+  return { light: "amber", word, sum: hasSalesToDeliver() ? sum : "", say: sentences(describeWay(stop), describeReason(stop)), stop };
 }
 
 function currentStatus() {
@@ -129,21 +187,15 @@ function currentStatus() {
     const say = _("Waiting for the bars in zone {zone} to confirm an update.", { zone: here.zone });
     return { word: _("Syncing: stay here"), sum: "", say };
   }
-  if (urgentErrands().length) return errandStatus(urgentErrands(), open, sum);
-  if (listErrands().length && open.every((chunk) => chunk.gate)) return errandStatus(listErrands(), open, sum);
-  if (open.length && open.every((chunk) => chunk.gate)) {
+  const next = currentStops().find(isReady);
+  if (here && route.stops.length && next?.reason !== "urgent" && isAwaitingAcknowledgements(open)) {
+    return { word: _("Syncing: stay here"), sum, say: _("Waiting for the ledger to settle these sales.") };
+  }
+  if (next) return stopStatus(next, sum);
+  if (hasSalesToDeliver()) return { ...stopStatus({ reason: "sales" }, sum), stop: null }; // Every known way was skipped.
+  if (open.length) {
     return { word: _("Delivered"), sum, say: _("You can move on. The gateway has these sales, and this phone keeps a copy until they are settled.") };
   }
-  const [word, toGateway] = gatewayDirections();
-  if (here && !here.forwards && visit.leftBehind) {
-    return { light: "amber", word, sum, say: sentences(toGateway, _("Then come back: not all sales fit on this phone.")) };
-  }
-  if (open.length) {
-    const say = sentences(toGateway, _("It carries sales from {bars}.", { bars: barsOf(open) }));
-    return here ? { light: "amber", word, sum, say } : { word: _("No connection"), sum, say };
-  }
-  const hasConfirmation = visit.hasDeliveredLists && about.gateways?.length && about.gateways.every(({ name }) => name !== visit.place);
-  if (hasConfirmation) return { light: "amber", word, sum, say: toGateway };
   if (withMoney.length) return { light: "green", word: _("ARRIVED"), sum: "", say: _("These sales are settled. Nothing left to carry.") };
   if (!here) return { word: _("No connection"), sum: "", say: _("Join a bar's Wi-Fi, and keep this page open.") };
   const say = _("{place} has no sales to collect. Keep this page open at the other bars, so that they get its updates.", { place: here.place });
@@ -170,7 +222,7 @@ function salesWarning() {
 function deliveryNote() {
   if (!here || !visit.isSynced) return "";
   const others = urgentErrands().length ? [] : (visit.unconfirmed ?? []).map(({ bar }) => bar);
-  const expired = destinations(errands.filter(({ expires }) => expires <= Date.now())).map(([name]) => name);
+  const expired = [...new Set(errands.filter(({ expires }) => expires <= Date.now()).flatMap(({ stops }) => stops.map(nameOf)))];
   return sentences(
     visit.hasDeliveredLists && _("Update delivered to {place}. This phone takes the confirmation back.", { place: here.place }),
     expired.length && _("An update may not have reached {places} yet.", { places: expired.join(", ") }),
@@ -205,8 +257,12 @@ const notes = () => [deliveryNote(), keyWarning(), salesWarning() || storageWarn
 
 function renderDetails() {
   element("#place").textContent = here ? `${here.place}, ${here.zone}` : about.event ?? "";
-  const stops = [urgentErrands(), listErrands()].flatMap(destinations);
-  fillTable("#errands", [_("Go to"), _("To deliver")], stops.map(([name, some]) => [name, describeUpdates(some)]));
+  const { stop: shown } = currentStatus();
+  element("#skip").hidden = !shown;
+  element("#skip").textContent = _("Nobody there? Skip this stop");
+  const later = currentStops().filter((stop) => !shown || !isSamePlace(stop, shown));
+  const why = (stop) => stop.reason === "sales" ? _("Deliver the sales.") : describeReason(stop);
+  fillTable("#errands", [_("Later"), _("Why")], later.map((stop) => [nameOf(stop), why(stop)]));
   fillTable("#bars", [_("Sales from"), _("Collected"), about.currency ?? ""], moneyLines());
 }
 

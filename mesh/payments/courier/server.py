@@ -1,9 +1,9 @@
-"""The courier page of a reader or gateway, which adds errands and pickup records to the endpoints."""
+"""The courier page of a reader or gateway, which adds directions and pickup records to the endpoints."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import trio
@@ -11,27 +11,23 @@ import trio
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.courier.endpoints import Endpoints
 from mesh.courier.exchange import DeviceState, VisitPlan
-from mesh.courier.messages import InventoryRequest
+from mesh.courier.messages import InventoryRequest, Visit
 from mesh.courier.page import Page, load_page
 from mesh.courier.parcels import ChunkName
 from mesh.limits import CARRIED_INTERVAL_S
-from mesh.payments.courier.errands import Errand, describe_errands, plan_errands, prioritise
+from mesh.payments.courier.directions import Dispatcher, Survey, survey_venue, unsettled_authors
+from mesh.payments.courier.errands import describe_stops, list_errands, prioritise
 from mesh.payments.courier.keyring import Keyring
 from mesh.payments.courier.pickups import PickupQueue
 from mesh.payments.courier.policy import PaymentPolicy
 from mesh.payments.entries.courier_pickup import encode_pickup
+from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.device import Device
 from mesh.payments.running.sealed_keys import load_link_seed
 from mesh.payments.service.confirmations import bars_in_sync, confirm_updates, read_updates
 from mesh.payments.service.program import Program
-from mesh.payments.views.night.undelivered import (
-    find_gateways,
-    find_undelivered,
-    find_undelivered_lists,
-    locate_devices,
-    unlinked_devices,
-    uplink_zones,
-)
+from mesh.payments.views.night.network import Observer
+from mesh.payments.views.night.undelivered import find_gateways
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Json
@@ -55,6 +51,7 @@ async def serve_phones(program: Program, at: Endpoint) -> None:
     address = Endpoint(at.host, listeners[0].socket.getsockname()[1])
     program.emit("phones", f"PHONES http://{address}", address=f"http://{address}", port=address.port)
     server = PhoneServer(program, confirms=program.options.heartbeats, own_catalogue=program.options.own_catalogue)
+    program.device.serves_phones = True
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.log_pickups)
         await trio.serve_listeners(server.handle_connection, listeners, handler_nursery=nursery)
@@ -88,6 +85,7 @@ class PhoneServer(Endpoints):
         )
         super().__init__(device, PaymentPolicy(device.views, self._keyring), load_payment_page(), own_catalogue or {})
         device.alerts.add_source(lambda: [_KEY_ALERT] if self._keyring.needs_repair else [])
+        self._dispatcher = Dispatcher()
         self._pickups = PickupQueue()
         self._pickup_queued = trio.Event()
 
@@ -99,44 +97,61 @@ class PhoneServer(Endpoints):
             "currency": "" if config is None else config.currency.code,
             "decimals": 2 if config is None else config.currency.exponent,
             "zone": device.node.zone,
-            "forwards": Role.GATEWAY in device.certificate.roles,
+            "forwards": self._forwards(),
             "sells": bool(SELLING & device.certificate.roles),
             "key_needs_repair": self._keyring.needs_repair,
             "can_seal": self._keyring.can_encrypt or device.bundle_keys.current() is not None,
         }
 
+    def _forwards(self) -> bool:
+        """Return True if sales need no further courier from here. In an outage of all uplinks, a gateway keeps them."""
+        device = self._device
+        now_s = trio.current_time()
+        if device.site.reaches_ledger(now_s):
+            return True
+        if device.site.carriers - {key_id(device.certificate.log_key)}:
+            return False
+        members = [device.certificate, *(log.device for log in device.site.find_members(now_s))]
+        return any(Role.GATEWAY in member.roles for member in members)
+
     async def _plan_visit(self, request: InventoryRequest) -> dict[str, Json]:
+        device = self._device
+        visits = request.visits
+        if not request.is_remote:
+            self._note_visit(request)
+            visits = [*visits, Visit(device.node.zone, device.certificate.name)]
+        survey = await self._survey(visits)
+        logs = prioritise(await self.chunks.snapshot(), list_errands(survey, urgent=True))
+        state = DeviceState(logs, device.node.zone, self._keyring.can_encrypt, self._keyring.has_rotated)
+        plan, transfers = await self._plan_transfers(state, request)
+        known = (name for name in request.names if name.log_id in logs)
+        money = {name for name in known if logs[name.log_id].state.genesis.lane is Lane.MONEY}
+        if money and not request.is_remote:
+            self._track_money(request.phone, plan, money.difference(plan.settled))
+        unsettled = unsettled_authors(logs, money, plan)
+        directions = self._dispatcher.direct(request.phone, survey, unsettled)
+        with device.views.changing:
+            gateways = find_gateways(device.views)
+        return transfers | describe_stops(survey, directions, gateways) | {"outcome": survey.outcome(unsettled).value}
+
+    def _note_visit(self, request: InventoryRequest) -> None:
         self._device.neighbours.on_phone(request.phone, trio.current_time())
         if request.unix_ms is not None:
             self._device.neighbours.clocks.on_phone(request.phone, request.unix_ms, trio.current_time())
-        errands, described = await self._plan_errands(request.visited)
-        logs = prioritise(await self.chunks.snapshot(), errands)
-        state = DeviceState(logs, self._device.node.zone, self._keyring.can_encrypt, self._keyring.has_rotated)
-        plan, transfers = await self._plan_transfers(state, request)
-        known = (name for name in request.names if name.log_id in logs)
-        if money := {name for name in known if logs[name.log_id].state.genesis.lane is Lane.MONEY}:
-            self._track_money(request.phone, plan, money.difference(plan.settled))
-        return transfers | described
 
-    async def _plan_errands(self, visited: Mapping[str, str]) -> tuple[list[Errand], dict[str, Json]]:
-        """Return the urgent errands of a phone that has visited these devices and zones, and all its directions."""
-        device, views = self._device, self._device.views
+    async def _survey(self, visits: Sequence[Visit]) -> Survey:
+        device = self._device
         updates = await read_updates(device)
         holders = {bar.serial for bar in bars_in_sync(device)}
         if self._confirms:  # The phone takes the confirmation along, however short its visit is.
             await confirm_updates(device, updates)
-        with views.changing:
-            observed = {one.serial: visited[one.name] for one in views.devices.all() if one.name in visited}
-            observed |= {peer.peer.serial: peer.zone for peer in device.node.status(trio.current_time()).peers}
-            zones = locate_devices(views, observed | {device.certificate.serial: device.node.zone})
-            undelivered = find_undelivered(views, updates, zones, holders)
-            lists = list(find_undelivered_lists(views, zones, holders))
-            gates, gateways, unlinked = uplink_zones(views, zones), find_gateways(views), unlinked_devices(views)
-        errands = plan_errands(undelivered, zones, visited, gates)
-        return errands, describe_errands(errands, undelivered, zones) | {
-            "lists": describe_errands(plan_errands(lists, zones, unlinked, gates), lists, zones),
-            "gateways": [{"name": gateway.name, "zone": zones.get(gateway.serial)} for gateway in gateways],
-        }
+        now_s = trio.current_time()
+        own = device.certificate.serial
+        zones = {peer.peer.serial: peer.zone for peer in device.node.status(now_s).peers}
+        observer = Observer(own, device.surroundings.unix_ms(), set(zones), device.site.reaches_ledger(now_s))
+        zones[own] = device.node.zone
+        with device.views.changing:
+            return survey_venue(device.views, observer, visits, peer_zones=zones, updates=updates, holders=holders)
 
     # -- Pickup tracking ---------------------------------------------------------------------------------------------
 

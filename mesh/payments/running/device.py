@@ -132,6 +132,7 @@ class Device(Host):
         """Status hook, set by the forwarder: returns the health of each upstream."""
         self.uplinks: list[Uplink] = []
         """This device's own connection to the ledger, unless it is on standby."""
+        self.serves_phones = False
         self.site = Site(identity.certificate, self.node, self.views, self.uplinks)
         self.check_requests: deque[tuple[int, bytes]] = deque(maxlen=_CHECK_REQUESTS_MAX)
         """The author's serial and the body of the newest online checks, until the uplink takes them."""

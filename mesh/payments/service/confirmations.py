@@ -12,7 +12,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.limits import CONFIRMATION_DEVICES_MAX, CONFIRMATION_UPDATES_MAX
 from mesh.payments.device.heartbeat_schedule import QUOTA_SHARE_MAX
-from mesh.payments.entries.confirmation import encode_confirmation
+from mesh.payments.entries.confirmation import access_point_id, encode_confirmation
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.device import Device
 from mesh.payments.running.notices import TicketLoadedTwice
@@ -60,6 +60,15 @@ def bars_in_sync(device: Device) -> list[DeviceCertificate]:
     return [bar for bar in (device.certificate, *peers) if bar.roles & SELLING]
 
 
+def _access_point_ids(device: Device) -> set[int]:
+    """Return the ids that are still to be confirmed to announce an access point. They follow the first heartbeat."""
+    if not device.serves_phones:
+        return set()
+    views = device.views
+    ids = {access_point_id(log_id) for log_id in device.own_logs if views.heartbeats.of(log_id) is not None}
+    return {own_id for own_id in ids if not views.confirmations.has_confirmed(device.certificate, own_id)}
+
+
 async def confirm_updates(device: Device, updates: Sequence[UrgentUpdate]) -> None:
     """Append a CONFIRMATION entry if it says something new. Peers are included, because older releases write none.
 
@@ -67,15 +76,17 @@ async def confirm_updates(device: Device, updates: Sequence[UrgentUpdate]) -> No
     """
     with device.views.changing:
         keys = device.chip_keyring.confirmation_ids()
+        announcements = _access_point_ids(device)
         updates = [*updates, *device.views.list_updates.current()]
     is_revoked = device.certificate.serial in device.trust.revocations
-    if not (updates or keys) or is_revoked or device.usage(Lane.TELEMETRY).share >= QUOTA_SHARE_MAX:
+    if not (updates or keys or announcements) or is_revoked or device.usage(Lane.TELEMETRY).share >= QUOTA_SHARE_MAX:
         return
     own, update_ids = key_id(device.certificate.log_key), {update.id for update in updates}
     peers = [bar for bar in (key_id(bar.log_key) for bar in bars_in_sync(device)) if bar != own]
     with device.views.changing:
         unconfirmed = device.views.confirmations.unconfirmed
-        new = unconfirmed(update_ids | keys, [own] if device.certificate.roles & SELLING else [])
+        own_ids = update_ids | keys if device.certificate.roles & SELLING else set()
+        new = unconfirmed(own_ids | announcements, [own])
         new |= unconfirmed(update_ids, peers)
     if new:
         confirmation = {

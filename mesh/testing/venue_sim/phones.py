@@ -63,13 +63,13 @@ class SimChunkServer:
     def plan(self, phone: Inventory) -> VisitPlan:
         """Return the chunks that the phone should upload, download and delete."""
         keyring = self._keyring
-        state = DeviceState(self._snapshot(), self.process.node.zone, keyring.can_encrypt, keyring.has_rotated)
+        state = DeviceState(self.snapshot(), self.process.node.zone, keyring.can_encrypt, keyring.has_rotated)
         return plan_visit(state, phone, self._index, self.process.store_of)
 
     def summary(self) -> Summary:
-        return Summary(self.process.node.zone, Frontiers(self._snapshot()).summary())
+        return Summary(self.process.node.zone, Frontiers(self.snapshot()).summary())
 
-    def _snapshot(self) -> Snapshot:
+    def snapshot(self) -> Snapshot:
         return dict(snapshot_logs(self.process.node, self._policy))
 
     def is_settled(self, name: ChunkName) -> bool:
@@ -112,6 +112,7 @@ class PhoneEnvironment(DeviceEnvironment, Protocol):
 
     @property
     def honest(self) -> list[SimDevice]: ...
+    def has_uplink(self, device: SimDevice) -> bool: ...
     def make_rng(self, label: str) -> Random: ...
 
 
@@ -165,9 +166,12 @@ class SimPhone:
             self._world.fired["phone_emptied"] += 1
 
     def _leave(self) -> None:
+        self._walk_to(self._walk_rng.choice([zone for zone in self._zones if zone != self._zone]))
+
+    def _walk_to(self, zone: str) -> None:
         self._end_session("phone_left" if self._uploads or self._downloads else "")
         self._note("walks")
-        self._zone = self._walk_rng.choice([zone for zone in self._zones if zone != self._zone])
+        self._zone = zone
         self._clock.after(self._walk_rng.uniform(0.5, 1.5) * self._config.walk_s, self.arrive)
 
     def _end_session(self, reason: str) -> None:
@@ -217,6 +221,9 @@ class SimPhone:
         self._state = server.state
         summaries = [summary for name, summary in reversed(self._summaries.items()) if name != server.process.name]
         plan = server.plan(Inventory(self._chunks.keys(), summaries[:SUMMARIES_PER_PHONE_MAX], self._config.load_bytes))
+        self._follow_plan(session, server, plan)
+
+    def _follow_plan(self, session: int, server: SimChunkServer, plan: VisitPlan) -> None:
         for name in plan.drop:
             del self._chunks[name]
         for name, carried in self._chunks.items():

@@ -31,6 +31,7 @@ from mesh.testing.venue_sim.bootstrap import BootstrapLog
 from mesh.testing.venue_sim.checkout import stored_intents
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.ground_truth import GroundTruth, ObservedPayment
+from mesh.testing.venue_sim.guided_phones import GuidedPhone, SimDirections
 from mesh.testing.venue_sim.limit_oracle import find_limit_violation
 from mesh.testing.venue_sim.phones import SimChunkServer, SimPhone
 from mesh.testing.venue_sim.process import SimProcess
@@ -351,7 +352,12 @@ class World:
         for index, courier in enumerate(self.scenario.couriers):
             self._walk(self.devices[f"courier {index + 1}"], courier.route, 0, courier.dwell_s, courier.walk_s)
         servers: dict[str, SimChunkServer] = {}
-        self.phones = [SimPhone(self, f"phone {index + 1}", servers) for index in range(self.scenario.phones.count)]
+        names = [f"phone {index + 1}" for index in range(self.scenario.phones.count)]
+        if self.scenario.phones.follow_page:
+            directions = SimDirections(self)
+            self.phones = [GuidedPhone(self, name, servers, directions) for name in names]
+        else:
+            self.phones = [SimPhone(self, name, servers) for name in names]
         for phone in self.phones:
             self.clock.after(POWER_ON_S, phone.arrive)
 

@@ -34,6 +34,10 @@ def errand(*stops, name="a", kind="block"):
     return {"id": name, "type": kind, "entries": [{"log": LOG, "seq": 7}], "stops": list(stops), "source": "Main Gate"}
 
 
+def stop(zone, reason, bar=None, **fields):
+    return {"zone": zone, "bar": bar, "reason": reason, "access_points": [], "age_ms": 3_120_000, "wait_ms": 0} | fields
+
+
 _BAR = {"place": "Lakeside Terrace Bar", "zone": "campsite", "can_seal": True}
 _GATEWAY = {"place": "Main Gate", "zone": "main", "can_seal": True, "forwards": True, "sells": False}
 _CARGO = [SALES | {"minor": 1_288_850}, SALES | {"name": SALES["name"].replace("ab", "cd"), "bar": _BAR["place"]}]
@@ -41,6 +45,7 @@ _FAR = {"zone": "forest stage"}
 _MANY = errand(_FAR, {"zone": "lake"}, {"zone": "main", "bar": "Food Truck"}, kind="decision")
 _GATES = [{"name": f"Production office {number} behind the main stage", "zone": "main"} for number in range(4)]
 _LISTS = [errand(_FAR, name=kind, kind=kind) | {"expires": 1e15} for kind in ("prices", "staff", "stock", "settings")]
+_ROUND = [stop("forest stage", "overdue"), stop("lake", "no_contact"), stop("campsite", "waiting", wait_ms=1e6)]
 STATES = {
     "first use": {"isFirstUse": True},
     "nothing to carry": {"here": _BAR},
@@ -56,6 +61,9 @@ STATES = {
     "uploading": {"here": _GATEWAY, "cargo": _CARGO, "visit": {}, "transfers": [_CARGO[0] | {"direction": "upload"}]},
     "delivered": {"here": _GATEWAY, "cargo": [one | {"gate": True} for one in _CARGO]},
     "arrived": {"here": _GATEWAY, "cargo": [one | {"open": False} for one in _CARGO]},
+    "settling": {"here": _GATEWAY, "cargo": _CARGO, "visit": {"isSynced": True, "changedAt": 1e12}, "stops": _ROUND},
+    "overdue": {"here": _GATEWAY, "stops": _ROUND},
+    "acknowledgements": {"stops": [stop("forest stage", "acknowledgements", access_points=3 * [_BAR["place"]])]},
     "go to a zone": {"here": _GATEWAY, "errands": [errand(_FAR)]},
     "go to a bar": {"errands": [errand({"zone": "campsite", "bar": _BAR["place"]}, kind="revocation")]},
     "three stops": {"cargo": _CARGO, "errands": [_MANY, _MANY | {"id": "b"}]},
@@ -75,6 +83,7 @@ _SHOW = """((given) => {
   ({ failure = "", isFirstUse = false, hasStorage = true } = given);
   carried = new Map((given.cargo ?? []).map((chunk) => [chunk.name, chunk]));
   about.gateways = given.gateways;
+  route = { stops: given.stops ?? [], visits: [], plannedAt: Date.now() };
   inMemory.clear();
   if (given.isFull) inMemory.set(given.cargo[0].name, null);
   const message = given.rejection === 400 ? "the chunk was modified in transit or does not match its name."

@@ -71,6 +71,7 @@ def start_reader(bar: Bar, *options: str) -> None:
     bar.running.until("phones")
 
 
+IS_SETTLED: Final = "visit.isSynced && moneyChunks().length > 0 && moneyChunks().every((chunk) => !chunk.open)"
 TO_A_GATEWAY: Final = "/^GO TO (gateway|A GATEWAY)$/.test(document.querySelector('#word').textContent)"
 """A bar that was enrolled before the gateway does not know its name until a phone has been there."""
 

@@ -70,6 +70,10 @@ class OpenBarsView:
         others = (logs for serial, logs in self._logs.items() if serial != but_for)
         return max((log.last_ms for logs in others for log in logs.values()), default=0)
 
+    def stamps(self) -> list[tuple[int, int]]:
+        """Return each selling device's serial and newest timestamp."""
+        return [(serial, max(log.last_ms for log in logs.values())) for serial, logs in self._logs.items()]
+
     def open_bars(self, devices: Iterable[DeviceCertificate], closed: Container[int]) -> list[OpenBar]:
         """Return the selling devices whose serials are not in `closed`, longest silent first."""
         bars = []

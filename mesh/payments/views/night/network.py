@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from mesh.core.kinds import Role
 from mesh.payments.entries.confirmation import access_point_id
 from mesh.payments.entries.heartbeat import ContactType
 from mesh.payments.views.device_views import DeviceViews
@@ -32,7 +33,7 @@ class Network:
     islands: Mapping[int, frozenset[int]]
     """The devices that each one reaches without a courier, including itself."""
     connected: frozenset[int]
-    """The island of the ledger. If nothing reaches a ledger, that of the gateways, where sales wait for one."""
+    """The island of the ledger. If nothing reaches a ledger, those of the gateways, where sales wait for one."""
     access_points: frozenset[int]
     """The devices that are known to serve phones."""
     heard_ms: Mapping[int, int]
@@ -53,38 +54,44 @@ def survey_network(
     """Return the network. `zones` is the result of `locate_devices`, and a phone has `visited` those serials."""
     serials = {observer.serial, *(device.serial for device in views.devices.all() if is_in_service(views, device))}
     evidence = {serial: liveness.of(serial) for serial in serials}
+    active = {serial for serial in serials if evidence[serial].is_active}
     logs = {serial: log for serial, log in liveness.newest.items() if serial in serials}
-    links = [link for link in _find_links(liveness, observer) if link <= serials]
-    carriers = {serial for serial, log in logs.items() if log.has_uplink and serial != observer.serial}
+    # A courier device may have left its links behind.
+    staying = serials - {serial for serial, log in logs.items() if Role.COURIER in log.device.roles}
+    links = [link for link in _find_links(liveness, observer, active) if link <= staying]
+    links.append({observer.serial, *serials.intersection(observer.linked)})
+    # A relaying phone may leave at any time, so only a recent report of one counts.
+    carriers = {serial for serial, log in logs.items() if log.is_carrier or (log.has_uplink and serial in active)}
+    carriers.discard(observer.serial)
     if observer.reaches_ledger:
         carriers.add(observer.serial)
     # Silence proves nothing to an observer that is cut off itself.
-    active = {serial for serial in carriers if evidence[serial].is_active}
-    if active & _merge(serials, links)[observer.serial]:
-        carriers = active
+    if carriers & active & _merge(serials, links)[observer.serial]:
+        carriers &= active
     hubs = carriers or {gateway.serial for gateway in find_gateways(views)}
-    islands = _merge(serials, [*links, hubs])
+    islands = _merge(serials, [*links, carriers])
     heard = {serial: device.heard_ms for serial, device in evidence.items() if not device.has_wrong_clock}
     return Network(
         observer=observer,
         zones={serial: zone for serial, zone in zones.items() if serial in serials},
         islands=islands,
-        connected=islands[min(hubs)] if hubs else frozenset(),
+        connected=frozenset(serial for hub in hubs for serial in islands[hub]),
         access_points=frozenset(visited) | {serial for serial, log in logs.items() if _serves_phones(views, log)},
         heard_ms={serial: time_ms for serial, time_ms in heard.items() if time_ms is not None},
     )
 
 
-def _find_links(liveness: Liveness, observer: Observer) -> Iterator[set[int]]:
-    """Yield the ends of each link that the end which reported last still lists."""
-    yield from ({observer.serial, peer} for peer in observer.linked)
+def _find_links(liveness: Liveness, observer: Observer, active: Collection[int]) -> Iterator[set[int]]:
+    """Yield the ends of each link between other devices that the end which reported last still lists."""
     reported_ms = {serial: liveness.local_ms(serial, log.signed_ms) or 0 for serial, log in liveness.newest.items()}
     for serial, log in liveness.newest.items():
         for link in log.newest.links:
             peer = liveness.serial_of(link.peer)
             if peer is None or observer.serial in {serial, peer}:
                 continue
-            if reported_ms.get(peer, 0) <= reported_ms[serial]:
+            # An office writes no heartbeats, so it never reports the end of a link.
+            is_current = reported_ms[peer] <= reported_ms[serial] if peer in reported_ms else serial in active
+            if is_current:
                 yield {serial, peer}
 
 

@@ -48,6 +48,8 @@ class Stop:
     due_ms: int | None
     """The end of its courier interval, if it has one."""
     reason: Reason
+    serials: frozenset[int] = frozenset()
+    """All its bars and gateways."""
 
 
 def find_stops(
@@ -61,7 +63,7 @@ def find_stops(
     intervals_min = {} if config is None else dict(config.courier_zones)
     selling = open_bars(views, awaiting)
     has_unlocated_bar = any(bar.serial not in network.zones for bar in selling)
-    in_contact = network.connected | network.local
+    in_contact = network.local if network.observer.serial in network.connected else network.local | network.connected
     lacking = [(item, {bar.serial for bar in item.bars}) for item in undelivered]
     stops = []
     for zone, access_point, members in _find_places(views, network):
@@ -78,7 +80,7 @@ def find_stops(
             due_ms = heard_ms + 60_000 * intervals_min[zone]
         reason = choose_reason(updates, heard_ms, due_ms, network.observer.now_ms)
         name = None if access_point is None else access_point.name
-        stops.append(Stop(zone, name, bars, updates, is_cut_off, heard_ms, due_ms, reason))
+        stops.append(Stop(zone, name, bars, updates, is_cut_off, heard_ms, due_ms, reason, frozenset(members)))
     return sorted(stops, key=lambda stop: (list(Reason).index(stop.reason), stop.heard_ms or 0, stop.zone))
 
 
@@ -106,8 +108,8 @@ def _find_places(views: DeviceViews, network: Network) -> Iterator[tuple[str, De
         for device in access_points:
             if device.serial in members:
                 entrances.setdefault(network.islands[device.serial], device)
-        if members & network.connected:
-            entrances.setdefault(network.connected, None)
+        if connected := members & network.connected:
+            entrances.setdefault(network.islands[min(connected)], None)
         if len(entrances) > 1:
             yield from ((zone, device, members & island) for island, device in entrances.items())
         else:

@@ -47,11 +47,6 @@ def locate_devices(views: DeviceViews, observed: Mapping[int, str]) -> dict[int,
     return {serial: spelling[plain_zone(zones[serial])] for serial in stationary if zones.get(serial)}
 
 
-def unlinked_devices(views: DeviceViews) -> set[str]:
-    """Return the names of the devices whose last heartbeat reports no link."""
-    return {device.name for device, heartbeat in _last_heartbeats(views).items() if not heartbeat.links}
-
-
 def is_in_service(views: DeviceViews, device: DeviceCertificate) -> bool:
     return not (device.serial in views.trust.revocations or views.closes.is_retired(device.serial))
 

@@ -150,6 +150,7 @@ async def test_device_logs_a_phones_pickup(server: Server, nursery: trio.Nursery
     log, band = LogWriter(own_venue().device("bar A", Role.READER)), Wristband(own_venue(), 1)
     await server.device.append(Lane.MONEY, Kind.TAP, band.tap(log, Operation.SALE, 0).encode())
     response = await server.send_inventory()
+    assert response.pop("outcome") == "synced"
     assert not any(response.pop("lists").values())
     assert not any(response.values()), "without a key there is nothing to take"
     (stored,) = (await server.request("GET", "/summary"))[1].decode().split()

@@ -9,7 +9,20 @@ from mesh.payments.views.night.liveness import Liveness
 from mesh.payments.views.night.network import Observer, survey_network
 from mesh.payments.views.night.stops import find_stops
 from mesh.payments.views.night.undelivered import locate_devices
-from tests.support.devices.telemetry import GATE, HOUR_S, PHONE, TO_1970_S, A, B, C, Site, at, serial
+from tests.support.devices.telemetry import (
+    GATE,
+    HOUR_S,
+    PHONE,
+    SERVICE,
+    SPARE_GATE,
+    TO_1970_S,
+    A,
+    B,
+    C,
+    Site,
+    at,
+    serial,
+)
 
 VISITED = (PastContact(ContactType.PHONE, PHONE, 0),)
 WORKING = UplinkState(None, 0)
@@ -38,6 +51,22 @@ def test_zone_is_connected_until_the_later_report_lacks_the_link():
     assert stops(site.load(), 5, A) == []
     site.beat(A, 20, GATE)
     assert stops(site.load(), 25, A) == [("east", "waiting", at(1))]
+
+
+def test_link_to_a_device_without_heartbeats_ends_when_its_reporter_falls_silent():
+    site = Site()
+    site.beat(A, 0, SERVICE)
+    site.load().views.devices.add(SERVICE.certificate)
+    assert stops(site, 5, SERVICE) == []
+    assert stops(site, HOUR_S, SERVICE) == [("north", "waiting", at(0))]
+
+
+def test_gateways_without_an_uplink_do_not_reach_each_other():
+    site = Site()
+    site.beat(A, 0, SPARE_GATE)
+    site.beat(SPARE_GATE, 0, A)
+    site.beat(GATE, 0, zone="gate")
+    assert stops(site.load(), 5, reaches_ledger=False) == [("north", "waiting", at(0))]
 
 
 def test_silent_uplink_counts_only_for_an_observer_that_could_not_hear_it():
