@@ -23,6 +23,7 @@ from mesh.web.server import serve_client
 from tests.support.backends.example_receiver import reserved_port
 from tests.support.backends.webhook import venue_config, write_certificate
 from tests.support.deadline import DEADLINE_S
+from tests.support.network import load_balancer
 from tests.support.network.proxy import environment
 from tests.support.processes.daemons import Daemon
 from tests.support.processes.deployment import Reader, create_office, enrol, start_settlement, use_database
@@ -224,3 +225,23 @@ def test_shop_rush_through_nginx_is_answered(world, tmp_path, require_program):
         statuses = [int(client.recv(4096).split()[1]) for client in clients]
     assert set(statuses) <= {200, 503}
     assert statuses.count(200) >= 2 * SHOP_CONNECTIONS_MAX
+
+
+@pytest.mark.full
+async def test_ledger_behind_haproxy_stays_reachable_without_dns(world, tmp_path, require_program, monkeypatch):
+    def fail(host, *arguments, **options):
+        if "riverside" in str(host):
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return load_balancer.getaddrinfo(host, *arguments, **options)
+
+    with load_balancer.haproxy(require_program, tmp_path) as balancer:
+        log = tmp_path / "haproxy.log"
+        eventually(lambda: "riverside has no server available" in log.read_text(encoding="utf-8"))
+        listen, metrics = (f"{balancer.machines[0]}:{port}" for port in load_balancer.BACKENDS["riverside"])
+        with start_settlement(world.directory / "settlement", "--listen", listen, "--metrics", metrics) as service:
+            service.first("ready")
+            eventually(lambda: "is UP" in log.read_text(encoding="utf-8"))
+            monkeypatch.setattr(socket, "getaddrinfo", load_balancer.getaddrinfo)
+            serial = await world.client("gateway", balancer.url("riverside")).identify()
+            monkeypatch.setattr(socket, "getaddrinfo", fail)
+            assert await world.client("gateway", balancer.url("riverside")).identify() == serial
