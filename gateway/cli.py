@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta, timezone
-from functools import partial
 from pathlib import Path
 from typing import Final
 
 import click
+import trio
 
 from gateway.backends.cursors import rewind_cursors
 from gateway.backends.dead_letters import read_dead_letters
@@ -18,6 +18,7 @@ from gateway.backends.progress import read_clocks
 from gateway.backends.secret import format_secret, read_secrets
 from gateway.forwarding.plan import GatewayPlan, plan_gateway
 from gateway.forwarding.service import forward, report_status
+from gateway.phone_uplink.service import DEFAULT_ENDPOINT, serve_phone_uplink
 from gateway.settlement.options import ledger_options
 from gateway.upstreams.addresses import AnyAddress, display_name, parse_upstreams
 from gateway.upstreams.settlement import BadUpstream, SettlementAddress
@@ -46,8 +47,19 @@ def gateway() -> None:
     type=EndpointType(),
     help=f"Address of this device's own ledger, if it has one [default: port {LEDGER_PORT}, on the host of --listen].",
 )
+@click.option(
+    "--phone-uplink-listen",
+    type=EndpointType(),
+    help=f"Address for the reverse proxy through which phones deliver, if that is on [default: {DEFAULT_ENDPOINT}].",
+)
 @ledger_options
-def run(options: ProgramOptions, ledger_listen: Endpoint | None, shop_port: int | None, after_restore: bool) -> None:
+def run(
+    options: ProgramOptions,
+    ledger_listen: Endpoint | None,
+    phone_uplink_listen: Endpoint | None,
+    shop_port: int | None,
+    after_restore: bool,
+) -> None:
     """Run the gateway until stopped. You can type: status, resend, quit.
 
     Unless --upstream names a settlement service, a device that also has the role settlement runs the ledger itself. Any
@@ -57,7 +69,13 @@ def run(options: ProgramOptions, ledger_listen: Endpoint | None, shop_port: int 
     plan = plan_gateway(options, read_device_certificates(options.directory)[1].roles, ledger_listen)
     if after_restore and plan.ledger is None:
         raise LocalError("this gateway runs no ledger; nothing was started. Pass --after-restore to the one that does")
-    body = partial(_run_gateway, plan, shop_port, after_restore)
+
+    async def body(program: Program) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(serve_phone_uplink, program, phone_uplink_listen or DEFAULT_ENDPOINT)
+            await _run_gateway(plan, shop_port, after_restore, program)
+            nursery.cancel_scope.cancel()
+
     # Disable background forwarding: this command runs the upstreams itself, to serve `status` and `resend`.
     run_program(replace(options, program="gateway", upstreams=()), body, role=Role.GATEWAY, emit_ready=False)
 

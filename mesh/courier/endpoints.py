@@ -89,16 +89,13 @@ class Endpoints(ABC):
         await self._device.precedence.yield_to_tap()
         try:
             return await (self._get(request) if request.method == "GET" else self._post(request))
-        except UnknownKey as error:
-            # On this status the phone keeps the chunk, because another device may have the key.
-            return error_response(HTTPStatus.CONFLICT, str(error))
         except PeerError as error:
-            return error_response(HTTPStatus.BAD_REQUEST, str(error))
+            return error_response(status_of(error), str(error))
 
     async def _get(self, request: Request) -> Response:
         path = request.path
         if path == "/here":
-            return _json_response(self._describe_device())
+            return json_response(self._describe_device())
         if path == "/summary":
             summary = await self.chunks.summary(self.summary_bytes_max)
             return Response(HTTPStatus.OK, "text/plain", summary, headers=PAGE_HEADERS)
@@ -108,7 +105,7 @@ class Endpoints(ABC):
 
     async def _post(self, request: Request) -> Response:
         if request.method == "POST" and request.path == "/carry":
-            return _json_response(await self._plan_visit(await trio.to_thread.run_sync(parse_inventory, request.body)))
+            return json_response(await self._plan_visit(await trio.to_thread.run_sync(parse_inventory, request.body)))
         if request.method == "POST" and request.path.startswith(_PARCEL_PATH):
             return await self._receive_parcel(parse_chunk_name(request.path.removeprefix(_PARCEL_PATH)), request.body)
         if request.method == "POST" and request.path.startswith(_SUMMARY_PATH):
@@ -134,7 +131,8 @@ class Endpoints(ABC):
 
     async def _plan_transfers(self, state: DeviceState, request: InventoryRequest) -> tuple[VisitPlan, dict[str, Json]]:
         summaries = {key: Summary(zone, self._summaries.get(key)) for key, zone in request.summaries.items()}
-        plan = await self.chunks.plan(state, Inventory(request.names, list(summaries.values()), request.budget_bytes))
+        inventory = Inventory(request.names, list(summaries.values()), request.budget_bytes, request.is_remote)
+        plan = await self.chunks.plan(state, inventory)
         if plan.has_more and not summaries:
             self._partial_plans += 1
         missing_summaries = [key for key, summary in summaries.items() if summary.text is None]
@@ -163,11 +161,16 @@ class Endpoints(ABC):
         return _NO_CONTENT
 
 
+def status_of(error: PeerError) -> HTTPStatus:
+    """On a conflict the phone keeps the chunk, because another device may have the key."""
+    return HTTPStatus.CONFLICT if isinstance(error, UnknownKey) else HTTPStatus.BAD_REQUEST
+
+
 def is_allowed_host(host: str) -> bool:
     """Accept only IP addresses and known names in the Host header, to prevent DNS rebinding."""
     name = host.rsplit(":", 1)[0] if not host.endswith("]") else host
     return name in {ACCESS_POINT_HOSTNAME, "localhost"} or parse_ip(name.strip("[]")) is not None
 
 
-def _json_response(content: dict[str, Json]) -> Response:
+def json_response(content: dict[str, Json]) -> Response:
     return Response(HTTPStatus.OK, JSON, json.dumps(content, ensure_ascii=False).encode("utf-8"), headers=PAGE_HEADERS)

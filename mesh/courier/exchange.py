@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import accumulate
 from typing import Final
 
 from mesh.core.entry import verify_signature
@@ -15,7 +17,7 @@ from mesh.courier.load import LOAD_BYTES_MAX, Load
 from mesh.courier.parcels import ChunkName
 from mesh.courier.policy import Amount, Keys
 from mesh.courier.snapshot import Snapshot, Tier, is_settled
-from mesh.courier.summaries import Destination, Frontiers, Summary
+from mesh.courier.summaries import SUMMARY_BYTES_MAX, Destination, Frontiers, Summary
 from mesh.errors import PeerError
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import Frontier, LogState
@@ -23,6 +25,8 @@ from mesh.replication.node import Node
 
 ROUND_BYTES_MAX: Final = 1_500_000
 """A plan lists downloads up to this size, because summing up their money means decoding them."""
+_METERED_ROUNDS: Final = 4
+"""Over mobile data a round is one response, which nothing urgent can overtake. So it has only a part of the budget."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +36,8 @@ class Inventory:
     names: Collection[ChunkName]
     summaries: Sequence[Summary] = ()
     budget_bytes: int = LOAD_BYTES_MAX
+    is_metered: bool = False
+    """True if the chunks travel over mobile data. The phone then gets only what one of its summaries lacks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,9 +89,17 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
     stored = {
         name for name in carried if name.log_id in logs and index.is_stored(stores, logs[name.log_id].state, name)
     }
-    load = Load(logs, index, stores, carried=carried, stored=stored, budget_bytes=phone.budget_bytes)
+    load = Load(
+        logs,
+        index,
+        stores,
+        carried=carried,
+        stored=stored,
+        budget_bytes=phone.budget_bytes,
+        is_metered=phone.is_metered,
+    )
     if device.can_encrypt:
-        load.fill(*_destinations(device, phone.summaries, index, stores), offer_keys=device.has_rotated)
+        load.fill(*_destinations(device, phone, index, stores), offer_keys=device.has_rotated)
     # Until all summaries have arrived, the device cannot tell which of the less urgent chunks are needed.
     is_informed = all(summary.text is not None for summary in phone.summaries)
     downloads = [(tier, chunk) for tier, chunk in load.downloads if is_informed or tier <= Tier.UNSETTLED]
@@ -95,7 +109,8 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
     else:
         kept = select_chunks({*carried, *(chunk.name for _, chunk in downloads)} - unneeded, logs)
     downloads = [(tier, chunk) for tier, chunk in downloads if chunk.name in kept]
-    take = _offer_first_round(logs, downloads, load.replaces, index, stores)
+    round_bytes = min(ROUND_BYTES_MAX, phone.budget_bytes // _METERED_ROUNDS) if phone.is_metered else ROUND_BYTES_MAX
+    take = _describe_downloads(logs, _first_downloads(downloads, round_bytes), load.replaces, index, stores)
     money = [name for name in carried if name.log_id in logs and logs[name.log_id].state.genesis.lane is Lane.MONEY]
     straddling = (name for name in money if name.first_seq <= logs[name.log_id].settled_seq < name.last_seq)
     parts = {name: index.split_amount(stores, logs[name.log_id], name) for name in straddling if name in stored}
@@ -115,7 +130,7 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
 
 
 def _destinations(
-    device: DeviceState, summaries: Sequence[Summary], index: ChunkIndex, stores: Stores
+    device: DeviceState, phone: Inventory, index: ChunkIndex, stores: Stores
 ) -> tuple[list[Destination], list[Destination]]:
     """Return the needs of the other zones, by their newest summaries, and those of less certain destinations.
 
@@ -123,30 +138,39 @@ def _destinations(
     phone has yet to meet, which may lack everything.
     """
     frontiers, zones = Frontiers(device.logs), {device.zone}
+    if phone.is_metered:
+        # Such a phone may be anyone on the internet, so the work for its summaries is bounded in advance.
+        texts = [summary.text for summary in phone.summaries if summary.text is not None]
+        count = bisect_right(list(accumulate(map(len, texts))), SUMMARY_BYTES_MAX)
+        return [frontiers.compare(text, index, stores) for text in texts[:count]], []
     known: list[Destination] = []
     others: list[Destination] = []
-    for summary in summaries:
+    for summary in phone.summaries:
         if summary.text is not None:
             (others if summary.zone in zones else known).append(frontiers.compare(summary.text, index, stores))
             zones.add(summary.zone)
     return known, [*others, frontiers.compare(b"", index, stores)]
 
 
-def _offer_first_round(
+def _first_downloads(downloads: Iterable[tuple[Tier, Chunk]], room_bytes: int) -> Iterator[tuple[Tier, Chunk]]:
+    for tier, chunk in downloads:
+        yield tier, chunk
+        room_bytes -= chunk.size_bytes
+        if room_bytes <= 0:
+            return
+
+
+def _describe_downloads(
     logs: Snapshot,
-    downloads: list[tuple[Tier, Chunk]],
+    downloads: Iterable[tuple[Tier, Chunk]],
     replaces: Mapping[ChunkName, Sequence[ChunkName]],
     index: ChunkIndex,
     stores: Stores,
 ) -> list[Offer]:
-    """Describe the first downloads. Unsettled money starts with the log that has the most."""
+    """Return the offers. Unsettled money starts with the log that has the most."""
     offers: list[Offer] = []
     open_minor: Counter[bytes] = Counter()
-    size = 0
     for tier, chunk in downloads:
-        if size >= ROUND_BYTES_MAX:
-            break
-        size += chunk.size_bytes
         settled, unsettled = index.split_amount(stores, logs[chunk.name.log_id], chunk.name)
         is_urgent, is_open = tier is Tier.URGENT, bool(unsettled)
         settled_minor = settled.total if is_open else 0

@@ -31,6 +31,8 @@ SPARE_SHARE: Final = 1 / 3
 """Once the needs of another zone are known, at most this much of the budget goes to guesses."""
 _SHORT_ENTRIES: Final = 32
 """A shorter chunk is replaced when its log grows, and so is one that is less than twice as long as the new entries."""
+_METERED_ORDER: Final = sorted(Tier, key=lambda tier: tier in {Tier.TAPS, Tier.SUSPECT})
+"""Over a slow link, settled history must not hold up acknowledgements, online checks or heartbeats."""
 
 _Steps: TypeAlias = Iterator[int]
 """Adds one chunk to the load in each step, and yields the bytes that it took."""
@@ -45,7 +47,10 @@ class _Part:
 
 
 class Load:
-    """The selection for one phone, which has the chunks `carried`. This device has those in `stored` too."""
+    """The selection for one phone, which has the chunks `carried`. This device has those in `stored` too.
+
+    A phone that `is_metered` pays for its data, so no new chunk repeats entries that it has.
+    """
 
     def __init__(
         self,
@@ -56,6 +61,7 @@ class Load:
         carried: Collection[ChunkName],
         stored: Collection[ChunkName],
         budget_bytes: int,
+        is_metered: bool = False,
     ) -> None:
         self.selected: dict[ChunkName, int] = {}
         """The bytes charged for each chunk of the load."""
@@ -67,6 +73,7 @@ class Load:
         """True if unsettled money did not fit."""
         self._logs, self._index, self._stores = logs, index, stores
         self._carried, self._stored = carried, stored
+        self._is_metered = is_metered
         self._room_bytes = budget_bytes
         self._spare_bytes_max = int(budget_bytes * SPARE_SHARE)
         self._ranks: dict[ChunkName, int] = {}
@@ -83,10 +90,11 @@ class Load:
     def fill(self, known: Sequence[Destination], others: Sequence[Destination], *, offer_keys: bool) -> None:
         """Select the load. The needs of `others` rank below those of `known`, except in the two most urgent tiers."""
         first, second = ([queues_by_tier(self._logs, each) for each in group] for group in (known, others))
+        key_recipients = [*known, *others] if offer_keys else []
         stages: list[_Steps] = []
-        for tier in Tier:
+        for tier in _METERED_ORDER if self._is_metered else Tier:
             destinations = first + second if tier <= Tier.UNSETTLED else first
-            stages.append(chain(self._add_key_chunks(tier, offer_keys), self._add_tier(tier, destinations)))
+            stages.append(chain(self._add_key_chunks(tier, key_recipients), self._add_tier(tier, destinations)))
         spare_stages = [self._add_tier(tier, second) for tier in Tier if tier > Tier.UNSETTLED]
         self._run(stages, TIER_SHARE)
         withheld = max(0, self._room_bytes - self._spare_bytes_max) if known else 0
@@ -105,7 +113,7 @@ class Load:
                 pass
             self._ranks.update((chunk.name, rank) for _, chunk in self.downloads[earlier:])
 
-    def _add_key_chunks(self, tier: Tier, offer: bool) -> _Steps:
+    def _add_key_chunks(self, tier: Tier, recipients: Sequence[Destination]) -> _Steps:
         for log_id, chunks in self._key_chunks.items():
             log = self._logs[log_id]
             for key_chunk in chunks:
@@ -113,7 +121,10 @@ class Load:
                     Tier.SUSPECT if log.is_suspect else Tier.URGENT if key_chunk.is_urgent else Tier.CONFIGURATION
                 )
                 chunk = self._index.chunk_at(self._stores, log.state, key_chunk.segment) if own_tier is tier else None
-                if chunk is not None and (offer or chunk.name in self._carried) and self._select(tier, chunk):
+                if chunk is None:
+                    continue
+                is_needed = any(recipient.lacks_part_of(log_id, key_chunk.segment) for recipient in recipients)
+                if (is_needed or chunk.name in self._carried) and self._select(tier, chunk):
                     yield chunk.size_bytes
 
     def _add_tier(self, tier: Tier, destinations: Sequence[dict[Tier, list[Queue]]]) -> _Steps:
@@ -162,7 +173,7 @@ class Load:
         first_seq, lowest = segment.first_seq, log.state.branches[segment.branch].from_seq
         before = {part.segment.last_seq + 1: part.segment.first_seq for part in parts if part.name in self._stored}
         while (start := before.get(first_seq)) is not None and start // CELL_ENTRIES == first_seq // CELL_ENTRIES:
-            if first_seq - start >= max(_SHORT_ENTRIES, 2 * (segment.last_seq + 1 - first_seq)):
+            if self._is_metered or first_seq - start >= max(_SHORT_ENTRIES, 2 * (segment.last_seq + 1 - first_seq)):
                 break
             first_seq = start
 

@@ -21,27 +21,44 @@ const delivered = new Map(); // Metadata of settled chunks that were dropped, so
 let activeRequest = null;
 let roundDevice = null; // The device that answered `/here`. Every access point has the same address.
 
-function send(method, path, body = null, idleMs = IDLE_TIMEOUT_MS) {
+// Returns the finished XMLHttpRequest, with its `sentBytes` and `receivedBytes`. Its status is 0 if it failed.
+function transmit(method, url, body, { signal, headers = {}, idleMs = IDLE_TIMEOUT_MS, processingMs = PROCESSING_TIMEOUT_MS }) {
   return new Promise((resolve, reject) => {
-    const request = activeRequest = new XMLHttpRequest();
+    if (signal.aborted) return reject(new Error("away"));
+    const request = Object.assign(new XMLHttpRequest(), { sentBytes: 0, receivedBytes: 0 });
+    const abort = () => request.abort();
     let timer = 0;
-    const resetTimer = (time) => { clearTimeout(timer); timer = setTimeout(() => request.abort(), time); };
-    request.open(method, path);
+    const resetTimer = (time) => { clearTimeout(timer); timer = setTimeout(abort, time); };
+    request.open(method, url);
     request.responseType = "arraybuffer";
-    request.upload.onprogress = request.onprogress = () => resetTimer(idleMs);
-    request.upload.onload = () => resetTimer(PROCESSING_TIMEOUT_MS);
+    Object.entries(headers).forEach(([name, value]) => request.setRequestHeader(name, value));
+    request.upload.onprogress = ({ loaded }) => { request.sentBytes = loaded; resetTimer(idleMs); };
+    request.onprogress = ({ loaded }) => { request.receivedBytes = loaded; resetTimer(idleMs); };
+    request.upload.onload = () => resetTimer(processingMs);
     request.onloadend = () => {
       clearTimeout(timer);
-      activeRequest = null;
-      const text = () => new TextDecoder().decode(request.response ?? new ArrayBuffer());
-      const device = request.getResponseHeader("tapmesh-device");
-      if (path === "/here") roundDevice = device;
-      if (request.status >= 200 && request.status < 300 && device === roundDevice) resolve(request.response);
-      else reject(text().startsWith(ERROR_PREFIX) ? Object.assign(new Error(text().slice(ERROR_PREFIX.length).trim()), { status: request.status }) : new Error("away"));
+      signal.removeEventListener("abort", abort);
+      resolve(request);
     };
+    signal.addEventListener("abort", abort);
     resetTimer(idleMs);
     request.send(body);
   });
+}
+
+function errorOf({ status, response }) {
+  const text = new TextDecoder().decode(response ?? new ArrayBuffer());
+  return text.startsWith(ERROR_PREFIX) ? Object.assign(new Error(text.slice(ERROR_PREFIX.length).trim()), { status }) : new Error("away");
+}
+
+async function send(method, path, body = null, idleMs = IDLE_TIMEOUT_MS) {
+  activeRequest = new AbortController();
+  const request = await transmit(method, path, body, { signal: activeRequest.signal, idleMs });
+  activeRequest = null;
+  const device = request.getResponseHeader("tapmesh-device");
+  if (path === "/here") roundDevice = device;
+  if (request.status >= 200 && request.status < 300 && device === roundDevice) return request.response;
+  throw errorOf(request);
 }
 const json = (data) => JSON.parse(new TextDecoder().decode(data));
 
@@ -149,24 +166,27 @@ async function upload(chunk) {
   return isFirstSend(chunk.name);
 }
 
-async function download({ name, bytes, bar, minor, safeMinor, since, open, urgent, order, replaces = [] }) {
-  const parcel = await send("GET", `/parcel/${name}`);
+async function download(offer) {
+  if (await storeOffer(offer, await send("GET", `/parcel/${offer.name}`), here.forwards)) return true;
+  visit.leftBehind ||= transfers.some((chunk) => chunk.open);
+  transfers = [];
+  return false;
+}
+
+// Returns false if there is no room. `gate` is true if the parcel came from a device that forwards it.
+async function storeOffer({ name, bytes, bar, minor, safeMinor, since, open, urgent, order, replaces = [] }, parcel, gate) {
   const replacesCargo = [name, ...replaces].some((other) => carried.has(other) && isCargo(carried.get(other)));
-  const spare = (!open || here.forwards) && !replacesCargo;
-  if (!await storeChunk({ venue, name, bytes, bar, minor, safeMinor, since, open, urgent, order, spare, gate: here.forwards, taken: Date.now() }, parcel)) {
-    visit.leftBehind ||= transfers.some((chunk) => chunk.open);
-    transfers = [];
-    return false;
-  }
+  const spare = (!open || gate) && !replacesCargo;
+  if (!await storeChunk({ venue, name, bytes, bar, minor, safeMinor, since, open, urgent, order, spare, gate, taken: Date.now() }, parcel)) return false;
   if (open && !spare) delivered.clear();
   await deleteChunks(replaces);
   return true;
 }
 
 // Status 400: the chunk is corrupt, so drop it and download it again. 409: the device lacks the key, so keep it.
-async function onUploadRejected(chunk, error) {
+async function onUploadRejected(chunk, error, place = here.place) {
   const isDamaged = error.status === 400;
-  remark = describeRejection(chunk, error);
+  remark = describeRejection(chunk, error, place);
   if (isDamaged) await deleteChunks([chunk.name]);
   if (error.status === 409) await mark(chunk.name, { locked: true });
   visit.rejectedName = chunk.name;

@@ -84,11 +84,11 @@ function noteVisit({ zone, bar }, outcome) {
 }
 
 // Takes over the directions in the plan of the device `place`, which need not be in range. Returns true if an errand is new.
-async function adoptDirections(plan, place) {
+async function adoptDirections(plan, place, summary = visit.summary) {
   const isHere = here?.place === place;
   if (isHere) noteVisit({ zone: here.zone, bar: place }, plan.outcome ?? "synced");
   Object.assign(route, { stops: plan.stops ?? [], plannedAt: Date.now() });
-  const hasNewErrand = Boolean(plan.errands) && await adoptErrands(plan.errands, place, isHere ? visit.summary : undefined, plan.lists?.errands);
+  const hasNewErrand = Boolean(plan.errands) && await adoptErrands(plan.errands, place, summary, plan.lists?.errands);
   await saveRoute();
   return hasNewErrand;
 }

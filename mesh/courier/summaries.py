@@ -7,7 +7,7 @@ is therefore no worse than a phone that leaves chunks out.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -22,6 +22,7 @@ SUMMARY_BYTES_MAX: Final = 1024 * 1024
 """Room for about 17,000 ranges. Logs that do not fit appear to be missing."""
 SUMMARIES_PER_PHONE_MAX: Final = 32
 _CACHE_ITEMS_MAX: Final = 1024
+_SUPERSEDED_MAX: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +34,15 @@ class Summary:
 
 
 @dataclass(frozen=True, slots=True)
+class SummaryDelta:
+    """A summary as the lines that are in either it or the summary `base`, but not in both. No base means no lines."""
+
+    id: str
+    base: str
+    changes: bytes
+
+
+@dataclass(frozen=True, slots=True)
 class Destination:
     """The parts of this device's logs that another device lacks."""
 
@@ -40,6 +50,12 @@ class Destination:
     """By log id. Each list is ascending within a branch."""
     detached: Counter[bytes] = field(default_factory=Counter)
     """The number of detached segments that the device has of each log."""
+
+    def lacks_part_of(self, log_id: bytes, segment: Segment) -> bool:
+        return any(
+            gap.branch == segment.branch and gap.first_seq <= segment.last_seq and segment.first_seq <= gap.last_seq
+            for gap in self.missing.get(log_id, ())
+        )
 
 
 class Frontiers:
@@ -76,12 +92,14 @@ class Frontiers:
 
 
 class SummaryCache:
-    """The summaries that phones have uploaded, by the random ids that they chose. The least recently used go first."""
+    """The summaries that were exchanged with phones, by their random ids. The least recently used go first."""
 
     def __init__(self, summary_bytes_max: int) -> None:
+        self._summary_bytes_max = summary_bytes_max
         self._bytes_max = SUMMARIES_PER_PHONE_MAX * summary_bytes_max
         self._texts: dict[str, bytes] = {}
         self._size_bytes = 0
+        self._superseded: deque[str] = deque()
 
     def get(self, summary_id: str) -> bytes | None:
         if summary_id in self._texts:
@@ -93,6 +111,33 @@ class SummaryCache:
         self._texts[summary_id] = text
         while self._size_bytes > self._bytes_max or len(self._texts) > _CACHE_ITEMS_MAX:
             self._size_bytes -= len(self._texts.pop(next(iter(self._texts))))
+
+    def apply_delta(self, delta: SummaryDelta) -> None:
+        """Store a summary from a phone. If its base is unknown, the next plan asks for the whole summary."""
+        base = self._supersede(delta.base) if delta.base else b""
+        if base is not None:
+            self.put(delta.id, _differing_lines(base, delta.changes)[: self._summary_bytes_max])
+
+    def make_delta(self, summary_id: str, text: bytes, base_id: str) -> SummaryDelta:
+        """Store this device's summary, and return it for a phone that has the summary `base_id`."""
+        base = self._supersede(base_id)
+        self.put(summary_id, text)
+        if base is None:
+            return SummaryDelta(summary_id, "", text)
+        return SummaryDelta(summary_id, base_id, _differing_lines(base, text))
+
+    def _supersede(self, summary_id: str) -> bytes | None:
+        """Return a delta's base. It is kept briefly, in case the response is lost, but must not displace others."""
+        text = self._texts.get(summary_id)
+        if text is not None:
+            self._superseded.append(summary_id)
+        if len(self._superseded) > _SUPERSEDED_MAX:
+            self._size_bytes -= len(self._texts.pop(self._superseded.popleft(), b""))
+        return text
+
+
+def _differing_lines(first: bytes, second: bytes) -> bytes:
+    return b"\n".join(set(first.split()) ^ set(second.split()))
 
 
 def _range_name(log_id: bytes, branch: Branch) -> ChunkName:

@@ -40,9 +40,9 @@ function annotateOffer(offer) {
 
 // A ledger restore withdraws acknowledgements, so settled money can become open again. A bar can only tell once it has
 // everything on this phone: until then it may just lack the acknowledgement.
-function markSettled(plan) {
-  const safe = new Set(plan.safe), isInformed = here.forwards || !plan.want.length;
-  return markAll([...carried.values()], (chunk) => {
+function markSettled(plan, listed, forwards) {
+  const safe = new Set(plan.safe), isInformed = forwards || !plan.want.length;
+  return markAll(listed, (chunk) => {
     if (safe.has(chunk.name)) return { open: false, safe: true };
     const safeMinor = plan.partly_safe?.[chunk.name] ?? 0;
     if (isInformed && hasMoney(chunk) && !chunk.open) return { open: true, safe: false, gate: false, safeMinor };
@@ -61,7 +61,7 @@ async function onPlan(plan) {
     about.gateways = plan.gateways;
     await tryWrite((table) => table("about").put(about, "event"));
   }
-  await markSettled(plan);
+  await markSettled(plan, [...carried.values()], here.forwards);
   await dropChunks(plan.drop);
 }
 
@@ -188,6 +188,8 @@ function currentStatus() {
     return { word: _("Syncing: stay here"), sum: "", say };
   }
   const next = currentStops().find(isReady);
+  const overMobileData = uplinkStatus(next, sum);
+  if (overMobileData) return overMobileData;
   if (here && route.stops.length && next?.reason !== "urgent" && isAwaitingAcknowledgements(open)) {
     return { word: _("Syncing: stay here"), sum, say: _("Waiting for the ledger to settle these sales.") };
   }
@@ -202,9 +204,9 @@ function currentStatus() {
   return { word: _("Nothing to carry"), sum: "", say };
 }
 
-function describeRejection({ bar }, { status, message }) {
+function describeRejection({ bar }, { status, message }, place = here.place) {
   return sentences(
-    _("{place} could not read the data from {bar}.", { place: here.place, bar }),
+    _("{place} could not read the data from {bar}.", { place, bar }),
     status === 400 && _("Go back to {bar} to collect it again. Nothing is lost.", { bar }),
     status === 409 && _("This phone keeps it. If this happens again, ask the office to run 'tapmesh venue publish'."),
     details(message),
@@ -253,9 +255,10 @@ function describeUpdates(some) {
 }
 
 const DATA_LOSS_HELP = _("If you lose the phone's data, no sales are lost: the bars keep their own copy.");
-const notes = () => [deliveryNote(), keyWarning(), salesWarning() || storageWarning()];
+const notes = () => [deliveryNote(), uplinkWarning(), keyWarning(), salesWarning() || storageWarning()];
 
 function renderDetails() {
+  renderMobileData();
   element("#place").textContent = here ? `${here.place}, ${here.zone}` : about.event ?? "";
   const { stop: shown } = currentStatus();
   element("#skip").hidden = !shown;

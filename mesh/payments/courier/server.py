@@ -4,22 +4,28 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
+from http import HTTPStatus
 from typing import Final
 
 import trio
 
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.courier.endpoints import Endpoints
+from mesh.courier.endpoints import Endpoints, json_response, status_of
 from mesh.courier.exchange import DeviceState, VisitPlan
 from mesh.courier.messages import InventoryRequest, Visit
 from mesh.courier.page import Page, load_page
 from mesh.courier.parcels import ChunkName
+from mesh.courier.rounds import ROUND_CONTENT_TYPE, RoundRequest, encode_round, parse_round
+from mesh.courier.snapshot import Snapshot
+from mesh.errors import PeerError
 from mesh.limits import CARRIED_INTERVAL_S
 from mesh.payments.courier.directions import Dispatcher, Survey, survey_venue, unsettled_authors
 from mesh.payments.courier.errands import describe_stops, list_errands, prioritise
 from mesh.payments.courier.keyring import Keyring
+from mesh.payments.courier.passes import issue_pass
 from mesh.payments.courier.pickups import PickupQueue
 from mesh.payments.courier.policy import PaymentPolicy
+from mesh.payments.courier.relay import ChangeTracker, RelayVerifier
 from mesh.payments.entries.courier_pickup import encode_pickup
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.device import Device
@@ -31,7 +37,10 @@ from mesh.payments.views.night.undelivered import find_gateways
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Json
+from mesh.web.http import Request, Response, parse_json
+from mesh.web.pages import PAGE_HEADERS
 
+_SCRIPTS: Final = ("phone_status.js", "phone_rounds.js", "phone_mobile_data.js", "phone_uplink.js")
 _LISTEN_RETRY_S: Final = 5.0
 _KEY_ALERT: Final = Alert(
     "bundle key",
@@ -42,12 +51,12 @@ _KEY_ALERT: Final = Alert(
 
 def load_payment_page() -> Page:
     # A cached page outlives changes to the uplink's address, so its policy cannot name that address.
-    return load_page(__package__, ["phone_status.js"], connect_to="'self' https: http://127.0.0.1:*")
+    return load_page(__package__, _SCRIPTS, connect_to="'self' https: http://127.0.0.1:*")
 
 
 async def serve_phones(program: Program, at: Endpoint) -> None:
     """Serve the courier page until cancelled. Binding is retried, because the access point may still be starting."""
-    listeners = await _listen(program, at)
+    listeners = await listen_for_phones(program, at)
     address = Endpoint(at.host, listeners[0].socket.getsockname()[1])
     program.emit("phones", f"PHONES http://{address}", address=f"http://{address}", port=address.port)
     server = PhoneServer(program, confirms=program.options.heartbeats, own_catalogue=program.options.own_catalogue)
@@ -57,7 +66,7 @@ async def serve_phones(program: Program, at: Endpoint) -> None:
         await trio.serve_listeners(server.handle_connection, listeners, handler_nursery=nursery)
 
 
-async def _listen(program: Program, at: Endpoint) -> list[trio.SocketListener]:
+async def listen_for_phones(program: Program, at: Endpoint) -> list[trio.SocketListener]:
     last_reported = ""
     while True:
         try:
@@ -86,6 +95,9 @@ class PhoneServer(Endpoints):
         super().__init__(device, PaymentPolicy(device.views, self._keyring), load_payment_page(), own_catalogue or {})
         device.alerts.add_source(lambda: [_KEY_ALERT] if self._keyring.needs_repair else [])
         self._dispatcher = Dispatcher()
+        self.changes = ChangeTracker(device.node.frontier)
+        self._relays = RelayVerifier(device)
+        self._pass = issue_pass(device.identity)
         self._pickups = PickupQueue()
         self._pickup_queued = trio.Event()
 
@@ -101,6 +113,12 @@ class PhoneServer(Endpoints):
             "sells": bool(SELLING & device.certificate.roles),
             "key_needs_repair": self._keyring.needs_repair,
             "can_seal": self._keyring.can_encrypt or device.bundle_keys.current() is not None,
+            "uplink": {
+                "address": None if config is None else config.phone_uplink,
+                "pass": self._pass,
+                "needed": device.site.needs_relay(trio.current_time()),
+                "relayed": device.site.is_relayed(trio.current_time()),
+            },
         }
 
     def _forwards(self) -> bool:
@@ -115,6 +133,13 @@ class PhoneServer(Endpoints):
         return any(Role.GATEWAY in member.roles for member in members)
 
     async def _plan_visit(self, request: InventoryRequest) -> dict[str, Json]:
+        _, fields = await self._plan_with_directions(request)
+        return fields
+
+    def _device_state(self, logs: Snapshot) -> DeviceState:
+        return DeviceState(logs, self._device.node.zone, self._keyring.can_encrypt, self._keyring.has_rotated)
+
+    async def _plan_with_directions(self, request: InventoryRequest) -> tuple[VisitPlan, dict[str, Json]]:
         device = self._device
         visits = request.visits
         if not request.is_remote:
@@ -122,8 +147,7 @@ class PhoneServer(Endpoints):
             visits = [*visits, Visit(device.node.zone, device.certificate.name)]
         survey = await self._survey(visits)
         logs = prioritise(await self.chunks.snapshot(), list_errands(survey, urgent=True))
-        state = DeviceState(logs, device.node.zone, self._keyring.can_encrypt, self._keyring.has_rotated)
-        plan, transfers = await self._plan_transfers(state, request)
+        plan, transfers = await self._plan_transfers(self._device_state(logs), request)
         known = (name for name in request.names if name.log_id in logs)
         money = {name for name in known if logs[name.log_id].state.genesis.lane is Lane.MONEY}
         if money and not request.is_remote:
@@ -132,7 +156,9 @@ class PhoneServer(Endpoints):
         directions = self._dispatcher.direct(request.phone, survey, unsettled)
         with device.views.changing:
             gateways = find_gateways(device.views)
-        return transfers | describe_stops(survey, directions, gateways) | {"outcome": survey.outcome(unsettled).value}
+        return plan, transfers | describe_stops(survey, directions, gateways) | {
+            "outcome": survey.outcome(unsettled).value
+        }
 
     def _note_visit(self, request: InventoryRequest) -> None:
         self._device.neighbours.on_phone(request.phone, trio.current_time())
@@ -152,6 +178,54 @@ class PhoneServer(Endpoints):
         zones[own] = device.node.zone
         with device.views.changing:
             return survey_venue(device.views, observer, visits, peer_zones=zones, updates=updates, holders=holders)
+
+    # -- Mobile data (docs/spec/phone-uplink.md) ---------------------------------------------------------------------
+
+    async def _post(self, request: Request) -> Response:
+        match request.method, request.path:
+            case "POST", "/relay":
+                match parse_json(request.body):
+                    case {"challenge": str(challenge), "proof": str(proof)}:
+                        self._relays.accept(challenge, proof, trio.current_time())
+                return json_response({"state": self.changes.current()})
+            case "POST", "/round":
+                parsed = await trio.to_thread.run_sync(parse_round, request.body)
+                challenge = self._relays.challenge(trio.current_time())
+                body = await self.run_round(parsed, {"challenge": challenge}, is_relay=True)
+                return Response(HTTPStatus.OK, ROUND_CONTENT_TYPE, body, headers=PAGE_HEADERS)
+            case _:
+                return await super()._post(request)
+
+    async def run_round(self, request: RoundRequest, fields: dict[str, Json], *, is_relay: bool) -> bytes:
+        """Return the response to `POST /round`, with `fields`. A relay needs no offers and no directions."""
+        rejected: list[Json] = []
+        for name, parcel in request.parcels.items():
+            try:
+                await self._receive_parcel(name, parcel)
+            except PeerError as error:
+                rejected.append({"name": str(name), "status": status_of(error), "message": str(error)})
+        for delta in request.deltas:
+            await self._device.precedence.yield_to_tap()
+            await trio.lowlevel.checkpoint()
+            self._summaries.apply_delta(delta)
+        # The state is older than the plan, so that no change goes unnoticed.
+        fields = fields | {"rejected": rejected, "state": self.changes.current()}
+        if is_relay:
+            state = self._device_state(await self.chunks.snapshot())
+            plan, described = await self._plan_transfers(state, request.inventory)
+            described = {key: described[key] for key in ("more", "want_summaries")}
+        else:
+            plan, described = await self._plan_with_directions(request.inventory)
+            del described["drop"]  # This plan knows nothing of the copies for zones that the phone has yet to visit.
+        parcels = {}
+        for offer in plan.take:
+            await self._device.precedence.yield_to_tap()
+            download = await self._send_parcel(offer.chunk.name)
+            if download.status == HTTPStatus.OK:
+                parcels[offer.chunk.name] = download.body
+        text = await self.chunks.summary(self.summary_bytes_max)
+        summary = self._summaries.make_delta(os.urandom(16).hex(), text, request.known_summary)
+        return encode_round(fields | described, summary, parcels)
 
     # -- Pickup tracking ---------------------------------------------------------------------------------------------
 

@@ -95,6 +95,7 @@ SETTING_SPECS: Final = (
     SettingSpec("shop", "shop_port", SettingType.TEXT, "port of the settlement service's API for the online shop"),
     SettingSpec("ledger", "ledger", SettingType.TEXT, "PostgreSQL address of the settlement service's ledger"),
     SettingSpec("ledger_listen", "ledger_listen", SettingType.ADDRESS, "address of a gateway's own ledger"),
+    SettingSpec("phone_uplink_listen", "phone_uplink_listen", SettingType.ADDRESS, "a gateway's port for mobile data"),
     SettingSpec("fiscal_metrics", "fiscal_metrics", SettingType.ADDRESS, "the fiscal agent's address for metrics"),
     SettingSpec("patience", "patience_s", SettingType.TEXT, "response timeout of the fiscal agent, in seconds"),
     SettingSpec("uplink", "uplink", SettingType.YES_NO, "connect to the ledger; off keeps the device off the internet"),

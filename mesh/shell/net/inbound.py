@@ -51,7 +51,7 @@ class HandshakeLimiter:
             self._next_at = trio.current_time() + HANDSHAKE_PAUSE_S
 
 
-class _RateLimitedListener(trio.abc.Listener[trio.abc.Stream]):
+class RateLimitedListener(trio.abc.Listener[trio.abc.Stream]):
     """A listener that accepts at most one connection per `ACCEPT_PAUSE_S`."""
 
     def __init__(self, listener: trio.abc.Listener[trio.abc.Stream]) -> None:
@@ -72,7 +72,7 @@ async def accept_connections(
     handler: Callable[[trio.abc.Stream], Awaitable[object]], nursery: trio.Nursery, bound: BoundListeners
 ) -> None:
     """Accept until cancelled. Handlers run in `nursery`, so they outlive the listeners."""
-    listeners = [_RateLimitedListener(listener) for listener in bound.listeners]
+    listeners = [RateLimitedListener(listener) for listener in bound.listeners]
     await trio.serve_listeners(handler, listeners, handler_nursery=nursery)
 
 

@@ -47,8 +47,9 @@ class Alerts:
         self._sources.remove(source)
 
     def current(self) -> list[Alert]:
-        """Return the warnings that apply now, at most `ALERTS_PER_SOURCE_MAX` from each source."""
-        return [alert for source in self._sources for alert in islice(source(), ALERTS_PER_SOURCE_MAX)]
+        """Return the distinct warnings that apply now, at most `ALERTS_PER_SOURCE_MAX` from each source."""
+        alerts = (alert for source in self._sources for alert in islice(source(), ALERTS_PER_SOURCE_MAX))
+        return list(dict.fromkeys(alerts))
 
 
 def alerts_json(alerts: Iterable[Alert]) -> list[Json]:

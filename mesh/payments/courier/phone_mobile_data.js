@@ -1,0 +1,70 @@
+// The use of mobile data: the owner's consent, the amount used, and requests to the public endpoint.
+// biome-ignore-all lint/correctness/noUnusedVariables: The page's scripts share one scope.
+
+const MOBILE_TIMEOUT_MS = 15 * 1000;
+const REQUEST_OVERHEAD_BYTES = 2000; // Headers, TLS and TCP, which a page cannot measure.
+const FAILED_REQUEST_BYTES = 200;
+const OVERHEAD_FACTOR = 1.06;
+
+// Stored for each venue. `isAllowed` is undefined until the owner has answered. `devices` has the
+// { place, pass, isCutOff } of those that this phone has visited, with the pass to try next first.
+let mobileData = { devices: [], usedBytes: 0 };
+
+const saveMobileData = () => tryWrite((table) => table("about").put(mobileData, ["mobile data", mobileData.venue]));
+// Each scan of a poster opens another tab, and only one should spend data.
+const mayUseMobileData = () => Boolean(mobileData.address && mobileData.isAllowed) && !document.hidden;
+
+async function loadMobileData() {
+  const fallback = mobileData.venue === venue ? mobileData : { venue, devices: [], usedBytes: 0 };
+  mobileData = (await get("about", ["mobile data", venue]).catch(() => null)) ?? fallback;
+}
+
+// Keeps the address and the pass from a response to `GET /here`.
+async function rememberUplink({ place, uplink, forwards }) {
+  const device = { place, pass: uplink?.pass, isCutOff: uplink?.needed ?? !forwards };
+  const address = uplink?.address ?? mobileData.address;
+  const isKnown = mobileData.devices.some((known) => JSON.stringify(known) === JSON.stringify(device));
+  if (isKnown && address === mobileData.address) return;
+  const others = mobileData.devices.filter((known) => known.place !== place);
+  Object.assign(mobileData, { address, devices: [device, ...others].slice(0, SUMMARIES_MAX) });
+  await saveMobileData();
+}
+
+// Returns the body of the response. An error has a `status` if the endpoint itself refused.
+async function postToLedger(route, body, signal, processingMs = MOBILE_TIMEOUT_MS) {
+  const issuer = mobileData.devices.find(({ pass }) => pass);
+  const headers = { authorization: `Bearer ${issuer?.pass}` };
+  const options = { headers, signal, idleMs: MOBILE_TIMEOUT_MS, processingMs };
+  const request = await transmit("POST", mobileData.address + route, body, options);
+  const overheadBytes = request.status ? REQUEST_OVERHEAD_BYTES : FAILED_REQUEST_BYTES;
+  mobileData.usedBytes += overheadBytes + OVERHEAD_FACTOR * (request.sentBytes + request.receivedBytes);
+  // Another device's pass may still be valid, and then brings a revoked bar its revocation.
+  if (issuer && [401, 403, 429].includes(request.status)) {
+    mobileData.devices = [...mobileData.devices.filter(({ place }) => place !== issuer.place), issuer];
+  }
+  await saveMobileData();
+  if (request.status !== 200) throw errorOf(request);
+  return request.response;
+}
+
+function renderMobileData() {
+  const { address, isAllowed, usedBytes } = mobileData;
+  const size = (usedBytes / 1e6).toFixed(1);
+  let text = _("Deliver over your mobile data? It saves walks, and uses your data plan.");
+  if (isAllowed === true) text = _("Mobile data: about {size} MB used.", { size });
+  if (isAllowed === false) text = _("Mobile data is off. About {size} MB used.", { size });
+  element("#uplink").hidden = !address;
+  element("#uplink-text").textContent = text;
+  element("#uplink-yes").hidden = isAllowed === true;
+  element("#uplink-yes").textContent = _("Use mobile data");
+  element("#uplink-no").hidden = isAllowed === false;
+  element("#uplink-no").textContent = isAllowed ? _("Turn off") : _("No, thanks");
+}
+
+async function allowMobileData(isAllowed) {
+  mobileData.isAllowed = isAllowed;
+  render();
+  await saveMobileData();
+}
+element("#uplink-yes").addEventListener("click", () => allowMobileData(true));
+element("#uplink-no").addEventListener("click", () => allowMobileData(false));
