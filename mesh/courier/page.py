@@ -22,6 +22,7 @@ import trio
 
 from mesh.messages import _, render
 from mesh.translations import LANGUAGES, shipped_catalogue
+from mesh.version import VERSION
 from mesh.web.http import Response
 from mesh.web.pages import CONTENT_TYPES, PAGE_HEADERS, SHARED_FILES, error_response, load_files, security_policy
 
@@ -65,7 +66,7 @@ class PageServer:
         self._own_catalogue = self._select(own_catalogue)
         self._parsing = trio.CapacityLimiter(1)
         source = page.template.encode() + b"".join(file.body for file in page.files.values())
-        self.version = hashlib.sha256(source).hexdigest()[:16]
+        self.version = f"{VERSION.partition('+')[0]}+{hashlib.sha256(source).hexdigest()[:16]}"
         """Excludes translations, so that devices with different languages do not replace each other's page."""
 
     async def respond(self, path: str, accept_language: str) -> Response:

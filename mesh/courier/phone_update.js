@@ -1,11 +1,20 @@
-// Replaces the cached page when a device serves another version of it (docs/spec/bundle.md).
+// Replaces the cached page when a device serves a later version of it (docs/spec/bundle.md).
 
-const UPDATE_INTERVAL_MS = 10 * 60 * 1000; // Devices of different versions must not keep a phone reloading.
+const UPDATE_INTERVAL_MS = 10 * 60 * 1000; // Different builds of one release must not keep a phone reloading.
 const UPDATE_RETRY_MS = 30 * 1000;
 
 let updateRetryAt = 0;
 
 const hasUnsavedData = () => inMemory.size > 0 || element("#file").files.length > 0;
+
+function offersUpdate(device) {
+  const current = document.documentElement.dataset.version;
+  if (!device.page || device.page === current) return false;
+  // Another venue at this address may run another application.
+  if (about.venue && about.venue !== device.venue) return true;
+  const releaseOf = (version) => version.split("+")[0];
+  return releaseOf(device.page).localeCompare(releaseOf(current), "en", { numeric: true }) >= 0;
+}
 
 function wasJustUpdated() {
   const updatedAt = Number(new URLSearchParams(location.search).get("updated"));
@@ -25,8 +34,7 @@ async function fetchPage(url, cache) {
 
 // biome-ignore lint/correctness/noUnusedVariables: phone.js calls it with each response to `/here`.
 async function updatePage(device) {
-  if (!device.page || device.page === document.documentElement.dataset.version) return;
-  if (wasJustUpdated() || hasUnsavedData() || performance.now() < updateRetryAt) return;
+  if (!offersUpdate(device) || wasJustUpdated() || hasUnsavedData() || performance.now() < updateRetryAt) return;
   updateRetryAt = performance.now() + UPDATE_RETRY_MS;
   // A reload needs the network, which may be gone by then. A new address opens from the cache instead, and a failed
   // download of it leaves the present copy intact.

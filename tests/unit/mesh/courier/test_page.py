@@ -15,6 +15,7 @@ from tests.support.library import HOST
 
 PAGE = load_page("mesh.node")
 UPGRADED_PAGE = replace(PAGE, template=PAGE.template.replace("tapmesh courier", "upgraded"))
+BUILDS = {"old": ("0.9", PAGE), "new": ("0.10", UPGRADED_PAGE), "rebuilt": ("0.10", PAGE)}
 IS_UPGRADED = "document.title === 'upgraded'"
 IN_SCRIPT = b"function "
 CARRIED = "[...carried.keys()].sort()"
@@ -22,15 +23,16 @@ CARRIED = "[...carried.keys()].sort()"
 
 @pytest.fixture
 async def nodes(tmp_path, monkeypatch):
-    """The addresses of two members, of which the new one serves a later page."""
+    """The addresses of members with an old release, a new one, and another build of the new one."""
     authority = Authority.create(tmp_path / "authority", "survey")
     urls = {}
     async with AsyncExitStack() as stack:
-        for name, page in {"old": PAGE, "new": UPGRADED_PAGE}.items():
+        for name, (release, page) in BUILDS.items():
             authority.enrol(tmp_path / name, name)
             node = await stack.enter_async_context(open_node(tmp_path / name, host=HOST))
             await node.append(APPLICATION_KINDS[0], b"reading")
             monkeypatch.setattr(couriers, "load_page", lambda _, page=page: page)
+            monkeypatch.setattr("mesh.courier.page.VERSION", release)
             urls[name] = await node.serve_couriers(host=HOST, port=0)
         yield SimpleNamespace(**urls)
 
@@ -103,11 +105,13 @@ async def test_update_waits_for_parcels_in_memory_and_does_not_loop(nodes, phone
         phone.page.watch_errors()  # Another page load would make `visit` fail.
         phone.leave()
         assert phone.page.run(CARRIED) == carried
-        for url in (nodes.old, nodes.new, nodes.old):
+        for url in (nodes.rebuilt, nodes.new):
             phone.visit(url)
         for path in (phone.page.run("'/' + location.search"), "/"):
             assert reopen_without_network(phone, path)
             assert phone.page.run(IS_UPGRADED)
+        phone.visit(nodes.old)
+        assert phone.page.run("updateRetryAt") == 0, "an older release does not replace the page"
 
     await trio.to_thread.run_sync(walk)
 
