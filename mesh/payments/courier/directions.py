@@ -26,6 +26,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
 from mesh.payments.views.night.liveness import Liveness
 from mesh.payments.views.night.network import Network, Observer, survey_network
+from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.stops import Reason, Stop, choose_reason, find_stops
 from mesh.payments.views.night.undelivered import (
     UndeliveredUpdate,
@@ -104,11 +105,14 @@ def survey_venue(
     zones = locate_devices(views, {serial: visit.zone for serial, visit in visited.items()} | dict(peer_zones))
     liveness = Liveness(views, observer.serial, observer.now_ms, observer.linked, views.open_bars.stamps())
     network = survey_network(views, liveness, observer, zones, visited)
-    undelivered = [*find_undelivered(views, updates, zones, holders), *find_undelivered_lists(views, zones, holders)]
+    night = current_night(find_nights(views))
+    undelivered = find_undelivered(views, updates, zones, holders, night=night)
+    undelivered += find_undelivered_lists(views, zones, holders, night=night)
     awaiting = {serial for serial, visit in visited.items() if visit.outcome is Outcome.COLLECTED}
+    stops = find_stops(views, network, undelivered, awaiting, night=night)
     located = network.access_points.intersection(network.zones)
     access_points = [device for device in devices if device.serial in located]
-    return Survey(network, find_stops(views, network, undelivered, awaiting), undelivered, access_points, visits)
+    return Survey(network, stops, undelivered, access_points, visits)
 
 
 def unsettled_authors(logs: Snapshot, carried: Iterable[ChunkName], plan: VisitPlan) -> set[int]:

@@ -27,13 +27,12 @@ from mesh.payments.courier.pickups import PickupQueue
 from mesh.payments.courier.policy import PaymentPolicy
 from mesh.payments.courier.relay import ChangeTracker, RelayVerifier
 from mesh.payments.entries.courier_pickup import encode_pickup
-from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.device import Device
 from mesh.payments.running.sealed_keys import load_link_seed
 from mesh.payments.service.confirmations import bars_in_sync, confirm_updates, read_updates
 from mesh.payments.service.program import Program
 from mesh.payments.views.night.network import Observer
-from mesh.payments.views.night.undelivered import find_gateways
+from mesh.payments.views.night.undelivered import find_carriers, find_gateways
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Json
@@ -127,10 +126,11 @@ class PhoneServer(Endpoints):
         now_s = trio.current_time()
         if device.site.reaches_ledger(now_s):
             return True
-        if device.site.carriers - {key_id(device.certificate.log_key)}:
-            return False
         members = [device.certificate, *(log.device for log in device.site.find_members(now_s))]
-        return any(Role.GATEWAY in member.roles for member in members)
+        if not any(Role.GATEWAY in member.roles for member in members):
+            return False
+        with device.views.changing:
+            return all(carrier in members for carrier in find_carriers(device.views))
 
     async def _plan_visit(self, request: InventoryRequest) -> dict[str, Json]:
         _, fields = await self._plan_with_directions(request)

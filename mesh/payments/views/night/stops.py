@@ -15,6 +15,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
 from mesh.payments.views.night.network import Network
+from mesh.payments.views.night.nights import Night
 from mesh.payments.views.night.undelivered import UndeliveredUpdate, open_bars
 
 
@@ -53,7 +54,12 @@ class Stop:
 
 
 def find_stops(
-    views: DeviceViews, network: Network, undelivered: Sequence[UndeliveredUpdate], awaiting: Collection[int] = ()
+    views: DeviceViews,
+    network: Network,
+    undelivered: Sequence[UndeliveredUpdate],
+    awaiting: Collection[int] = (),
+    *,
+    night: Night | None = None,
 ) -> list[Stop]:
     """Return the stops by reason, and then the one that has waited longest first.
 
@@ -61,7 +67,7 @@ def find_stops(
     """
     config = views.venue.document()
     intervals_min = {} if config is None else dict(config.courier_zones)
-    selling = open_bars(views, awaiting)
+    selling = open_bars(views, awaiting, night=night)
     has_unlocated_bar = any(bar.serial not in network.zones for bar in selling)
     in_contact = network.local if network.observer.serial in network.connected else network.local | network.connected
     lacking = [(item, {bar.serial for bar in item.bars}) for item in undelivered]

@@ -18,7 +18,7 @@ from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
-from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.night.nights import Night, current_night, find_nights
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +58,14 @@ def find_gateways(views: DeviceViews) -> list[DeviceCertificate]:
     return [gateway for gateway in gateways if gateway in heard] or gateways
 
 
+def find_carriers(views: DeviceViews) -> Iterator[DeviceCertificate]:
+    """Yield the devices in service whose last heartbeat reports a working uplink of their own."""
+    for device, heartbeat in _last_heartbeats(views).items():
+        is_working = heartbeat.uplink is not None and heartbeat.uplink.down_s is None
+        if is_working and not heartbeat.is_relayed and is_in_service(views, device):
+            yield device
+
+
 def _last_heartbeats(views: DeviceViews) -> dict[DeviceCertificate, Heartbeat]:
     return {
         log.device: log.newest for log in sorted(views.heartbeats.logs(), key=lambda log: (log.time_ms, log.log_id))
@@ -73,7 +81,12 @@ def uplink_zones(views: DeviceViews, zones: Mapping[int, str]) -> set[str]:
 
 
 def find_undelivered(
-    views: DeviceViews, updates: Sequence[UrgentUpdate], zones: Mapping[int, str], holders: Collection[int] = ()
+    views: DeviceViews,
+    updates: Sequence[UrgentUpdate],
+    zones: Mapping[int, str],
+    holders: Collection[int] = (),
+    *,
+    night: Night | None = None,
 ) -> list[UndeliveredUpdate]:
     """Return the updates that an open bar may lack, most important type first.
 
@@ -81,11 +94,11 @@ def find_undelivered(
         zones: The result of :func:`locate_devices`.
         holders: The serials of devices that have all the updates, confirmed or not.
     """
-    return _find_among(open_bars(views), views, updates, zones, holders) if updates else []
+    return _find_among(open_bars(views, night=night), views, updates, zones, holders) if updates else []
 
 
 def find_undelivered_lists(
-    views: DeviceViews, zones: Mapping[int, str], holders: Collection[int]
+    views: DeviceViews, zones: Mapping[int, str], holders: Collection[int], *, night: Night | None = None
 ) -> Iterator[UndeliveredUpdate]:
     """Yield the lists that a bar may lack, unless it was enrolled after their last change.
 
@@ -93,7 +106,7 @@ def find_undelivered_lists(
     """
     is_over = views.closes.last_night() is not None
     remote = set() if is_over else set(zones.values()) - uplink_zones(views, zones)
-    in_service = open_bars(views, {serial for serial, zone in zones.items() if zone in remote})
+    in_service = open_bars(views, {serial for serial, zone in zones.items() if zone in remote}, night=night)
     for update in views.list_updates.current():
         bars = [bar for bar in in_service if views.list_updates.has_changed_since_enrolment(update.type, bar)]
         yield from _find_among(bars, views, [update], zones, holders)
@@ -124,9 +137,15 @@ def _find_among(
     return [describe(update) for update in sorted(updates, key=UrgentUpdate.rank) if update.id in lacking]
 
 
-def open_bars(views: DeviceViews, reopening: Collection[int] = ()) -> list[DeviceCertificate]:
-    """Return the bars in service that have not closed the newest night, or whose serial is in `reopening`, by name."""
-    parts = (part for part in current_night(find_nights(views)).devices if not part.write_off)
+def open_bars(
+    views: DeviceViews, reopening: Collection[int] = (), *, night: Night | None = None
+) -> list[DeviceCertificate]:
+    """Return the bars in service that have not closed the newest night, or whose serial is in `reopening`, by name.
+
+    Finding that `night` is the costly part, so a caller with several queries passes it in.
+    """
+    night = night or current_night(find_nights(views))
+    parts = (part for part in night.devices if not part.write_off)
     bars = (part.device for part in parts if not part.close or part.device.serial in reopening)
     return [bar for bar in bars if is_in_service(views, bar)]
 

@@ -9,6 +9,7 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation
 from mesh.office.list_import import import_prices, import_staff
 from mesh.office.venue import edit_document
+from mesh.payments.entries.heartbeat import Heartbeat, UplinkState
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.staff import Cashier, StaffList
 from mesh.payments.views.config.automerge_document import ConfigEdit
@@ -85,6 +86,32 @@ async def test_phone_learns_the_names_of_the_gateways_in_service(office):
     await office.update("far")
     async with office.running("far") as far:
         assert (await Phone().exchange(far))["gateways"] == [{"name": "Main Gate", "zone": None}]
+
+
+async def test_access_point_is_known_elsewhere_to_a_phone_that_has_never_been_there(office):
+    await office.enrol("Main Bar")
+    async with office.running("Main Bar", "main", confirms=True) as near, office.running("far") as far:
+        await near.device.append(
+            Lane.TELEMETRY, Kind.HEARTBEAT, Heartbeat(600, "main", uplink=UplinkState(None, 0)).encode()
+        )
+        await far.sell()
+        for serves_phones, named in ((False, None), (True, "Main Bar")):
+            near.device.serves_phones = serves_phones
+            await Phone().visit(near, far)
+            plan = await Phone().exchange(far)
+            assert [(stop["zone"], stop["bar"], stop["reason"]) for stop in plan["stops"]] == [("main", named, "sales")]
+            assert plan["outcome"] == "collected"
+
+
+async def test_gateway_without_an_uplink_takes_deliveries_only_while_no_other_place_has_one(office):
+    await office.enrol("Gate", Role.GATEWAY)
+    async with office.running("Gate") as gate, office.running("far") as far:
+        for down_s, forwards in ((None, False), (30, True)):
+            await far.device.append(
+                Lane.TELEMETRY, Kind.HEARTBEAT, Heartbeat(600, "far", uplink=UplinkState(down_s, 0)).encode()
+            )
+            await Phone().visit(far, gate)
+            assert (await gate.here())["forwards"] is forwards
 
 
 def test_list_that_a_revocation_brings_back_needs_new_confirmations():
