@@ -305,6 +305,32 @@ def test_ticket_is_loaded_once_and_brings_no_cash(browser, served):
     assert visitor.is_uncovered("iframe[title=Till]") and visitor.page.errors() == []
 
 
+def test_cut_off_bar_settles_only_while_the_phone_has_mobile_data(browser, served):
+    server, address = served
+    visitor = Visitor(browser, address)
+    visitor.pay("Till", ("50",), "Blue")
+    visitor.sees("[data-node='Ledger'] .slot[data-here=true]")
+    for network in ("south", "uplink"):
+        visitor.switch(f"network {network}", False)
+    visitor.click("walk Beach Bar")
+    visitor.phone.reads("Beach Bar, south")
+    visitor.phone.page.touch("#uplink-yes")
+
+    for before, after in (("EUR 0.00", "EUR 9.00"), ("EUR 9.00", "EUR 18.00")):
+        visitor.switch("mobile data", False)
+        visitor.order("Beach Bar", "Mojito", "Pay")
+        assert visitor.present("tap", "Blue", "Beach Bar") == "Approved"
+        visitor.phone.reads("No connection to the ledger")
+        visitor.sees("[data-node='Ledger']", "1 payment behind")
+        visitor.sees("#sales", before)
+        visitor.switch("mobile data", True)
+        visitor.sees("#sales", after)
+        visitor.sees("[data-node='Ledger']", "Up to date")
+        visitor.phone.reads("CONNECTED")
+    visitor.sees("[data-node='Gateway']", "2 payments behind")
+    assert read_ledger(server.festival.programs.site)["sales_minor"] == 1800
+
+
 def fetch(address, path="/", body=None, **headers):
     with closing(HTTPConnection(urlsplit(address).netloc, timeout=DEADLINE_S)) as connection:
         connection.request("GET" if body is None else "POST", path, body, headers)

@@ -29,6 +29,8 @@ async def execute(festival: Festival, command: object) -> None:
             await festival.set_power(register, has_power)
         case ["network", str(network), bool(is_connected)] if network in NETWORKS:
             festival.network.set_connected(network, is_connected)
+        case ["mobile data", bool(is_on)]:
+            festival.network.set_mobile_data(is_on)
         case ["walk", str(place)] if place in ZONES:
             festival.network.walk(place)
         case ["crowd", bool(is_present)]:

@@ -18,7 +18,7 @@ from mesh.demo.festival.crowd import Crowd
 from mesh.demo.festival.network import GUEST_PAGE, Network
 from mesh.demo.festival.observer import Observation, Observer, Payment
 from mesh.demo.festival.programs import Power, Programs
-from mesh.demo.festival.site import BARS, COURIER, GATEWAY, LEDGER, LINKS, REGISTERS, UPLINK, ZONES
+from mesh.demo.festival.site import BARS, COURIER, GATEWAY, LEDGER, LINKS, MOBILE_DATA, REGISTERS, SERVER, UPLINK, ZONES
 from mesh.demo.festival.tray import NotPossible, Tray
 from mesh.demo.launcher import open_launcher
 from mesh.demo.play import show_line
@@ -78,7 +78,7 @@ class Festival:
         for counter in self.counters.values():
             await self.programs.children[counter.name].ask("float 150", "drawer")
             self.tasks.start_soon(self.crowd.queue_at, counter)
-        self.tasks.start_soon(self._observe, Observer(self.programs.site, with_courier=self.is_scripted))
+        self.tasks.start_soon(self._observe, Observer(self.programs.site, COURIER if self.is_scripted else SERVER))
         for link in LINKS:
             if not self._has_linked(link):  # Each wait takes two observations.
                 await self.until(partial(self._has_linked, link), f"{link[0]} to connect to {link[1]}")
@@ -190,12 +190,15 @@ async def open_festival(seed: int, stage: Stage, page_port: int, *, is_scripted:
         show_line(stage, child, line)
         festival.on_line(child, line)
 
-    devices = site.SCRIPTED_DEVICES if is_scripted else site.DEVICES
+    devices = site.SCRIPTED_DEVICES if is_scripted else site.PLAYED_DEVICES
     async with open_launcher(devices, on_line) as launcher, trio.open_nursery() as tasks:
         network = Network()
         await network.open(tasks, page_port)
         festival = Festival(Programs(launcher, network, tasks), network, tasks, seed)
-        await create_event(launcher.site, devices, partial(site.configure_venue, festival.programs.pages[GUEST_PAGE]))
+        addresses = {"guest_page": festival.programs.pages[GUEST_PAGE]}
+        if SERVER in devices:
+            addresses["phone_uplink"] = f"http://{network.relays[MOBILE_DATA]}/"
+        await create_event(launcher.site, devices, partial(site.configure_venue, addresses))
         await festival.start()
         yield festival
         tasks.cancel_scope.cancel()

@@ -102,6 +102,8 @@ def _spend_twice(festival: Festival, clone: Clone) -> Hint | None:
     bar = next((bar for bar in BARS if ZONES[bar] not in visited), None)
     if bar is None or not (_is_usable(festival, wristband) and _has_enough(wristband)):
         return None
+    if festival.network.has_mobile_data:
+        return Hint("The phone could warn the other bar in time. Switch off its mobile data.", "mobile data")
     return _buy(festival, bar, wristband)
 
 

@@ -11,7 +11,7 @@ from mesh.courier.messages import parse_inventory
 from mesh.courier.parcels import ChunkName
 from mesh.demo.event import LOOPBACK
 from mesh.demo.festival.frames import FrameProxy
-from mesh.demo.festival.site import COURIER, GATEWAY, LINKS, MAIN_BAR, OFFICE_LINKS, REGISTERS
+from mesh.demo.festival.site import COURIER, GATEWAY, LINKS, MAIN_BAR, MOBILE_DATA, OFFICE_LINKS, REGISTERS, SERVER
 from mesh.demo.relay import Route, StreamHandler, listen
 from mesh.errors import PeerError
 from mesh.limits import HANDSHAKE_S_MAX
@@ -35,16 +35,18 @@ class Network:
         self.cut: set[str] = set()
         """The networks that are down."""
         self.courier_at = MAIN_BAR
+        self.has_mobile_data = False
         self.phone_chunks: set[ChunkName] = set()
         """What the phone last told a device that it carries."""
         self.relays: dict[str | tuple[str, str], str] = {}
-        """HOST:PORT for each link, for the guest page, and for the courier's link to the device that it visits."""
+        """HOST:PORT for each link, the guest page, mobile data, and the courier's link to the device that it visits."""
         self.frames: dict[str, str] = {}
         """The address of each register's page, and of the courier's."""
         self._ports: dict[str, Ports] = {}
         self._routes: dict[str | tuple[str, str], Route] = {link: Route(_DIAL_WAIT_S) for link in LINKS}
         self._routes |= {key: Route(_DIAL_WAIT_S) for key in (GUEST_PAGE, COURIER)}
         self._routes |= {link: Route() for link in OFFICE_LINKS}  # The office would wait for a dial that hangs.
+        self._routes[MOBILE_DATA] = Route()
         self._screens = {name: Route() for name in REGISTERS}
         self._phone, self._phone_files = Route(), Route()
 
@@ -67,6 +69,10 @@ class Network:
         (self.cut.discard if is_connected else self.cut.add)(network)
         self._switch()
 
+    def set_mobile_data(self, is_on: bool) -> None:
+        self.has_mobile_data = is_on
+        self._switch()
+
     def walk(self, place: str) -> None:
         """Move the courier to a device. Its access point for phones works without the zone's network."""
         self.courier_at = place
@@ -86,14 +92,15 @@ class Network:
             self._routes[link].switch_to(None if networks & self.cut else self._ports_of(link[1]).main)
         self._routes[GUEST_PAGE].switch_to(self._ports_of(GUEST_PAGE).main)
         self._routes[COURIER].switch_to(self._ports_of(self.courier_at).main)
+        self._routes[MOBILE_DATA].switch_to(self._ports_of(SERVER).phones if self.has_mobile_data else None)
         for name, route in self._screens.items():
             route.switch_to(self._ports_of(name).screen)
         self._phone.switch_to(self._ports_of(self.courier_at).phones)
         self._phone_files.switch_to(self._ports_of(GATEWAY).phones)
 
     def _route_phone(self, request: Request) -> Route:
-        """A courier keeps the page open, whereas a visitor may reload it anywhere. So its files are always in reach."""
+        """A courier keeps the page open, whereas a visitor may reload it anywhere. So its file is always in reach."""
         if request.path == "/carry" and request.headers.get("origin") == self.frames[COURIER].rstrip("/"):
             with suppress(PeerError):
                 self.phone_chunks = parse_inventory(request.body).names
-        return self._phone_files if request.path.endswith(("/", ".js", ".css")) else self._phone
+        return self._phone_files if request.path == "/" else self._phone

@@ -13,7 +13,7 @@ from mesh.core.chain import parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.demo.event import directory_of
-from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, ZONES
+from mesh.demo.festival.site import GATEWAY, LEDGER, SERVER, ZONES
 from mesh.errors import TapmeshError
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
@@ -70,9 +70,9 @@ class Observation:
 
 
 class Observer:
-    def __init__(self, site: Path, *, with_courier: bool) -> None:
+    def __init__(self, site: Path, extra_device: str) -> None:
         self._directory = partial(directory_of, site)
-        self._devices = (*ZONES, COURIER) if with_courier else tuple(ZONES)
+        self._devices = (*ZONES, extra_device)
         self._root = load_identity(directory_of(site, GATEWAY)).root
         self._digests: dict[str, str | None] = {}
         self._heads: dict[str, dict[bytes, int]] = {}
@@ -85,9 +85,10 @@ class Observer:
         for name in (*self._devices, LEDGER):
             with suppress(NotRunning, NoStatusResponse), connect_status(self._directory(name), _STATUS_S_MAX) as client:
                 statuses[name] = client.request()
-        for upstream in statuses.get(GATEWAY, {}).get("upstreams", ()):
-            if not upstream["remaining"] and not upstream["refused"]:
-                self._heads[LEDGER] = self._heads.get(GATEWAY, {})  # These were read before that status.
+        for gateway in (GATEWAY, SERVER):
+            for upstream in statuses.get(gateway, {}).get("upstreams", ()):
+                if not upstream["remaining"] and not upstream["refused"]:
+                    self._mark_uploaded(self._heads.get(gateway, {}))  # These were read before that status.
         for name in self._devices:
             digest = statuses[name]["held"]["digest"] if name in statuses else None
             if digest != self._digests.get(name):
@@ -95,6 +96,10 @@ class Observer:
                     self._heads[name] = self._read_store(name, OWN_FILE) | self._read_store(name, REPLICA_FILE)
                     self._digests[name] = digest
         return Observation(statuses, dict(self._heads), sorted(self._payments))
+
+    def _mark_uploaded(self, heads: Mapping[bytes, int]) -> None:
+        known = self._heads.get(LEDGER, {})
+        self._heads[LEDGER] = known | {log_id: seq for log_id, seq in heads.items() if seq > known.get(log_id, -1)}
 
     def _read_store(self, name: str, file: str) -> dict[bytes, int]:
         with closing(BatchStore(self._directory(name) / file, Durability.PROCESS, read_only=True)) as store:

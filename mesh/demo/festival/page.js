@@ -30,6 +30,7 @@ function draw() {
     setSwitch(control(`network ${network}`), !state.cut.includes(network));
     query(`.zone#${network}`)?.classList.toggle("cut", state.cut.includes(network));
   }
+  setSwitch(control("mobile data"), state.has_mobile_data);
   setSwitch(control("crowd"), state.has_crowd);
 }
 
@@ -51,6 +52,7 @@ for (const network of NETWORKS) {
   const button = control(`network ${network}`);
   onPress(button, () => send("network", network, !isOn(button)));
 }
+onPress(control("mobile data"), () => send("mobile data", !isOn(control("mobile data"))));
 onPress(control("crowd"), () => send("crowd", !isOn(control("crowd"))));
 onPress(control("restart"), () => query("#restart").showModal());
 onPress(control("confirm restart"), () => post("/restart"));

@@ -11,13 +11,14 @@ import trio
 
 from mesh.demo.event import ANY_PORT, LOOPBACK, OFFICE
 from mesh.demo.festival.network import GUEST_PAGE, Network, Ports
-from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, LINKS, REGISTERS, TILL, ZONES
+from mesh.demo.festival.site import COURIER, GATEWAY, LEDGER, LINKS, REGISTERS, SERVER, TILL, ZONES
 from mesh.demo.launcher import Launcher, antenna_option
 from mesh.demo.processes import run
 from mesh.payments.formats.access_code import access_link
 
 DASHBOARD: Final = "Dashboard"
 _RELAYS_ONLY: Final = ("--listen", ANY_PORT, "--no-mdns")
+_GATEWAY_OPTIONS: Final = (*_RELAYS_ONLY, "--phone-uplink-listen", ANY_PORT)
 
 
 class Power(StrEnum):
@@ -85,7 +86,7 @@ class Programs:
 
     async def _start_gateway(self) -> None:
         ready = await self.launcher.start_device(
-            GATEWAY, *_RELAYS_ONLY, "--upstream", self._uplink, "--phones", ANY_PORT
+            GATEWAY, *_GATEWAY_OPTIONS, "--upstream", self._uplink, "--phones", ANY_PORT
         )
         self._network.set_ports(GATEWAY, Ports(ready["port"], (await self._expect(GATEWAY, "phones"))["port"]))
         ready = await self.launcher.start(
@@ -94,12 +95,16 @@ class Programs:
         self.pages[DASHBOARD] = ready["address"]
 
     async def _start_ledger(self) -> None:
-        """Start the ledger, and the guest page beside it."""
+        """Start the ledger, and the phone uplink and the guest page beside it."""
         directory, settings = self.launcher.directory, self.site / "guest-page.json"
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run, "guest-page", "settings", "--venue", directory(OFFICE), "--out", settings)
             ready = await self.launcher.start_device(LEDGER)
             self._network.set_ports(LEDGER, Ports(urlsplit(ready["address"]).port))
+            if SERVER in self.launcher.devices:
+                await self.launcher.start_device(SERVER, *_GATEWAY_OPTIONS, "--upstream", ready["address"])
+                uplink = await self._expect(SERVER, "phone_uplink")
+                self._network.set_ports(SERVER, Ports(phones=uplink["port"]))
         self._access_key = bytes.fromhex(json.loads(settings.read_bytes())["access_key"])
         options = ("--settings", settings, "--ledger", directory(LEDGER), "--dir", directory(GUEST_PAGE))
         ready = await self.launcher.start(GUEST_PAGE, "guest-page", "run", *options, "--listen", ANY_PORT)

@@ -24,6 +24,7 @@ MAIN_BAR: Final = "Main Bar"
 BEACH_BAR: Final = "Beach Bar"
 GATEWAY: Final = "Gateway"
 LEDGER: Final = "Ledger"
+SERVER: Final = "Server"
 COURIER: Final = "Courier"
 BARS: Final = (MAIN_BAR, BEACH_BAR)
 REGISTERS: Final = (TILL, *BARS)
@@ -35,12 +36,15 @@ DEVICES: Final = {
     GATEWAY: Device(Role.GATEWAY, GATE),
     LEDGER: Device(Role.SETTLEMENT),
 }
+PLAYED_DEVICES: Final = DEVICES | {SERVER: Device(Role.GATEWAY, GATE)}
+"""A second gateway stands beside the ledger, and serves the phone uplink."""
 SCRIPTED_DEVICES: Final = DEVICES | {COURIER: Device(Role.COURIER, NORTH)}
 """A script needs no browser, so a courier device walks with the phone."""
 ZONES: Final = {name: device.zone for name, device in DEVICES.items() if device.zone}
 """The devices that a courier can visit."""
 UPLINK: Final = "uplink"
 NETWORKS: Final = (NORTH, SOUTH, UPLINK)
+MOBILE_DATA: Final = "mobile data"
 LINKS: Final = {
     (TILL, MAIN_BAR): {NORTH},
     (TILL, GATEWAY): {NORTH},
@@ -87,9 +91,9 @@ TICKETS: Final = (VISITOR_TICKET, Ticket("RIVER-3H9P-W6TB", "40.00"), Ticket("RI
 """The ticket shop's list. The other guests never arrive, so the office shows their credit as not loaded."""
 
 
-async def configure_venue(guest_page: str, venue: Path) -> None:
-    """Publish the lists, and let a trader run one bar. `guest_page` is that page's address."""
-    await change_settings(venue, SettingsChange(typed={"guest_page": guest_page}))
+async def configure_venue(addresses: dict[str, str], venue: Path) -> None:
+    """Publish the lists, and let a trader run one bar. `addresses` are venue settings."""
+    await change_settings(venue, SettingsChange(typed=addresses))
     await trio.to_thread.run_sync(_publish_lists, venue)
     for_commission = partial(assign, nights=None, rate=1000, vat_rate=1900, is_on_net=False)
     await at_office(venue, partial(for_commission, name="Sunset Drinks", bars=[BEACH_BAR]))

@@ -46,6 +46,7 @@ class View:
             "ticket_credit": VISITOR_TICKET.credit,
             "has_crowd": festival.crowd.is_present,
             "cut": sorted(festival.network.cut),
+            "has_mobile_data": festival.network.has_mobile_data,
             "courier_at": festival.network.courier_at,
             "links": [{"ends": link, "state": self._link_state(link)} for link in LINKS],
             "nodes": {name: self._node(name) for name in (*ZONES, LEDGER, COURIER)},

@@ -51,6 +51,12 @@ def test_clone_is_sent_only_where_it_can_pay(tmp_path, original, copy, balance_m
     assert advice(cloned(tmp_path, original, copy, balance_minor), "Clone") == expected
 
 
+def test_mobile_data_is_switched_off_before_the_clone_pays(tmp_path):
+    festival = cloned(tmp_path, [MAIN_BAR], [])
+    festival.network.set_mobile_data(True)
+    assert advice(festival, "Clone") == ("mobile data", "")
+
+
 def test_courier_fetches_a_tap_that_only_the_till_has(tmp_path):
     festival = cloned(tmp_path, [TILL], [BEACH_BAR])
     festival.observed = Observation(payments=[Payment(0, b"till", 2, TILL, 2000, CARD)])
