@@ -132,7 +132,7 @@ class Evening:
         """Walk an empty phone from the far zone to the gate and back."""
         self.phone.walk(FAR_ZONE)
         page = self.phone.open()
-        self.finish_visit(page, DeviceName.FAR_BAR, f"GO TO {DeviceName.GATEWAY}")
+        self.finish_visit(page, DeviceName.FAR_BAR, f"GO TO {MAIN_ZONE}")
         self.phone.walk(MAIN_ZONE)
         self.finish_visit(page, DeviceName.GATEWAY, f"GO TO {FAR_ZONE}")
         self.phone.walk(FAR_ZONE)
