@@ -15,6 +15,7 @@ from gateway.backends.cursors import rewind_cursors
 from gateway.backends.dead_letters import read_dead_letters
 from gateway.backends.local_ledger import local_ledger_files
 from gateway.backends.progress import read_clocks
+from gateway.backends.retry_request import request_retry
 from gateway.backends.secret import format_secret, read_secrets
 from gateway.forwarding.plan import GatewayPlan, plan_gateway
 from gateway.forwarding.service import forward, report_status
@@ -28,6 +29,7 @@ from mesh.errors import LocalError
 from mesh.payments.formats.ledger_address import LEDGER_PORT
 from mesh.payments.service.device_directory import DeviceDirectory
 from mesh.payments.service.program import EndpointType, Program, ProgramOptions, device_options, run_program
+from mesh.payments.service.status_socket import live_status
 from mesh.shell.identity.keys import load_identity, read_device_certificates
 from mesh.shell.net.network import Endpoint
 
@@ -127,7 +129,7 @@ def secret(directory: Path) -> None:
 @click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="The device's directory.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per tap or sale.")
 def dead_letters(directory: Path, as_json: bool) -> None:
-    """List the taps and sales that could not be delivered to a backend, with the errors.
+    """List the taps and sales that could not be delivered to a backend, with payloads and responses.
 
     The device retries them while its program runs. They are removed from the list once delivered.
     """
@@ -162,6 +164,21 @@ def resend(directory: Path, upstreams: tuple[str, ...], since: datetime | None) 
     names = [display_name(address.key) for address in addresses if not isinstance(address, SettlementAddress)]
     for backend in rewind_cursors(local_ledger_files(directory), names, since_s):
         echo(f"{scope} will be resent to {backend} while this device is running")
+    request_retry(directory)
+
+
+@gateway.command()
+@click.option("--dir", "directory", type=DeviceDirectory(), required=True, help="The device's directory.")
+def retry(directory: Path) -> None:
+    """Retry this device's failed deliveries and dead letters now, without waiting for their pauses to end."""
+    load_identity(directory)
+    if not any(path.exists() for path in local_ledger_files(directory)):
+        raise LocalError(f"the device in {directory} has no backend. Run this on the device that delivers")
+    request_retry(directory)
+    if live_status(directory) is None:
+        echo("This device's program is not running, or does not respond. It retries when it starts.")
+    else:
+        echo("Retrying now. 'tapmesh status' shows the result.")
 
 
 def _resend_start(since: datetime) -> tuple[float, str]:

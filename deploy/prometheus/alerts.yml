@@ -59,6 +59,14 @@ groups:
           summary: "{{ $labels.upstream }} rejects {{ $value }} taps or sales of {{ $labels.instance }}"
           description: >-
             'tapmesh gateway dead-letters' gives the reasons. Fix the backend; they are retried.
+      - alert: TapmeshBackendBehind
+        expr: tapmesh_backend_behind > 0 or tapmesh_backend_deliverers == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backend {{ $labels.backend }} is behind, or nobody delivers to it"
+          description: >-
+            The overview and 'tapmesh night' say what it lacks. Fix the backend, or let another gateway take over.
       - alert: TapmeshRefusedLogs
         expr: tapmesh_refused_logs > 0
         for: 1m

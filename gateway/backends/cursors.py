@@ -28,6 +28,7 @@ CREATE TABLE IF NOT EXISTS backend (address TEXT PRIMARY KEY, told INTEGER NOT N
 CREATE TABLE IF NOT EXISTS refused (
     address TEXT NOT NULL, name BLOB NOT NULL, answer TEXT NOT NULL, PRIMARY KEY (address, name)
 ) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS refused_payload (name BLOB PRIMARY KEY, payload BLOB NOT NULL);
 """
 
 
@@ -90,6 +91,16 @@ class Outbox(ABC, Generic[ChangeT]):
         query = f"SELECT count(*) FROM {self._table} WHERE change > ?"
         return int(select(self._db, query, (self.cursor(address),))[0][0])
 
+    def first_queued(self, address: str) -> list[tuple[int, int]]:
+        """Return the number and first seq of each log with events that are still to be sent."""
+        query = f"SELECT log, min(seq) FROM {self._table} WHERE change > ? GROUP BY log"
+        return select(self._db, query, (self.cursor(address),))
+
+    def last_rewind(self, address: str) -> tuple[int, int]:
+        """Return when the backend's cursor last went back, in Unix milliseconds, and from where. Zeros if never."""
+        found = select(self._db, "SELECT unix_ms, told FROM last_rewind WHERE address = ?", (address,))
+        return found[0] if found else (0, 0)
+
     def cursor(self, address: str) -> int:
         """Return the change number up to which the backend has everything except its dead letters."""
         matches = select(self._db, "SELECT told FROM backend WHERE address = ?", (address,))
@@ -104,11 +115,12 @@ class Outbox(ABC, Generic[ChangeT]):
             delivered = [(address, change.id) for change in changes]
             self._db.executemany("DELETE FROM refused WHERE address = ? AND name = ?", delivered)
 
-    def add_dead_letter(self, address: str, since: int, change: int, name: bytes, error: str) -> None:
+    def add_dead_letter(self, address: str, since: int, change: int, name: bytes, error: str, payload: bytes) -> None:
         """Keep a rejected event for later retries, and advance the cursor past it."""
         with transaction(self._db):
             self._advance_cursor(address, since, change)
             self._db.execute("INSERT OR REPLACE INTO refused VALUES (?, ?, ?)", (address, name, error))
+            self._db.execute("INSERT OR REPLACE INTO refused_payload VALUES (?, ?)", (name, payload))
 
     def dead_letter_ids(self, address: str) -> list[bytes]:
         """Return the ids of a backend's dead letters, oldest first."""

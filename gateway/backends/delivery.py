@@ -75,6 +75,14 @@ class BackendResponse:
     """With `ROLLED_BACK`: nothing is lost, but the backend needs every event again to fill in the venue's id."""
     warning: str = ""
     """With `ACCEPTED`: a problem that does not stop delivery. Every response repeats it until it is fixed."""
+    http_status: int | None = None
+
+    @property
+    def failure(self) -> str:
+        """The kind of failure. Unlike `message`, it quotes nothing, and so other devices may see it."""
+        if self.http_status is not None:
+            return f"HTTP {self.http_status}"
+        return "unavailable" if self.kind is DeliveryStatus.FAILED else self.kind.value
 
     @property
     def may_be_bad_record(self) -> bool:

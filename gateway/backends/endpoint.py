@@ -6,12 +6,14 @@ a time, because a simple receiver serves only one connection.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import trio
 
+from gateway.backends.delivered import read_progress
 from gateway.backends.delivery import DeliveryPolicy
 from gateway.backends.ledger_updater import LedgerUpdater
 from gateway.backends.notices import BackendNotice, BackendUnavailable
@@ -20,6 +22,7 @@ from gateway.backends.postgres_tables import SALES, TAPS
 from gateway.backends.webhook import WebhookBackend
 from gateway.backends.worker import Backend, DeliveryWorker, SharedEndpoint
 from gateway.upstreams.addresses import BackendAddress, WebAddress, sales_key
+from mesh.payments.entries.backend import BackendProgress, Condition
 
 
 class BackendEndpoint:
@@ -35,12 +38,14 @@ class BackendEndpoint:
     ) -> None:
         self._notify = notify
         tables = {address.key: TAPS} | ({sales_key(address.key): SALES} if address.wants_sales else {})
+        self._updater = updater
+        self._keys = tuple(tables)
         backends: dict[str, Backend]
         if isinstance(address, WebAddress):
             backends = dict.fromkeys(tables, WebhookBackend(address, directory))
         else:
             backends = {key: PostgresBackend(address, table) for key, table in tables.items()}
-        shared = SharedEndpoint(tuple(tables), trio.Lock())
+        shared = SharedEndpoint(self._keys, trio.Lock())
         self.workers = [
             DeliveryWorker(key, backend, updater, create_policy(), partial(self._report, index), shared)
             for index, (key, backend) in enumerate(backends.items())
@@ -57,6 +62,18 @@ class BackendEndpoint:
 
     async def dead_letter_ids(self) -> list[str]:
         return [name for worker in self.workers for name in await worker.dead_letter_ids()]
+
+    async def read_progress(self, backend: BackendProgress, log_tags: Container[bytes]) -> BackendProgress:
+        """Fill in the progress of `backend` in these logs."""
+        failure = next((worker.failure for worker in self.workers if worker.failure), "")
+        conditions = Condition(0)
+        if any(worker.is_down for worker in self.workers):
+            conditions |= Condition.DOWN
+        if any(worker.is_in_doubt for worker in self.workers):
+            conditions |= Condition.IN_DOUBT
+            failure = failure or "web page"
+        known = replace(backend, failure=failure, conditions=conditions)
+        return await self._updater.use(partial(read_progress, self._keys, log_tags, known))
 
     def _report(self, index: int, notice: BackendNotice) -> None:
         """Pass a notice on, unless the other worker has reported the same outage."""

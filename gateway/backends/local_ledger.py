@@ -19,7 +19,8 @@ from gateway.backends.event import build_event
 from gateway.backends.outbox import BackendOutbox, OutboxChange
 from gateway.backends.sale_event import AnyEvent
 from gateway.backends.sale_outbox import SaleChange, SaleOutbox
-from gateway.settlement.accounting.logs import LedgerLogs
+from gateway.backends.webhook import encode_events
+from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rebuild import POSTING_GENERATION, TAP_GENERATION
 from gateway.settlement.accounting.revisions import WristbandHistory, wristband_revision
 from gateway.settlement.accounting.rows import LedgerRows
@@ -72,6 +73,10 @@ class LocalLedger(SqliteLedger):
         """The outbox of sales. Its tables are created when a backend first asks for sales."""
         return SaleOutbox(self._db, self._rows, self._logs, self.root.venue_id)
 
+    @property
+    def stored_logs(self) -> Collection[LedgerLog]:
+        return self._logs.by_id.values()
+
     def outbox_of(self, address: str) -> BackendOutbox | SaleOutbox:
         """Return the outbox in which a backend has this key."""
         return self.sales if is_sales_key(address) else self.outbox
@@ -99,7 +104,9 @@ class LocalLedger(SqliteLedger):
     def add_dead_letter(self, address: str, page: OutboxPage, error: str) -> None:
         """Record that the backend rejected a page with a single event."""
         (change,) = page.changes
-        self.outbox_of(address).add_dead_letter(address, page.since, change.number, change.id, error)
+        assert page.document is not None, "a page with an event has the venue configuration"
+        payload = encode_events(page.document, page.events)
+        self.outbox_of(address).add_dead_letter(address, page.since, change.number, change.id, error, payload)
 
     def _page(self, since: int, changes: Sequence[OutboxChange | SaleChange]) -> OutboxPage:
         config = self.document()

@@ -21,6 +21,7 @@ CREATE TABLE IF NOT EXISTS cursor_snapshot (
     unix_s REAL NOT NULL, boot_id TEXT NOT NULL, uptime_s REAL NOT NULL
 );
 CREATE INDEX IF NOT EXISTS cursor_snapshot_address ON cursor_snapshot (address);
+CREATE TABLE IF NOT EXISTS last_rewind (address TEXT PRIMARY KEY, unix_ms INTEGER NOT NULL, told INTEGER NOT NULL);
 """
 SNAPSHOT_INTERVAL_S: Final = 60.0
 """The resolution of `resend --since`."""
@@ -74,5 +75,7 @@ def find_cursor(db: apsw.Connection, address: str, since_s: float) -> int:
 
 def rewind(db: apsw.Connection, address: str, cursor: int) -> None:
     """Move a backend's cursor back, never forward. Its snapshots follow, or a later resend could skip lost events."""
+    record = "INSERT OR REPLACE INTO last_rewind SELECT address, ?, told FROM backend WHERE address = ? AND told > ?"
+    db.execute(record, (SYSTEM_RUNTIME.unix_ms(), address, cursor))
     for table in ("backend", "cursor_snapshot"):
         db.execute(f"UPDATE {table} SET told = ?1 WHERE address = ?2 AND told > ?1", (cursor, address))

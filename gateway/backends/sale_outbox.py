@@ -104,6 +104,13 @@ class SaleOutbox(Outbox[SaleChange]):
         ((stale,),) = select(self._db, "SELECT count(*) FROM sale_stale")
         return super().count_undelivered(address) + unscanned + int(stale) + self._index.has_outdated_names
 
+    def first_queued(self, address: str) -> list[tuple[int, int]]:
+        """Include the entries that have not been scanned, and the sales that await a revision."""
+        branches = ((log.number, head.branch) for log, head in self._unscanned_branches())
+        unscanned = [(number, self._next_seq.get((number, branch), 0)) for number, branch in branches]
+        stale = select(self._db, "SELECT log, min(seq) FROM sale_stale CROSS JOIN sale USING (name) GROUP BY log")
+        return [*super().first_queued(address), *unscanned, *stale]
+
     def update(self, limit: int) -> bool:
         """Scan up to `limit` entries or revise as many sales, in one transaction. Return False if there was no work."""
         if not self._to_scan:

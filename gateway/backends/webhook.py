@@ -104,7 +104,8 @@ class WebhookBackend:
         pause_s = retry_after_s(response, clock_s)
         is_busy = pause_s is not None or response.status == HTTPStatus.TOO_MANY_REQUESTS
         server_s = parse_http_date(response.headers.get("date", ""))
-        return BackendResponse(kind, message, pause_s or 0.0, server_s, kind is DeliveryStatus.FAILED and is_busy)
+        is_outage = kind is DeliveryStatus.FAILED and is_busy
+        return BackendResponse(kind, message, pause_s or 0.0, server_s, is_outage, http_status=response.status)
 
 
 def encode_events(config: VenueConfig, events: Sequence[AnyEvent], nonce: int = 0) -> bytes:

@@ -8,7 +8,7 @@ the backend's own cursor shows a loss. Each backend has its own task and cannot 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import count
 from typing import Final, Protocol, TypeVar
@@ -59,6 +59,15 @@ class SharedEndpoint:
     turn: trio.Lock
     paused_until: float = float("-inf")
     """The end of the pause that the backend asked for. It applies to every request of every worker."""
+    _pause: trio.CancelScope = field(default_factory=trio.CancelScope)
+
+    async def wait_out_pause(self) -> None:
+        with trio.CancelScope() as self._pause:
+            await trio.sleep_until(self.paused_until)
+
+    def end_pause(self) -> None:
+        self.paused_until = float("-inf")
+        self._pause.cancel()
 
 
 class DeliveryWorker:
@@ -82,6 +91,7 @@ class DeliveryWorker:
         self.last_error = _NOT_CONTACTED
         """Empty while the backend is reachable."""
         self._html_warning = self._backend_warning = ""
+        self._last_failure = ""
         self.dead_letter_count = 0
         self.delivered_count = 0
         """Events delivered since the start, including repeats."""
@@ -107,6 +117,16 @@ class DeliveryWorker:
     def warning(self) -> str:
         """A problem that does not stop delivery, or ""."""
         return self._html_warning or self._backend_warning
+
+    @property
+    def failure(self) -> str:
+        """The kind of the last failure, while it holds any event up."""
+        return self._last_failure if self.is_down or self.dead_letter_count else ""
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """True if a web page has acknowledged a batch."""
+        return bool(self._html_warning)
 
     async def run(self) -> None:
         """Deliver until cancelled."""
@@ -143,6 +163,13 @@ class DeliveryWorker:
         """Rewind the cursor to the beginning and wake the worker."""
         self._unacknowledged = None
         await self._use_outbox(lambda outbox: outbox.reset_cursors([self._key]))
+        self.retry_now()
+
+    def retry_now(self) -> None:
+        """End every pause, even one that the backend asked for, and begin a pass over the dead letters."""
+        self._endpoint.end_pause()
+        self._dead_letters = DeadLetterSchedule()
+        self._probe_due = float("-inf")
         self._wake.set()
 
     async def run_round(self) -> float:
@@ -229,6 +256,8 @@ class DeliveryWorker:
         schedule.record_attempt(page.changes[0].number, response, started_s, trio.current_time())
         if response.kind is DeliveryStatus.ACCEPTED:
             await self._report_delivered(page)
+        elif response.may_be_bad_record:
+            await self._updater.use(lambda ledger: ledger.add_dead_letter(self._key, page, response.message))
         return response.kind is DeliveryStatus.ACCEPTED
 
     async def _send(self, page: OutboxPage, nonce: int | None = None) -> BackendResponse:
@@ -237,7 +266,7 @@ class DeliveryWorker:
         nonce = self._policy.unique_nonce() if nonce is None else nonce
         checkpoint = await self._checkpoint() if self._backend.keeps_cursor else ""
         async with self._endpoint.turn:
-            await trio.sleep_until(self._endpoint.paused_until)
+            await self._endpoint.wait_out_pause()
             response = await self._backend.deliver(page.document, page.events, nonce, self._policy.clock_s, checkpoint)
             if response.pause_s:
                 self._endpoint.paused_until = trio.current_time() + response.pause_s
@@ -256,6 +285,8 @@ class DeliveryWorker:
             if page.events:
                 await self._updater.use(lambda ledger: ledger.mark_delivered(self._key, page, response.checkpoint))
             self.last_error, self._probe_due = "", trio.current_time() + self._backend.probe_s
+        else:
+            self._last_failure = response.failure
         return response
 
     async def _use_outbox(self, work: Callable[[BackendOutbox | SaleOutbox], _Result]) -> _Result:

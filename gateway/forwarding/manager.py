@@ -7,9 +7,11 @@ Each upstream has its own task, so an outage of one does not delay the others. A
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
+from hashlib import sha256
 from random import Random
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -17,6 +19,7 @@ import trio
 
 from gateway.backends.delivery import EVENTS_INITIAL, EVENTS_MAX, DeliveryPolicy
 from gateway.backends.notices import BackendNotice, BackendUnavailable
+from gateway.backends.retry_request import take_retry_request
 from gateway.forwarding.sender import Sender, SenderNotice
 from gateway.forwarding.settlement import DeviceLogs
 from gateway.forwarding.uplink import Uplink
@@ -24,6 +27,15 @@ from gateway.upstreams.addresses import AnyAddress, BackendAddress, WebAddress
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.core.kinds import SELLING
 from mesh.errors import StorageError, TapmeshError
+from mesh.limits import UPSTREAM_POLL_S
+from mesh.payments.entries.backend import (
+    BACKEND_ID_BYTES,
+    BackendAction,
+    BackendProgress,
+    BackendRequest,
+    Condition,
+    Content,
+)
 from mesh.payments.entries.health import Fault, FaultCode, to_health_text
 from mesh.payments.running.device import Device
 from mesh.payments.running.upstreams import UpstreamHealth
@@ -40,6 +52,22 @@ LEDGER_REOPEN_S: Final = 60.0
 UpstreamNotice: TypeAlias = SenderNotice | BackendNotice
 Notify: TypeAlias = Callable[[AnyAddress, UpstreamNotice], None]
 _OPENING: Final = "the local ledger for backends is being opened"
+
+
+def identify_backend(address: BackendAddress) -> BackendProgress:
+    """Return a report without progress. Every device gets it, so it names only the host: a path may be a secret."""
+    if isinstance(address, WebAddress):
+        name = to_health_text(address.authority)
+        location = address.key
+    else:
+        name = "PostgreSQL"
+        location = address.location
+    content = Content(0)
+    if address.wants_sales:
+        content |= Content.SALES
+    if address.wants_accounts:
+        content |= Content.ACCOUNTS
+    return BackendProgress(sha256(location.encode()).digest()[:BACKEND_ID_BYTES], name, content)
 
 
 class UpstreamManager:
@@ -114,9 +142,9 @@ class UpstreamManager:
                 yield Alert("dead_letters", text, "'tapmesh gateway dead-letters' lists them with the errors")
 
     def faults(self) -> Iterator[Fault]:
-        """Yield the backends' faults. Every device gets them, so they name only the host: a path may be a secret."""
+        """Yield the backends' faults."""
         for address in self._backends:
-            name = to_health_text(address.authority) if isinstance(address, WebAddress) else "PostgreSQL"
+            name = identify_backend(address).name
             workers = self._workers_of(address)
             if any(worker.is_down for worker in workers) or (not workers and self._ledger_error):
                 yield Fault(FaultCode.BACKEND_DOWN, 0, name)
@@ -124,6 +152,35 @@ class UpstreamManager:
                 yield Fault(FaultCode.BACKEND_WARNING, 0, name)
             if count := self.count_dead_letters(address):
                 yield Fault(FaultCode.DEAD_LETTERS, count, name)
+
+    async def read_progress(self, log_tags: Container[bytes]) -> list[BackendProgress]:
+        """Return the progress of each backend in these logs, unless its local ledger is being opened."""
+        found = {}
+        for address in self._backends:
+            unknown = identify_backend(address)
+            if address in self.endpoints:
+                with suppress(StorageError):  # Reported by `run_backends`.
+                    found[unknown.backend] = await self.endpoints[address].read_progress(unknown, log_tags)
+            elif self._ledger_error:
+                found[unknown.backend] = replace(unknown, conditions=Condition.DOWN, failure="gateway storage")
+        return list(found.values())
+
+    async def serve_retries(self) -> None:
+        """Retry at once whenever a manager or a command on this device asks for it, until cancelled."""
+        device = self._device
+        served: set[BackendRequest] = set()
+        while True:
+            await device.precedence.yield_to_tap()
+            is_for_all = await device.surroundings.in_thread(partial(take_retry_request, device.identity.directory))
+            with device.views.changing:
+                requests = device.views.backends.requested(BackendAction.RETRY)
+            wanted = {request.backend for request in requests - served}
+            served = requests
+            for address, endpoint in self.endpoints.items():
+                if is_for_all or identify_backend(address).backend in wanted:
+                    for worker in endpoint.workers:
+                        worker.retry_now()
+            await trio.sleep(UPSTREAM_POLL_S)
 
     async def run_backends(self) -> None:
         """Deliver to backends until cancelled. A storage error pauses delivery without stopping the device."""

@@ -11,6 +11,7 @@ import trio
 
 from gateway.backends import notices
 from gateway.forwarding import sender
+from gateway.forwarding.backend_reports import BackendReporter
 from gateway.forwarding.manager import UpstreamManager, UpstreamNotice
 from gateway.forwarding.metrics import UpstreamMetrics
 from gateway.forwarding.plan import plan_upstreams
@@ -157,12 +158,16 @@ async def forward(
     )
     uplink = Uplink(device, settings, reporter.report, program.network.addresses_of)
     upstreams = UpstreamManager(device, uplink, backends, reporter.report)
+    progress = BackendReporter(device, upstreams) if backends and options.heartbeats else None
     async with trio.open_nursery() as nursery:
         await nursery.start(uplink.run)
         if backends:
             nursery.start_soon(upstreams.run_backends)
+            nursery.start_soon(upstreams.serve_retries)
             device.alerts.add_source(upstreams.alerts)
             device.faults.add_source(upstreams.faults)
+        if progress is not None:
+            nursery.start_soon(progress.run)
         device.upstreams = upstreams.statuses
         if options.uplink and settings.is_designated:
             nursery.start_soon(_report_missing_ledger, program, uplink, backends)
@@ -172,6 +177,8 @@ async def forward(
             nursery.start_soon(metrics.track_ages)
         try:
             yield upstreams
+            if progress is not None:
+                await progress.report(is_last=True)
         finally:
             program.reporting.cancel()
         nursery.cancel_scope.cancel()

@@ -60,6 +60,8 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.SetPayer: Button("Enter the account", "/payouts#payer"),
     remedies.SignRun: Button("Sign a run", "/payouts#sign"),
     remedies.CancelRun: Button("Go to the runs", "/payouts#runs"),
+    remedies.RetryBackend: Button("Open the backends", "/backends"),
+    remedies.RemoveBackend: Button("Open the backends", "/backends"),
     remedies.AssignBars: Button("Assign bars", "/traders#assign"),
     remedies.ChargeDuplicates: Button("Open the ticket credit", "/tickets#duplicates"),
 }

@@ -37,7 +37,7 @@ UNCHANGING_ROUTES: Final = {
 """These forms do not change the event, so they hold up no other user, and are not in the list of changes."""
 _DESCRIBED_ROUTES: Final = (
     *("/lists/", "/cases/", "/team/", "/devices/", "/closing/", "/adjustments/", "/traders/"),
-    *("/settings/limits", "/payouts/codes"),
+    *("/settings/limits", "/payouts/codes", "/backends/"),
 )
 """Prefixes. Other changes are listed by title only, because their text may have a PIN or a guest's bank details."""
 

@@ -24,6 +24,7 @@ _PARTS: Final = re.compile(r"(?:[^:]*:)?(?://([^/?#]*))?([^?#]*)\??([^#]*)#?(.*)
 _HOST: Final = re.compile(r"(?:\[[^\[\]]+\]|[^:\[\]]*)(?::([0-9]{0,5}))?")
 _PORT_MAX: Final = 65535
 _PASSWORD_FILE: Final = "password_file="
+_LOCATORS: Final = ("dbname=", "host=", "hostaddr=", "options=", "port=", "service=", "user=")
 _FORM: Final = f"write postgresql://USER@HOST:PORT/DATABASE?NAME=VALUE, with commas between hosts. {ENCODING_HINT}"
 
 
@@ -46,6 +47,12 @@ class PostgresAddress:
     def key(self) -> str:
         """The key of this backend's delivery state in the outbox. It does not depend on `password_file`."""
         return storage_key(str(self), _split(self.libpq_uri).query)
+
+    @property
+    def location(self) -> str:
+        """What selects the tables, without the passwords and files that may differ between devices."""
+        parameters = (parameter for parameter in _query(self.conninfo).split("&") if parameter.startswith(_LOCATORS))
+        return storage_key(str(self), "&".join(sorted(parameters)))
 
     @property
     def libpq_uri(self) -> str:

@@ -134,6 +134,10 @@ class Kind(IntEnum):
     """A till's acknowledgement of TICKET_LIST entries; telemetry lane."""
     PAYOUT_CORRECTION = 70
     """A manager's statement of what became of a released payout, which supersedes earlier ones; control lane."""
+    BACKEND_PROGRESS = 71
+    """How far a device has delivered each log to a backend; telemetry lane."""
+    BACKEND_REQUEST = 72
+    """A manager's request to retry the deliveries to a backend, or to remove it; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

@@ -13,10 +13,12 @@ from typing import Final, TypeAlias
 
 from mesh.core.text import format_count
 from mesh.dashboard import sections
+from mesh.dashboard.backends import render_backends
 from mesh.dashboard.text import amount, clock, name_list
 from mesh.dashboard.zone_map import render_map
 from mesh.dashboard.zones import count_states, group_by_zone
 from mesh.payments.formatting.partial_amounts import PartialAmounts
+from mesh.payments.views.night.backends import BACKEND_CODES
 from mesh.payments.views.night.faults import FAULT_CODES
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
 from mesh.payments.views.night.report import DeviceState, NightReport, Problem, Severity
@@ -29,7 +31,7 @@ PROBLEM_ROWS_MAX: Final = 8
 """About one screen. Beyond that, problems of one kind are folded under the worst of them."""
 GREEN_MS_MAX: Final = 12 * 3600 * 1000
 """This long after its last close, a complete night is no longer tonight."""
-_NEVER_GREEN: Final = STALE_CODES | GATEWAY_CODES | FAULT_CODES
+_NEVER_GREEN: Final = STALE_CODES | GATEWAY_CODES | FAULT_CODES | BACKEND_CODES
 _BARS_OFF: Final = "no_recent_contact"
 """Bars are switched off between nights, so the banner states this as a fact."""
 _SIGNS: Final = {
@@ -58,7 +60,11 @@ def render_page(
     devices = sections.devices(report, amounts, zones, remedy)
     first = urgent, devices, sections.losses(report), sections.drawers(report, amounts)
     network = render_map(report, zones), sections.latency(report), sections.gateways(report), sections.couriers(report)
-    main = tag("main", tag("div.column", first), tag("div.column", _money(report, amounts), network))
+    main = tag(
+        "main",
+        tag("div.column", first),
+        tag("div.column", _money(report, amounts), render_backends(report, remedy), network),
+    )
     return render([_verdict(report, pending), main])
 
 

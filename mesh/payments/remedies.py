@@ -227,3 +227,11 @@ class AssignBars(Remedy):
 
 class ChargeDuplicates(Remedy):
     words, action = "tickets charge", "charge the duplicates"
+
+
+class RetryBackend(Remedy):
+    words, action = "venue retry-backend", "retry"
+
+
+class RemoveBackend(Remedy):
+    words, action = "venue remove-backend", "remove it"

@@ -56,6 +56,13 @@ from mesh.limits import FRAME_BYTES_MAX
 from mesh.payments.entries import bank_payout, trader
 from mesh.payments.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
 from mesh.payments.entries.adjustment import Adjustment, decode_adjustment
+from mesh.payments.entries.backend import (
+    BackendProgress,
+    BackendRequest,
+    RejectedEvent,
+    decode_backend_progress,
+    decode_backend_request,
+)
 from mesh.payments.entries.card_refund import CardRefund, RefundState, decode_card_refund
 from mesh.payments.entries.case_decision import CaseAction, CaseDecision, decode_case_decision, decode_case_ruling
 from mesh.payments.entries.clocks import ClockOffset, decode_clocks, encode_clocks
@@ -446,6 +453,18 @@ PLAIN: Final = {
         lambda data: encode_clocks(decode_clocks(data)),
         (encode_clocks([ClockOffset(b"", 10_800, 0), ClockOffset(b"barA", -9, 30)]),),
         bytes_max=256,
+    ),
+    "backend_progress": Target(
+        lambda data: decode_backend_progress(data).encode(),
+        (
+            BackendProgress(
+                b"shop", "shop.example", rejected=(RejectedEvent(bytes(6), "sale", 1, "Bar", -5),), heads={bytes(6): 7}
+            ).encode(),
+        ),
+    ),
+    "backend_request": Target(
+        lambda data: decode_backend_request(data).encode(),
+        (BackendRequest(b"shop", "remove", 1, (bytes(6),)).encode(),),
     ),
     "health": Target(
         lambda data: decode_health(data).encode(),

@@ -17,6 +17,9 @@ from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.entries.aborted_credit import encode_aborted_credit
 from mesh.payments.entries.adjustment import Adjustment, CreditReason
+from mesh.payments.entries.backend import (
+    BackendRequest,
+)
 from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.payments.entries.card_refund import CardRefund, RefundState
 from mesh.payments.entries.case_decision import CaseAction, CaseDecision
@@ -284,6 +287,12 @@ def deposit_returns():
     return [as_history(clone_case.VENUE, scene.logs)]
 
 
+def backends():
+    office = checkpoints.office_log([])
+    office.append(Kind.BACKEND_REQUEST, BackendRequest(b"shop", "retry", 1).encode())
+    return [as_history(VENUE, [LogWriter(TILL), office, checkpoints.telemetry_log()])]
+
+
 SOURCES = (
     released_events,
     wristband_histories,
@@ -304,6 +313,7 @@ SOURCES = (
     adjusted_statements,
     tickets,
     deposit_returns,
+    backends,
 )
 
 if __name__ == "__main__":

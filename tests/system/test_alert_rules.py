@@ -21,7 +21,7 @@ RULES = [rule for group in yaml.safe_load((DEPLOY / "alerts.yml").read_bytes())[
 def metrics():
     """Every defined metric, by name. test_metrics.py and its neighbours check that the programs export them."""
     paths = [*(TREE / "mesh/shell/monitoring").glob("[a-z]*.py")]
-    paths += [path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("metrics.py")]
+    paths += [path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("*metrics.py")]
     modules = [import_module(".".join(path.relative_to(TREE).with_suffix("").parts)) for path in paths]
     return {value.name: value for module in modules for value in vars(module).values() if isinstance(value, Metric)}
 

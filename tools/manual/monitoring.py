@@ -18,7 +18,11 @@ METRIC_MODULES: Final = {
     "Devices": ("mesh.payments.service.metrics",),
     "Readers and stalls": ("reader.program.metrics",),
     "Devices with an upstream": ("gateway.forwarding.metrics",),
-    "Settlement service": ("gateway.settlement.api.metrics", "gateway.settlement.postgres.metrics"),
+    "Settlement service": (
+        "gateway.settlement.api.metrics",
+        "gateway.settlement.api.backend_metrics",
+        "gateway.settlement.postgres.metrics",
+    ),
     "Fiscal agent": ("gateway.fiscal.metrics",),
     "Dashboard": ("mesh.dashboard.metrics",),
 }

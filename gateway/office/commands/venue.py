@@ -11,6 +11,7 @@ import click
 import trio
 
 from gateway.office.commands.approvals import approvals_command, release_command
+from gateway.office.commands.backends import remove_backend_command, retry_backend_command
 from gateway.office.commands.backup import backup_command
 from gateway.office.commands.bars import bars
 from gateway.office.commands.enrolment import codes, enrol_from_list, root, welcome
@@ -68,6 +69,8 @@ venue.add_command(moved)
 venue.add_command(backup_command)
 venue.add_command(vouchers)
 venue.add_command(approvals_command)
+venue.add_command(retry_backend_command)
+venue.add_command(remove_backend_command)
 venue.add_command(release_command)
 
 

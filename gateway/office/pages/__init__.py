@@ -5,6 +5,7 @@ from typing import Final
 from gateway.office.handlers import Routes
 from gateway.office.pages import (
     adjustments,
+    backends,
     cases,
     claims,
     closing,
@@ -26,6 +27,7 @@ from gateway.office.pages import (
 MODULES: Final = (
     setup,
     overview,
+    backends,
     sales,
     cases,
     lists,

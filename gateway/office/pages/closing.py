@@ -25,6 +25,7 @@ from mesh.payments.remedies import Caution
 from mesh.payments.service.night import open_holdings
 from mesh.payments.service.night_archive import archive_night, archived_figures
 from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.backends import BACKEND_CODES
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import DeviceState, NightReport, Severity
@@ -58,6 +59,8 @@ def closing(visit: Visit) -> Page:
         number = parse_night(visit.query.get("night") or str(current.night))
         report = replica.reporter.report(None if number == current.night else number, closing=True)
         warnings = [problem for problem in report.problems if problem.severity is Severity.WARNING]
+        # Backends are always spelled out, because their gateways are about to be switched off.
+        on_overview = [problem for problem in current.problems if problem.code not in BACKEND_CODES]
         awaited = (bar for bar in report.devices if not bar.is_complete)
         query = visit.query.get("device", "")
         named = (one for one in views.devices.all() if query in {one.name, one.fingerprint})
@@ -65,8 +68,8 @@ def closing(visit: Visit) -> Page:
             "closing.html",
             report=report,
             awaited=sorted(awaited, key=lambda bar: (bar.state is DeviceState.ACTIVE, natural_order(bar.name))),
-            overview_warnings=[problem for problem in warnings if problem in current.problems],
-            night_warnings=[problem for problem in warnings if problem not in current.problems],
+            overview_warnings=[problem for problem in warnings if problem in on_overview],
+            night_warnings=[problem for problem in warnings if problem not in on_overview],
             selected={str(device.serial) for device in named},
             decision=visit.query.get("decision", ""),
             ended={night.number for night in find_nights(views) if night.is_ended},

@@ -165,6 +165,7 @@ class _Process:
             async with trio.open_nursery() as nursery:
                 count_entries = partial(service.read, VenueLedger.count_entries)
                 nursery.start_soon(keep_checkpoint, identity.directory, count_entries, events.report)
+                nursery.start_soon(self.metrics.backends.keep_fresh, identity.directory, events.report)
                 if self.shop_listeners:
                     shop = ShopApi(service, self.shop_secrets)
                     nursery.start_soon(trio.serve_listeners, shop.connection, _duplicate(self.shop_listeners))

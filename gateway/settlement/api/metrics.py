@@ -9,6 +9,7 @@ from typing import Final
 
 from gateway.settlement.accounting.rows import LedgerUnavailable
 from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.api.backend_metrics import BackendMetrics
 from gateway.settlement.api.service import UploadSummary
 from gateway.settlement.api.status import ServiceState, ledger_alerts
 from mesh.core.certificate import DeviceCertificate
@@ -58,6 +59,7 @@ class SettlementMetrics:
         monitor.add_check(self._obstacle)
         monitor.add_collector("process", self._collect_process)
         monitor.add_collector("ledger", self._collect_ledger)
+        self.backends = BackendMetrics(monitor)
         monitor.has_started = True
 
     def record_upload(self, upload: UploadSummary) -> None:

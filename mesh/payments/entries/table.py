@@ -17,6 +17,7 @@ from mesh.errors import PeerError
 from mesh.payments.entries.aborted_credit import ABORTED_CREDIT
 from mesh.payments.entries.adjustment import ADJUSTMENT
 from mesh.payments.entries.approval_release import APPROVAL_RELEASE
+from mesh.payments.entries.backend import BACKEND_PROGRESS, BACKEND_REQUEST
 from mesh.payments.entries.bank_payout import BANK_PAYOUT, PAYOUT_CORRECTION, PAYOUT_RELEASE, PAYOUT_REVERSAL
 from mesh.payments.entries.card_refund import CARD_REFUND
 from mesh.payments.entries.case_decision import CASE_DECISION, CASE_RULING
@@ -69,6 +70,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL, PAYOUT_CORRECTION),
     *(TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT, TICKET_ACK),
     *(LATENCY, HEARTBEAT, CONFIRMATION, HEALTH, CLOCKS),
+    *(BACKEND_PROGRESS, BACKEND_REQUEST),
 )
 DEFINITIONS: Final[Mapping[int, EntryDefinition[Any]]] = {row.kind: row for row in _ROWS}
 

@@ -12,6 +12,7 @@ from mesh.payments.formatting.partial_amounts import PartialAmounts
 from mesh.payments.formatting.sales_table import format_giveaways
 from mesh.payments.formatting.stops import STOP_HEADINGS, STOPS_TITLE, stop_cells
 from mesh.payments.formatting.table import format_section, format_table, join_sections
+from mesh.payments.views.night.backend_status import BACKEND_HEADINGS, BackendStatus
 from mesh.payments.views.night.report import (
     BY_COURIER,
     DeviceState,
@@ -62,6 +63,7 @@ def night_lines(report: NightReport) -> Iterator[str]:
             "bars need no further action",
         ),
         "Gateways": _gateway_table(report.gateways, wording),
+        "Backends": _backend_lines(report.backends, wording),
         "Cash drawers": _abridged_table(
             ("Drawer", "Shift", "Expected", "Counted", "Difference"),
             [(_drawer_cells(drawer, amounts, wording), drawer.difference_minor == 0) for drawer in report.drawers],
@@ -209,6 +211,15 @@ def _gateway_table(gateways: Sequence[Gateway], wording: Wording) -> list[str]:
         for gateway in gateways
     ]
     return format_table([("Gateway", "Status", "Uplink", "Entries to send"), *rows], "<<<>") if rows else []
+
+
+def _backend_lines(backends: Sequence[BackendStatus], wording: Wording) -> Iterator[str]:
+    if backends:
+        yield from format_table([BACKEND_HEADINGS, *(backend.cells(wording) for backend in backends)], "<")
+    for backend in backends:
+        for event in backend.rejected:
+            facts = f"{wording.money(event.amount_minor)} at {event.bar}, {wording.clock(event.time_ms)}"
+            yield f"{backend.name} rejected {event.type} {event.id}: {facts}"
 
 
 def _uplink_text(gateway: Gateway, wording: Wording) -> str:

@@ -254,7 +254,7 @@ class Device(Host):
         batch = accepted.run
         if accepted.genesis.lane is not Lane.MONEY:
             bodies = {fields[KIND]: fields[BODY] for fields in batch.fields}
-            self.reports_heard += Kind.HEALTH in bodies or Kind.CONFIRMATION in bodies
+            self.reports_heard += bool(bodies.keys() & {Kind.HEALTH, Kind.CONFIRMATION, Kind.BACKEND_PROGRESS})
             if Kind.CHECK_REQUEST in bodies:
                 self.check_requests.append((accepted.genesis.certificate.serial, bodies[Kind.CHECK_REQUEST]))
         if not accepted.on_disk:

@@ -118,6 +118,8 @@ def _upstream(item: StatusDocument) -> Iterator[str]:
         return
     state = "" if item["reached"] else " NOT REACHED"
     yield f"Upstream{state}: {item['remaining']:,} to upload{refused}, {item['upstream']}"
+    if item.get("trouble"):
+        yield from _wrapped("  ", item["trouble"])
     if item.get("to_download"):
         yield f"  {item['to_download']:,} to download"
     if item.get("omitted"):

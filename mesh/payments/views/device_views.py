@@ -38,6 +38,7 @@ from mesh.payments.views.membership.bundle_keys import BundleKeysView
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.membership.returns import DeviceReturnsView
 from mesh.payments.views.membership.rules_version import RulesView
+from mesh.payments.views.monitoring.backends import BackendsView
 from mesh.payments.views.monitoring.cap_renewals import CapRenewals
 from mesh.payments.views.monitoring.closes import NIGHT_KINDS, ClosesView, Signed
 from mesh.payments.views.monitoring.confirmations import ConfirmationsView
@@ -72,7 +73,7 @@ class DeviceViews:
     Acknowledgements of `own_logs` are verified on arrival. That set is not copied, so the caller can add to it later.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0915  (one for each view)
         self,
         root: VenueRoot,
         sharing: InternPool | None = None,
@@ -117,6 +118,7 @@ class DeviceViews:
         self.open_bars = OpenBarsView(tables)
         self.heartbeats = HeartbeatsView(self.trust, tables)
         self.health = HealthView(tables)
+        self.backends = BackendsView(self.trust, tables)
         self.tap_durations = TapDurationsView(self.trust, tables)
         self.proofs = PublishedProofsView(root, tables)
         self.urgent_updates = UrgentUpdatesView(root, self.cards, tables, self.tickets)
@@ -178,6 +180,7 @@ class DeviceViews:
         else:
             self.heartbeats.fold(run)
             self.health.fold(run, genesis)
+            self.backends.fold(run, genesis)
             self.tap_durations.fold(run, genesis)
             self.confirmations.fold(run, genesis)
             self.tickets.fold_acks(run, genesis)
@@ -282,6 +285,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.RULES: _fold_rules,
     Kind.DEVICE: _fold_device,
     Kind.DEVICE_RETURN: lambda views, entry: views.returns.fold(*entry.with_roles),
+    Kind.BACKEND_REQUEST: lambda views, entry: views.backends.requests.fold(*entry.with_roles),
 }
 _TABLE_FOLDS: Final[_Folds] = {
     Kind.CHECK_REQUEST: lambda views, entry: views.approvals.fold_request(entry.log_id, entry.body),

@@ -7,6 +7,9 @@ import trio.testing
 
 from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.payments.entries.backend import (
+    BackendProgress,
+)
 from mesh.payments.entries.clocks import ClockOffset, encode_clocks
 from mesh.payments.entries.courier_pickup import Pickup, encode_pickup
 from mesh.payments.entries.health import Fault, Health
@@ -94,6 +97,7 @@ def telemetry_log():
     for turn in (1, 2, 3):
         contacts = (PastContact(ContactType.LOST, b"peer", turn), PastContact(ContactType.PHONE, bytes([turn]) * 8, 0))
         log.append(Kind.HEALTH, Health(turn, "", (Fault("disk_low", turn),)).encode())
+        log.append(Kind.BACKEND_PROGRESS, BackendProgress(b"shop", "shop", heads={turn.to_bytes(6): turn}).encode())
         log.append(Kind.CLOCKS, encode_clocks([ClockOffset(b"peer", 60 * turn, 0)]))
         log.append(Kind.HEARTBEAT, Heartbeat(10 * turn, "north", contacts=contacts).encode())
         log.append(Kind.LATENCY, summarise_taps([TapTimes(bytes(16), {Measure.TOTAL: 1000 * turn})]).encode())
@@ -145,6 +149,7 @@ def observe(device):
         "fiscal": views.fiscal_marks.newest(BARS[0].certificate.serial),
         "carried": views.carried.carrying(views.receipts.covers),
         "phone visits": sorted(views.carried.visits()),
+        "backends": list(views.backends.reports()),
         "health": views.health.of(BARS[0].certificate.serial),
         "heartbeats": {log.log_id: log for log in views.heartbeats.logs()},
         "tap durations": views.tap_durations.bins_by_device(),

@@ -76,7 +76,7 @@ class Liveness:
     ) -> None:
         self._now_ms = now_ms
         self.logs = list(views.heartbeats.logs())
-        self.newest = _newest_by_device(self.logs)
+        self.newest = newest_by_device(self.logs)
         """The log with each device's newest heartbeat, by serial."""
         own = self.newest.get(observer)
         is_current = own is not None and -GRACE_MS <= now_ms - own.signed_ms <= _OWN_SKEW_MS_MAX
@@ -197,7 +197,7 @@ def bars_out_of_touch(
     return [bar.device for bar in bars if not (linked and liveness.of(bar.device.serial).is_active)]
 
 
-def _newest_by_device(logs: Iterable[LogHeartbeats]) -> dict[int, LogHeartbeats]:
+def newest_by_device(logs: Iterable[LogHeartbeats]) -> dict[int, LogHeartbeats]:
     """A genesis lists the device's earlier logs, so time decides only between clones or after the loss of a disk."""
     newest: dict[int, LogHeartbeats] = {}
     for log in sorted(logs, key=lambda log: (len(log.genesis.known_heads), log.log_id)):

@@ -11,6 +11,7 @@ from enum import StrEnum
 from typing import Final
 
 from mesh.payments.views.giveaways.view import GiveawayTotal
+from mesh.payments.views.night.backend_status import BackendStatus
 from mesh.payments.views.wristbands.risk import Risk
 
 BY_COURIER: Final = "by_courier"
@@ -414,6 +415,7 @@ class NightReport:
     """Those of this night, whatever the scope."""
     stops: tuple[CourierStop, ...] = ()
     """Most urgent first, as couriers get them."""
+    backends: tuple[BackendStatus, ...] = ()
 
     @property
     def owed_to_guests_minor(self) -> int:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from mesh.payments.entries.backend import RejectedEvent
 from mesh.payments.views.giveaways.view import GiveawayTotal
 from mesh.payments.views.night import report
+from mesh.payments.views.night.backend_status import BackendStatus
 
 _KEYS: Final[dict[type, tuple[str, ...]]] = {
     report.NightReport: (
@@ -35,6 +37,7 @@ _KEYS: Final[dict[type, tuple[str, ...]]] = {
         "adjusted",
         "giveaways",
         "stops",
+        "backends",
     ),
     report.Observer: ("name", "serial", "is_running", "newest_ms", "is_stale"),
     report.EarlierNight: ("night", "is_complete"),
@@ -108,6 +111,20 @@ _KEYS: Final[dict[type, tuple[str, ...]]] = {
     ),
     report.NightFigures: ("night", "is_corrections", "sales_minor", "top_ups_minor"),
     report.AdjustedTotals: ("sales_minor", "top_ups_minor", "paid_by_hand_minor", "expired_minor", "traders_minor"),
+    BackendStatus: (
+        "id",
+        "name",
+        "state",
+        "delivered_by",
+        "stopped",
+        "failure",
+        "unconfirmed",
+        "since_ms",
+        "bars",
+        "rejected_count",
+        "rejected",
+    ),
+    RejectedEvent: ("id", "type", "time_ms", "bar", "amount_minor"),
     GiveawayTotal: ("cashier", "reason", "count", "amount_minor", "approved_minor", "supervisors", "registers"),
 }
 """The released keys of each object, in order. A field that is not listed here is not published."""

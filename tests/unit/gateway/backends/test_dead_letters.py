@@ -51,7 +51,7 @@ async def test_bad_taps_are_listed_while_the_rest_arrive_and_are_retried_after_a
         await rig.until_delivered()
         assert receiver.stored == {event.tap for event in queue} - bad
         assert min(notice.remaining for notice in rig.notices if isinstance(notice, TapsDelivered)) >= len(bad)
-    assert {letter.tap for letter in read_dead_letters(tmp_path / LOCAL_LEDGER_FILE)} == bad
+    assert {letter.ids["tap"] for letter in read_dead_letters(tmp_path / LOCAL_LEDGER_FILE)} == bad
     async with open_rig(tmp_path, Receiver(), sales=10) as rig:
         assert [await rig.worker.run_round() for _ in bad] == [0.0] * len(bad)
         assert (rig.shop.stored, rig.notices[-1]) == (bad, TapsDelivered(1, remaining=0))

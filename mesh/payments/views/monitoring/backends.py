@@ -1,0 +1,104 @@
+"""The delivery progress that each device has reported for each backend, and managers' requests about backends."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+
+from mesh.core.chain import EntryBatch, Genesis
+from mesh.core.kinds import Kind
+from mesh.core.revocation import encode_serial
+from mesh.core.row_format import RowFormat
+from mesh.core.tables import Tables
+from mesh.errors import PeerError
+from mesh.payments.entries.backend import (
+    BACKEND_ID_BYTES,
+    TAG_BYTES,
+    BackendAction,
+    BackendProgress,
+    BackendRequest,
+    decode_backend_progress,
+    decode_backend_request,
+)
+from mesh.payments.views.lists.published import ManagerRecords
+from mesh.replication.trust import TrustView
+
+BACKENDS_PER_DEVICE_MAX: Final = 32
+"""This bounds the work that a stolen key can cause."""
+
+
+class _Row(NamedTuple):
+    """A device's newest entry about a backend, with the heads of its whole epoch."""
+
+    epoch: int
+    log_id: bytes
+    seq: int
+    entry_id: bytes
+    time_ms: int
+    body: bytes
+    heads: dict[bytes, int]
+
+
+_ROW: Final = RowFormat(_Row, ("epoch", "log_id", "seq", "entry_id", "time_ms", "body", "heads"))
+
+
+@dataclass(frozen=True, slots=True)
+class ProgressReport:
+    serial: int
+    log_id: bytes
+    tag: bytes
+    time_ms: int
+    progress: BackendProgress
+
+
+class BackendsView:
+    def __init__(self, trust: TrustView, tables: Tables) -> None:
+        self._trust = trust
+        self._rows = tables.open("backend progress", decode=_ROW.decode, encode=_ROW.encode, cached=True)
+        """By the backend's id and the author's serial."""
+        self.requests = ManagerRecords(decode_backend_request, BackendRequest.encode, trust)
+
+    def fold(self, batch: EntryBatch, genesis: Genesis) -> None:
+        """Add a batch of the telemetry lane. Malformed entries are ignored."""
+        for (_, _, seq, _, time_ms, kind, body), entry_id in zip(batch.fields, batch.ids, strict=True):
+            if kind == Kind.BACKEND_PROGRESS:
+                with suppress(PeerError):
+                    progress = decode_backend_progress(body)
+                    key = progress.backend + encode_serial(genesis.certificate.serial)
+                    row = _Row(progress.epoch, batch.log_id, seq, entry_id, time_ms, body, dict(progress.heads))
+                    self._rows[key] = _merge(row, self._rows.get(key) or row)
+
+    def epoch_of(self, backend: bytes, serial: int) -> tuple[int, bytes]:
+        """Return a device's current epoch, and the log that it is in."""
+        row = self._rows.get(backend + encode_serial(serial))
+        return (0, b"") if row is None else (row.epoch, row.log_id)
+
+    def requested(self, action: BackendAction) -> set[BackendRequest]:
+        return {request for request in self.requests.trusted() if request.action == action}
+
+    def reports(self) -> Iterator[ProgressReport]:
+        """Yield the reports that no manager has removed. An untrusted one names its backend, but confirms nothing."""
+        removed = {tag for request in self.requested(BackendAction.REMOVE) for tag in request.reports}
+        counts = Counter[int]()
+        for key, row in sorted(self._rows.items()):
+            if (tag := row.entry_id[:TAG_BYTES]) in removed:
+                continue
+            serial = int.from_bytes(key[BACKEND_ID_BYTES:], "big")
+            counts[serial] += 1
+            if counts[serial] > BACKENDS_PER_DEVICE_MAX:
+                continue
+            progress = replace(decode_backend_progress(row.body), heads=row.heads)
+            if not self._trust.counts(row.log_id, row.seq, row.entry_id):
+                progress = BackendProgress(progress.backend, progress.name, progress.content)
+            yield ProgressReport(serial, row.log_id, tag, row.time_ms, progress)
+
+
+def _merge(first: _Row, second: _Row) -> _Row:
+    older, newer = sorted((first, second), key=lambda row: (row.epoch, row.log_id, row.seq, row.entry_id))
+    if (older.epoch, older.log_id) != (newer.epoch, newer.log_id):
+        return newer
+    highest = Counter(older.heads) | Counter(newer.heads)
+    return newer._replace(heads=dict(sorted(highest.items())))

@@ -1,0 +1,74 @@
+"""A backend's row in the night report, and its wording."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from mesh.core.text import format_count
+from mesh.payments.entries.backend import RejectedEvent
+from mesh.payments.views.night.wording import Wording
+
+BACKEND_HEADINGS: Final = ("Backend", "Status", "Lacks", "Last failure", "Delivered by")
+_BARS_MAX: Final = 3
+
+
+class BackendState(StrEnum):
+    UP_TO_DATE = "up_to_date"
+    IN_PARTS = "delivered_in_parts"
+    """Everything is delivered, but no one device had all entries, so corrections between sites may be missing."""
+    DELIVERING = "delivering"
+    """The confirmation of recent events is not due yet."""
+    BEHIND = "behind"
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class BackendStatus:
+    id: str
+    """Empty if only the fault of an earlier release names the backend."""
+    name: str
+    state: BackendState
+    delivered_by: tuple[str, ...]
+    stopped: tuple[str, ...] = ()
+    """The devices that used to deliver."""
+    failure: str = ""
+    unconfirmed: int = 0
+    """An upper bound for the taps, sales and managers' decisions whose delivery no device has reported."""
+    since_ms: int | None = None
+    """The time of the oldest of them."""
+    bars: tuple[str, ...] = ()
+    """The devices that recorded them."""
+    rejected_count: int = 0
+    rejected: tuple[RejectedEvent, ...] = ()
+
+    def cells(self, wording: Wording) -> tuple[str, ...]:
+        """Return the texts under `BACKEND_HEADINGS`."""
+        name = f"{self.name} ({self.id})" if self.id else self.name
+        devices = ", ".join(self.delivered_by) or f"nobody (was {', '.join(self.stopped)})"
+        return name, self.state.replace("_", " "), self.describe_lack(wording), self.failure or "none", devices
+
+    def describe_lack(self, wording: Wording) -> str:
+        since = "" if self.since_ms is None else f" since {wording.clock(self.since_ms)}"
+        match self.state:
+            case BackendState.UP_TO_DATE:
+                return "nothing"
+            case BackendState.UNKNOWN:
+                return "unknown"
+            case BackendState.IN_PARTS:
+                return "any corrections between sites"
+            case BackendState.DELIVERING:
+                return f"nothing overdue; deliveries{since} are not confirmed yet"
+            case BackendState.BEHIND:
+                return self._describe_backlog(wording, since)
+
+    def _describe_backlog(self, wording: Wording, since: str) -> str:
+        parts = []
+        if self.unconfirmed:
+            bars = ", ".join(self.bars) if len(self.bars) <= _BARS_MAX else f"{len(self.bars):,} devices"
+            parts.append(f"up to {format_count(self.unconfirmed, 'tap or sale', 'taps and sales')} from {bars}{since}")
+        if self.rejected_count:
+            oldest = f" since {wording.clock(self.rejected[0].time_ms)}" if self.rejected else ""
+            parts.append(format_count(self.rejected_count, "rejected event") + oldest)
+        return ", and ".join(parts) or "the events that are still queued"
