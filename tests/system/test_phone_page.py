@@ -162,3 +162,32 @@ def test_phone_takes_the_confirmation_of_a_list_to_the_gateway(page, tmp_path):
     show_state(page, "lists delivered")
     page.run("about.gateways = [{ name: 'Main Gate' }]")
     assert shown(page, tmp_path / "back.png")[0] == "GO TO Main Gate"
+
+
+def test_mobile_data_replaces_only_the_walks_that_it_saves(page):
+    headlines = {
+        "mobile data question": "GO TO A GATEWAY",
+        "relaying": "CONNECTED",
+        "relaying with a stop": "GO TO lake",
+        "sending": "Sending",
+        "one network at a time": "LEAVE THIS WI-FI",
+        "no signal": "GO TO A GATEWAY",
+        "pass refused": "GO TO A GATEWAY",
+        "ledger down": "GO TO A GATEWAY",
+    }
+    for state, headline in headlines.items():
+        show_state(page, state)
+        assert page.run("element('#word').textContent") == headline, state
+
+
+def test_chunk_that_is_never_stored_stops_using_mobile_data(page):
+    def left_out_after(*names):
+        page.run(f"refusals.record({json.dumps([[name] for name in names])})")
+        return page.run("[...refusals.current()]")
+
+    page.run("performance.now = () => 0; globalThis.refusals = new Refusals()")
+    assert left_out_after("stored.1.5.a", "refused.1.5.b") == []
+    assert left_out_after("stored.6.7.c", "refused.1.6.d") == ["refused.1.6.d"]
+    assert left_out_after() == ["refused.1.6.d"]
+    page.run("performance.now = () => REFUSAL_RETRY_MS")
+    assert left_out_after() == []

@@ -255,7 +255,7 @@ function describeUpdates(some) {
 }
 
 const DATA_LOSS_HELP = _("If you lose the phone's data, no sales are lost: the bars keep their own copy.");
-const notes = () => [deliveryNote(), uplinkWarning(), keyWarning(), salesWarning() || storageWarning()];
+const notes = () => [deliveryNote(), uplinkNote(), keyWarning(), salesWarning() || storageWarning()];
 
 function renderDetails() {
   renderMobileData();

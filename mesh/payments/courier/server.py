@@ -39,7 +39,13 @@ from mesh.shell.system.output import Json
 from mesh.web.http import Request, Response, parse_json
 from mesh.web.pages import PAGE_HEADERS
 
-_SCRIPTS: Final = ("phone_status.js", "phone_rounds.js", "phone_mobile_data.js", "phone_uplink.js")
+_SCRIPTS: Final = (
+    "phone_status.js",
+    "phone_rounds.js",
+    "phone_mobile_data.js",
+    "phone_uplink_tasks.js",
+    "phone_uplink.js",
+)
 _LISTEN_RETRY_S: Final = 5.0
 _KEY_ALERT: Final = Alert(
     "bundle key",

@@ -26,6 +26,7 @@ def open_courier_page(browser, directory, language="en"):
     page.call("Page.bringToFront")
     page.until("misses > 0")
     page.run("visitDevice = () => new Promise(() => {}); isFirstUse = false; about = { currency: 'EUR' }")
+    page.run("followUplink = async () => {}")
     page.run(f"openVenue({directory.name!r})")
     return page
 
@@ -40,6 +41,7 @@ def stop(zone, reason, bar=None, **fields):
 
 _BAR = {"place": "Lakeside Terrace Bar", "zone": "campsite", "can_seal": True}
 _GATEWAY = {"place": "Main Gate", "zone": "main", "can_seal": True, "forwards": True, "sells": False}
+_RELAYED = _BAR | {"uplink": {"relayed": True}}
 _CARGO = [SALES | {"minor": 1_288_850}, SALES | {"name": SALES["name"].replace("ab", "cd"), "bar": _BAR["place"]}]
 _FAR = {"zone": "forest stage"}
 _MANY = errand(_FAR, {"zone": "lake"}, {"zone": "main", "bar": "Food Truck"}, kind="decision")
@@ -75,6 +77,15 @@ STATES = {
     "failed": {"here": _BAR, "cargo": _CARGO, "failure": "the request is too large."},
     "damaged data": {"here": _BAR, "rejection": 400},
     "key warnings": {"here": _BAR | {"key_needs_repair": True}, "cargo": _CARGO, "rejection": 409},
+    "mobile data question": {"here": _BAR, "cargo": _CARGO, "mobileData": {"usedBytes": 0}},
+    "mobile data off": {"cargo": _CARGO, "mobileData": {"isAllowed": False}},
+    "relaying": {"here": _RELAYED, "uplink": {"reachesLedger": True}},
+    "relaying with a stop": {"here": _RELAYED, "uplink": {"reachesLedger": True}, "stops": [stop("lake", "waiting")]},
+    "sending": {"cargo": _CARGO, "uplink": {}},
+    "one network at a time": {"here": _BAR, "cargo": _CARGO, "uplink": {"error": {}}},
+    "no signal": {"cargo": _CARGO, "uplink": {"error": {}}},
+    "pass refused": {"here": _BAR, "cargo": _CARGO, "uplink": {"error": {"status": 403, "message": "Tent is revoked"}}},
+    "ledger down": {"here": _RELAYED, "cargo": _CARGO, "uplink": {"reachesLedger": False}},
     "no key or storage": {"here": _BAR | {"can_seal": False}, "hasStorage": False},
 }
 """Every state of the page, with long names and large amounts."""
@@ -84,6 +95,9 @@ _SHOW = """((given) => {
   carried = new Map((given.cargo ?? []).map((chunk) => [chunk.name, chunk]));
   about.gateways = given.gateways;
   route = { stops: given.stops ?? [], visits: [], plannedAt: Date.now() };
+  const address = (given.mobileData || given.uplink) && "https://example.invalid/";
+  mobileData = { venue, address, devices: [], usedBytes: 123e6, isAllowed: given.uplink && true, ...given.mobileData };
+  uplinkTask = given.uplink && Object.assign(here ? new Relay() : new Delivery(), given.uplink);
   inMemory.clear();
   if (given.isFull) inMemory.set(given.cargo[0].name, null);
   const message = given.rejection === 400 ? "the chunk was modified in transit or does not match its name."

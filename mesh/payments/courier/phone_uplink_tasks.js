@@ -1,0 +1,246 @@
+// The two uses of mobile data: relaying for a cut-off bar, and delivering the load (docs/spec/phone-uplink.md).
+// biome-ignore-all lint/correctness/noUnusedVariables: The page's scripts share one scope.
+
+const UPLINK_TICK_MS = 100;
+const BAR_POLL_MS = 300;
+const ROUND_PAUSE_MS = 300;
+const RETRY_MS_MAX = 5 * 1000;
+const REFUSED_RETRY_MS_MAX = 60 * 1000;
+const NO_SIGNAL_FAILURES = 4; // The first attempts may fail while the phone changes networks.
+const LONG_POLL_TIMEOUT_MS = 60 * 1000;
+const RELAY_IDLE_MS_MAX = 25 * 1000; // Heartbeats promise this, and the bar's challenge expires.
+const DELIVERY_IDLE_MS_MAX = 10 * 60 * 1000;
+const RESPONSE_WINDOW_MS = 10 * 1000; // For this long after an upload, a guest may be waiting for an online check.
+const DOWNLOAD_INTERVAL_MS = 5 * 1000;
+const RELAY_INVENTORY = { names: [], budget: 400e3 }; // A round has a quarter of the budget: under a second at 1 Mbit/s.
+const DELIVERY_BUDGET_BYTES = 4e6;
+const UPLOAD_BYTES_MAX = 250e3;
+const DELIVERY_NAMES_MAX = 4096;
+
+const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
+
+let failuresAway = 0; // Consecutive failed rounds out of Wi-Fi range.
+const ledgerRounds = new RoundClient((body) => postToLedger("round", body, uplinkTask.stopped.signal));
+const barRounds = new RoundClient((body) => postToBar("/round", body, uplinkTask.stopped.signal));
+
+async function postToBar(path, body, signal) {
+  const request = await transmit("POST", path, body, { signal });
+  if (request.status !== 200) throw errorOf(request);
+  return request.response;
+}
+
+// Runs rounds until it is stopped: when there is work, and otherwise at intervals that double up to `idleMsMax`.
+class UplinkTask {
+  constructor(idleMsMax) {
+    this.idleMsMax = idleMsMax;
+    this.stopped = new AbortController();
+    this.refusedByLedger = new Refusals();
+    this.error = null;
+    this.reachesLedger = null;
+    this.idleMs = 0;
+    this.idleSince = 0;
+  }
+
+  async repeat(step, onError = () => {}) {
+    let retryMs = 500;
+    while (!this.stopped.signal.aborted) {
+      try {
+        await step();
+        retryMs = 500;
+      } catch (error) {
+        onError(error);
+        // An attempt without a connection costs next to nothing.
+        retryMs = Math.min(2 * retryMs, error?.status ? REFUSED_RETRY_MS_MAX : RETRY_MS_MAX);
+        const retryAt = performance.now() + retryMs;
+        await this.until(() => performance.now() >= retryAt);
+      }
+    }
+  }
+
+  async until(isDone) {
+    while (!isDone() && !this.stopped.signal.aborted) await sleep(UPLINK_TICK_MS);
+  }
+
+  run() {
+    const step = async () => {
+      await this.round();
+      this.error = null;
+      failuresAway = 0;
+      render();
+      await sleep(ROUND_PAUSE_MS);
+      await this.until(() => this.hasWork() || this.isIdleOver());
+    };
+    return this.repeat(step, (error) => {
+      if (this.stopped.signal.aborted) return;
+      Object.assign(this, { error, reachesLedger: false, idleMs: 0 });
+      if (!here) failuresAway += 1;
+      render();
+    });
+  }
+
+  isIdleOver() {
+    return performance.now() >= this.idleSince + this.idleMs;
+  }
+
+  async callLedger(inventory, destinations, parcels) {
+    const result = await ledgerRounds.run(inventory, destinations, parcels);
+    this.refusedByLedger.record(parcels);
+    this.reachesLedger = result.forwards;
+    this.idleMs = Math.min(Math.max(1000, 2 * this.idleMs), this.idleMsMax);
+    this.idleSince = performance.now();
+    return result;
+  }
+}
+
+// Passes chunks between the bar and the gateway without storing them. The ordinary visit keeps a copy meanwhile.
+class Relay extends UplinkTask {
+  constructor() {
+    super(RELAY_IDLE_MS_MAX);
+    this.refusedByBar = new Refusals();
+    this.bar = { state: "", hasChanged: false, changedAt: 0 };
+    this.ledger = { state: "", hasChanged: false };
+    this.proof = {};
+    this.startedAt = performance.now();
+  }
+
+  run() {
+    return Promise.all([super.run(), this.repeat(() => this.watchBar()), this.repeat(() => this.watchLedger())]);
+  }
+
+  async watchBar() {
+    const proof = JSON.stringify(this.reachesLedger ? this.proof : {});
+    const { state } = json(await postToBar("/relay", proof, this.stopped.signal));
+    this.bar.hasChanged ||= state !== this.bar.state;
+    await sleep(BAR_POLL_MS);
+  }
+
+  async watchLedger() {
+    await this.until(() => this.ledger.state && !this.ledger.hasChanged && !this.error);
+    const { state } = json(await postToLedger("wait", this.ledger.state, this.stopped.signal, LONG_POLL_TIMEOUT_MS));
+    this.ledger.hasChanged ||= state !== this.ledger.state;
+  }
+
+  // If the bar does not count as relayed after that, its sales do not settle this way, and someone has to walk.
+  isSending() {
+    return this.reachesLedger !== false && performance.now() < this.startedAt + MOBILE_TIMEOUT_MS;
+  }
+
+  isDownloadDue() {
+    const isAwaited = performance.now() < this.bar.changedAt + RESPONSE_WINDOW_MS;
+    return this.ledger.hasChanged && (isAwaited || performance.now() >= this.idleSince + DOWNLOAD_INTERVAL_MS);
+  }
+
+  hasWork() {
+    return this.bar.hasChanged || this.isDownloadDue();
+  }
+
+  async round() {
+    const describe = ({ summary }, refusals) => ({ zone: "", text: summary.text + [...refusals.current()].join("\n") });
+    // Other phones may have delivered since the last contact, and without one the parcels would be prepared in vain.
+    const isInContact = Boolean(this.ledger.state) && !this.error;
+    const up = await barRounds.run(
+      RELAY_INVENTORY,
+      isInContact ? [describe(ledgerRounds, this.refusedByLedger)] : [],
+      [],
+    );
+    if (up.state !== this.bar.state && up.parcels.length) {
+      this.bar.changedAt = performance.now();
+      this.idleMs = 0;
+    }
+    Object.assign(this.bar, { state: up.state, hasChanged: up.more });
+    if (!up.parcels.length && !this.isDownloadDue() && !this.isIdleOver()) return;
+
+    const inventory = { ...RELAY_INVENTORY, challenge: up.challenge };
+    const down = await this.callLedger(inventory, [describe(barRounds, this.refusedByBar)], up.parcels);
+    // An update that has just arrived is soon followed by its confirmations.
+    if (down.state !== this.ledger.state) this.idleMs = Math.min(this.idleMs, DOWNLOAD_INTERVAL_MS);
+    if (down.more || !isInContact) this.idleMs = 0;
+    this.ledger = { state: down.state, hasChanged: false };
+    this.proof = { challenge: up.challenge, proof: down.proof };
+    if (down.parcels.length) await barRounds.run(RELAY_INVENTORY, [], down.parcels);
+    this.refusedByBar.record(down.parcels);
+  }
+}
+
+// Visits the gateway like any other stop, and fetches what the cut-off zones on this phone's route lack.
+class Delivery extends UplinkTask {
+  constructor() {
+    super(DELIVERY_IDLE_MS_MAX);
+    this.wanted = [];
+    this.listed = new Set();
+    this.hasMore = true;
+  }
+
+  isSending() {
+    return this.hasMore;
+  }
+
+  hasWork() {
+    return this.hasMore || undeliveredSales().some(({ name }) => !this.listed.has(name));
+  }
+
+  async round() {
+    const destinations = cutOffSummaries();
+    const previousSummary = ledgerRounds.summary;
+    const chunks = relevantChunks([previousSummary, ...destinations]);
+    const parcels = await this.nextUploads();
+    const inventory = { names: chunks.map(({ name }) => name), budget: DELIVERY_BUDGET_BYTES, visits: recentVisits() };
+    this.listed = new Set(carried.keys());
+    const plan = await this.callLedger(inventory, destinations, parcels);
+    if (this.stopped.signal.aborted) return;
+
+    const wanted = new Set(plan.want);
+    await markSettled(plan, chunks, true);
+    await markAll(chunks, ({ name }) => ({ gate: !wanted.has(name) }));
+    for (const { name, ...error } of plan.rejected) {
+      if (carried.has(name)) await onUploadRejected(carried.get(name), error, plan.place);
+    }
+    const hasRoom = await storeDownloads(plan);
+    // Bars then load the phone with all that the ledger lacks. Without a name, it does not count as a place to walk to.
+    await storeSummary({ place: "", zone: "", sells: false }, ledgerRounds.summary.text);
+    if (!here) await adoptDirections(plan, plan.place, previousSummary);
+    this.wanted = plan.want.filter((name) => !this.refusedByLedger.current().has(name));
+    this.hasMore = this.wanted.length > 0 || (plan.more && hasRoom);
+    if (parcels.length) this.idleMs = 500; // Their acknowledgements follow shortly.
+  }
+
+  async nextUploads() {
+    const chunks = this.wanted.map((name) => carried.get(name)).filter(Boolean);
+    const parcels = [];
+    let size = 0;
+    for (const { name } of chunks.sort(byUrgency)) {
+      if (size >= UPLOAD_BYTES_MAX) break;
+      const parcel = await getParcel(name);
+      if (parcel) parcels.push([name, parcel]);
+      else await deleteChunks([name]);
+      size += parcel?.byteLength ?? 0;
+    }
+    return parcels;
+  }
+}
+
+// Returns the newest summary of each zone that was cut off at the phone's visit.
+function cutOffSummaries() {
+  const places = new Set(mobileData.devices.filter(({ isCutOff }) => isCutOff).map(({ place }) => place));
+  const cutOff = summariesExcept(null).filter(({ place }) => places.has(place));
+  return cutOff.filter((summary) => summary === cutOff.find(({ zone }) => zone === summary.zone));
+}
+
+// Most chunks on a phone are spare copies of what all `holders` have. Listing those would waste data.
+function relevantChunks(holders) {
+  const isEverywhere = ({ log, first, last }) =>
+    holders.every((summary) => summaryHas(summary, { log, seq: first }) && summaryHas(summary, { log, seq: last }));
+  const chunks = [...carried.values()].filter(
+    (chunk) => chunk.open || !chunk.gate || !isEverywhere(parseName(chunk.name)),
+  );
+  return chunks.sort(byUrgency).slice(0, DELIVERY_NAMES_MAX);
+}
+
+// Returns false if the phone is full.
+async function storeDownloads(plan) {
+  const parcels = new Map(plan.parcels);
+  for (const offer of plan.take.filter(({ name }) => parcels.has(name))) {
+    if (!(await storeOffer(annotateOffer(offer), parcels.get(offer.name), true))) return false;
+  }
+  return true;
+}
