@@ -87,7 +87,7 @@ def test_no_state_is_clipped_in_any_language(browser, tmp_path, language, headli
     page, found = open_courier_page(browser, tmp_path, language), []
     show_state(page, "arrived")
     assert page.run("[document.documentElement.lang, element('#word').textContent]") == [language, headline]
-    for size in ((390, 844), (800, 480)):
+    for size in ((390, 844), (390, 700), (800, 480)):
         page.resize(*size)
         for name in STATES:
             show_state(page, name)
