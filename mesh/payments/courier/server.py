@@ -193,6 +193,8 @@ class PhoneServer(Endpoints):
                 match parse_json(request.body):
                     case {"challenge": str(challenge), "proof": str(proof)}:
                         self._relays.accept(challenge, proof, trio.current_time())
+                    case _:
+                        pass  # The phone has not reached the gateway, and only watches for changes.
                 return json_response({"state": self.changes.current()})
             case "POST", "/round":
                 parsed = await trio.to_thread.run_sync(parse_round, request.body)
