@@ -31,6 +31,9 @@ _BYTES_PER_COST_S: Final = 10_000_000
 class RateLimited(PeerError):
     """The phones of one device have used up its share."""
 
+    def __init__(self) -> None:
+        super().__init__("too many requests from the phones of this device; try again in a few seconds")
+
 
 class TokenBucket:
     """A token bucket that can be overdrawn, because the cost of a request is known only afterwards."""
@@ -61,9 +64,8 @@ class PhoneAdmission:
     @contextmanager
     def admit(self, serial: int, route: str) -> Iterator[None]:
         """Count a request while it is in progress, or raise :class:`RateLimited`."""
-        is_overdrawn = trio.current_time() < self._devices[serial].available_at_s
-        if is_overdrawn or self._in_progress[serial, route] >= REQUESTS_PER_DEVICE_MAX:
-            raise RateLimited("too many requests from the phones of this device; try again in a few seconds")
+        if self._is_overdrawn(serial) or self._in_progress[serial, route] >= REQUESTS_PER_DEVICE_MAX:
+            raise RateLimited
         self._in_progress[serial, route] += 1
         try:
             yield
@@ -79,12 +81,17 @@ class PhoneAdmission:
     async def turn(self, serial: int) -> AsyncIterator[None]:
         """Run one block at a time. The whole process's time is charged, so phones give way to a busy ledger."""
         async with self._turn:
+            if self._is_overdrawn(serial):  # By a request that was ahead in the line.
+                raise RateLimited
             await trio.sleep_until(self._overall.available_at_s)
             started_s = self._processor_time_s()
             try:
                 yield
             finally:
                 self._charge(serial, self._processor_time_s() - started_s)
+
+    def _is_overdrawn(self, serial: int) -> bool:
+        return trio.current_time() < self._devices[serial].available_at_s
 
     def _charge(self, serial: int, cost_s: float) -> None:
         self._overall.charge(cost_s)

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import accumulate
 from typing import Final
 
 from mesh.core.entry import verify_signature
@@ -17,7 +15,7 @@ from mesh.courier.load import LOAD_BYTES_MAX, Load
 from mesh.courier.parcels import ChunkName
 from mesh.courier.policy import Amount, Keys
 from mesh.courier.snapshot import Snapshot, Tier, is_settled
-from mesh.courier.summaries import SUMMARY_BYTES_MAX, Destination, Frontiers, Summary
+from mesh.courier.summaries import Destination, Frontiers, Summary
 from mesh.errors import PeerError
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import Frontier, LogState
@@ -139,10 +137,8 @@ def _destinations(
     """
     frontiers, zones = Frontiers(device.logs), {device.zone}
     if phone.is_metered:
-        # Such a phone may be anyone on the internet, so the work for its summaries is bounded in advance.
-        texts = [summary.text for summary in phone.summaries if summary.text is not None]
-        count = bisect_right(list(accumulate(map(len, texts))), SUMMARY_BYTES_MAX)
-        return [frontiers.compare(text, index, stores) for text in texts[:count]], []
+        texts = (summary.text for summary in phone.summaries if summary.text is not None)
+        return [frontiers.compare(text, index, stores) for text in texts], []
     known: list[Destination] = []
     others: list[Destination] = []
     for summary in phone.summaries:

@@ -31,8 +31,9 @@ SPARE_SHARE: Final = 1 / 3
 """Once the needs of another zone are known, at most this much of the budget goes to guesses."""
 _SHORT_ENTRIES: Final = 32
 """A shorter chunk is replaced when its log grows, and so is one that is less than twice as long as the new entries."""
-_METERED_ORDER: Final = sorted(Tier, key=lambda tier: tier in {Tier.TAPS, Tier.SUSPECT})
-"""Over a slow link, settled history must not hold up acknowledgements, online checks or heartbeats."""
+_BULK_TIERS: Final = (Tier.UNSETTLED, Tier.TELEMETRY, Tier.TAPS, Tier.SUSPECT)
+_METERED_ORDER: Final = (*(tier for tier in Tier if tier not in _BULK_TIERS), *_BULK_TIERS)
+"""A festival can sell faster than a slow link carries, and that must not hold up acknowledgements or online checks."""
 
 _Steps: TypeAlias = Iterator[int]
 """Adds one chunk to the load in each step, and yields the bytes that it took."""

@@ -85,10 +85,11 @@ async function visitDevice() {
   if (!visit.isSynced) render();
   if (!visit.hasRetriedWrites) await retryWrites();
   visit.hasRetriedWrites = true;
-  if (device.state === state && performance.now() - visit.plannedAt < REPLAN_MS) return POLL_CONNECTED_MS;
+  if (device.state === state && device.forwards === visit.forwards && performance.now() - visit.plannedAt < REPLAN_MS) return POLL_CONNECTED_MS;
 
   const started = performance.now(), plan = await sendInventory(), planMs = performance.now() - started;
   if (plan.more) visit.isSynced = false;
+  if (visit.forwards && !here.forwards) await reclaimSales();
   Object.assign(visit, { forwards: here.forwards, hasMore: plan.more, leftBehind: plan.left_behind, plannedAt: started });
   const progress = await executePlan(plan);
   // One more round follows the last transfer: the device records from its inventory who carries the sales. At a busy
@@ -98,6 +99,9 @@ async function visitDevice() {
   state = progress || plan.more ? "" : device.state;
   return visit.isSynced ? Math.max(POLL_CONNECTED_MS, PAUSE_PER_PLAN_TIME * Math.min(planMs, 2000)) : 0;
 }
+
+// A device that loses its path to the ledger may not have passed on what it had.
+const reclaimSales = () => markAll([...carried.values()], (chunk) => chunk.open ? { gate: false } : null);
 
 async function sendInventory() {
   const names = [...carried.keys()].slice(0, here.summaries ? NAMES_MAX : OLDER_NAMES_MAX);

@@ -112,11 +112,20 @@ class SummaryCache:
         while self._size_bytes > self._bytes_max or len(self._texts) > _CACHE_ITEMS_MAX:
             self._size_bytes -= len(self._texts.pop(next(iter(self._texts))))
 
-    def apply_delta(self, delta: SummaryDelta) -> None:
-        """Store a summary from a phone. If its base is unknown, the next plan asks for the whole summary."""
-        base = self._supersede(delta.base) if delta.base else b""
-        if base is not None:
-            self.put(delta.id, _differing_lines(base, delta.changes)[: self._summary_bytes_max])
+    def apply_deltas(self, deltas: Iterable[SummaryDelta]) -> None:
+        """Store a phone's summaries. If a base is unknown, the next plan asks for that whole summary.
+
+        Short deltas can name large bases, so their total is limited: beyond it, this raises `BadParcel`.
+        """
+        room_bytes = self._summary_bytes_max
+        for delta in deltas:
+            base = self._supersede(delta.base) if delta.base else b""
+            text = self.get(delta.id) if base is None else _differing_lines(base, delta.changes)
+            room_bytes -= max(len(base or b""), len(text or b""))
+            if room_bytes < 0:
+                raise BadParcel(f"the summaries of a round may have at most {self._summary_bytes_max} bytes in all")
+            if text is not None:
+                self.put(delta.id, text)
 
     def make_delta(self, summary_id: str, text: bytes, base_id: str) -> SummaryDelta:
         """Store this device's summary, and return it for a phone that has the summary `base_id`."""

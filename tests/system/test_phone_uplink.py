@@ -26,6 +26,7 @@ class Festival:
 
     def __init__(self, lan, programs, directory, require_program):
         self.lan = lan
+        self.phones = {}
         self.programs = programs
         self.directory = directory
         self.chromium = require_program("chromium")
@@ -56,6 +57,7 @@ class Festival:
         trust = f"--ignore-certificate-errors-spki-list={key_hash(self.directory / 'nginx/tls.pem')}"
         phone = Phone(host, self.lan, self.chromium, self.directory / f"profile-{zone}", options=(trust,))
         self.programs.callback(phone.kill)
+        self.phones[zone] = phone
         return phone
 
     def switch_mobile_data(self, phone, *, on):
@@ -139,6 +141,13 @@ def test_phones_with_both_networks_connect_their_bars(festival, tmp_path):
     assert present(south, guest, "sale 2.00")["event"] == "green"
     eventually(lambda: is_acknowledged(north) and is_acknowledged(south))
     assert festival.settled_sales_minor() == 39_00
+
+    # The signal fails while the bar still counts as connected, so the phone has to carry the next sale.
+    festival.switch_mobile_data(festival.phones["north"], on=False)
+    assert present(north, guest, "sale 1.00")["event"] == "green"
+    north_page.until("!here?.forwards && total(undeliveredSales()) === 100")
+    festival.switch_mobile_data(festival.phones["north"], on=True)
+    eventually(lambda: is_acknowledged(north))
     assert north_page.errors() == south_page.errors() == []
 
 

@@ -3,16 +3,19 @@
 
 const MOBILE_TIMEOUT_MS = 15 * 1000;
 const REQUEST_OVERHEAD_BYTES = 2000; // Headers, TLS and TCP, which a page cannot measure.
-const FAILED_REQUEST_BYTES = 200;
+const FAILED_REQUEST_BYTES = 500;
 const OVERHEAD_FACTOR = 1.06;
 
 // Stored for each venue. `isAllowed` is undefined until the owner has answered. `devices` has the
 // { place, pass, isCutOff } of those that this phone has visited, with the pass to try next first.
 let mobileData = { devices: [], usedBytes: 0 };
 
-const saveMobileData = () => tryWrite((table) => table("about").put(mobileData, ["mobile data", mobileData.venue]));
-// Each scan of a poster opens another tab, and only one should spend data.
+// Each scan of a poster opens another tab. Only the visible one uses data, or knows the owner's latest answer.
 const mayUseMobileData = () => Boolean(mobileData.address && mobileData.isAllowed) && !document.hidden;
+
+async function saveMobileData() {
+  if (!document.hidden) await tryWrite((table) => table("about").put(mobileData, ["mobile data", mobileData.venue]));
+}
 
 async function loadMobileData() {
   const fallback = mobileData.venue === venue ? mobileData : { venue, devices: [], usedBytes: 0 };

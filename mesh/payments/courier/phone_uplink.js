@@ -47,7 +47,8 @@ function uplinkStatus(next, sum) {
   if (!uplinkTask || (next && next.reason !== "sales")) return null;
   const hasSales = hasSalesToDeliver();
   if (uplinkTask.error) {
-    if (!here || !hasSales || uplinkTask.error.status || failuresAway >= NO_SIGNAL_FAILURES) return null;
+    const hasBothNetworks = uplinkTask.hasConnected || uplinkTask.error.status;
+    if (!here || !hasSales || hasBothNetworks || failuresAway >= NO_SIGNAL_FAILURES) return null;
     const say = _("Walk out of range, or turn Wi-Fi off for a moment. This phone then delivers over mobile data.");
     return { light: "amber", word: _("LEAVE THIS WI-FI"), sum, say };
   }
@@ -63,7 +64,8 @@ function uplinkNote() {
   if (isRelaying() && currentStatus().stop)
     return _("While this phone is here, it connects {place} to the ledger.", here);
   const error = uplinkTask?.error;
-  if (error?.status) return sentences(_("Delivery over mobile data was refused."), details(error.message));
+  const refusal = error?.status ? error.message : uplinkTask?.rejection;
+  if (refusal) return sentences(_("Delivery over mobile data was refused."), details(refusal));
   if (error) return _("No connection to the ledger over mobile data. This page keeps trying.");
   return uplinkTask?.reachesLedger === false ? _("Mobile data works, but the ledger is down. Tell the office.") : "";
 }

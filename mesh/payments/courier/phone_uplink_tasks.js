@@ -4,6 +4,8 @@
 const UPLINK_TICK_MS = 100;
 const BAR_POLL_MS = 300;
 const ROUND_PAUSE_MS = 300;
+const BUSY_INTERVAL_MS = 2000; // After a burst, a busy bar's sales share rounds.
+const ROUNDS_BURST = 6;
 const RETRY_MS_MAX = 5 * 1000;
 const REFUSED_RETRY_MS_MAX = 60 * 1000;
 const NO_SIGNAL_FAILURES = 4; // The first attempts may fail while the phone changes networks.
@@ -16,6 +18,7 @@ const RELAY_INVENTORY = { names: [], budget: 400e3 }; // A round has a quarter o
 const DELIVERY_BUDGET_BYTES = 4e6;
 const UPLOAD_BYTES_MAX = 250e3;
 const DELIVERY_NAMES_MAX = 4096;
+const SUMMARIES_BYTES_MAX = 1e6;
 
 const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 
@@ -39,6 +42,9 @@ class UplinkTask {
     this.reachesLedger = null;
     this.idleMs = 0;
     this.idleSince = 0;
+    this.pacedUntil = 0;
+    this.hasConnected = false;
+    this.rejection = "";
   }
 
   async repeat(step, onError = () => {}) {
@@ -63,11 +69,14 @@ class UplinkTask {
 
   run() {
     const step = async () => {
+      // A proxy whose gateway is down would accept each round's upload, and then fail.
+      if (this.error) await postToLedger("wait", "", this.stopped.signal);
       await this.round();
       this.error = null;
       failuresAway = 0;
       render();
       await sleep(ROUND_PAUSE_MS);
+      await this.until(() => performance.now() >= this.pacedUntil - ROUNDS_BURST * BUSY_INTERVAL_MS);
       await this.until(() => this.hasWork() || this.isIdleOver());
     };
     return this.repeat(step, (error) => {
@@ -86,6 +95,9 @@ class UplinkTask {
     const result = await ledgerRounds.run(inventory, destinations, parcels);
     this.refusedByLedger.record(parcels);
     this.reachesLedger = result.forwards;
+    this.hasConnected = true;
+    if (parcels.length) this.rejection = result.rejected[0]?.message;
+    this.pacedUntil = Math.max(this.pacedUntil, performance.now()) + BUSY_INTERVAL_MS;
     this.idleMs = Math.min(Math.max(1000, 2 * this.idleMs), this.idleMsMax);
     this.idleSince = performance.now();
     return result;
@@ -103,8 +115,9 @@ class Relay extends UplinkTask {
     this.startedAt = performance.now();
   }
 
-  run() {
-    return Promise.all([super.run(), this.repeat(() => this.watchBar()), this.repeat(() => this.watchLedger())]);
+  async run() {
+    await Promise.all([super.run(), this.repeat(() => this.watchBar()), this.repeat(() => this.watchLedger())]);
+    await reclaimSales();
   }
 
   async watchBar() {
@@ -223,7 +236,9 @@ class Delivery extends UplinkTask {
 function cutOffSummaries() {
   const places = new Set(mobileData.devices.filter(({ isCutOff }) => isCutOff).map(({ place }) => place));
   const cutOff = summariesExcept(null).filter(({ place }) => places.has(place));
-  return cutOff.filter((summary) => summary === cutOff.find(({ zone }) => zone === summary.zone));
+  const newest = cutOff.filter((summary) => summary === cutOff.find(({ zone }) => zone === summary.zone));
+  while (newest.reduce((size, { text }) => size + text.length, 0) > SUMMARIES_BYTES_MAX) newest.pop();
+  return newest;
 }
 
 // Most chunks on a phone are spare copies of what all `holders` have. Listing those would waste data.

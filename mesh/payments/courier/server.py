@@ -212,10 +212,7 @@ class PhoneServer(Endpoints):
                 await self._receive_parcel(name, parcel)
             except PeerError as error:
                 rejected.append({"name": str(name), "status": status_of(error), "message": str(error)})
-        for delta in request.deltas:
-            await self._device.precedence.yield_to_tap()
-            await trio.lowlevel.checkpoint()
-            self._summaries.apply_delta(delta)
+        self._summaries.apply_deltas(request.deltas)
         # The state is older than the plan, so that no change goes unnoticed.
         fields = fields | {"rejected": rejected, "state": self.changes.current()}
         if is_relay:

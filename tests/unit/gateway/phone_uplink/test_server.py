@@ -115,6 +115,16 @@ async def test_relay_catches_up_and_then_sends_only_what_is_new(event):
     assert event.gateway.has((log_id, seq))
 
 
+async def test_control_entries_overtake_a_backlog_of_sales(event):
+    await relay(event)
+    await event.bar.sell()
+    control_log = await event.bar.device.open_lane(Lane.CONTROL)
+    await event.bar.device.append(Lane.CONTROL, Kind.CHECK_REQUEST, b"\x80")
+    result = await event.near.run(event.far, budget=3600)
+    assert [name[:32] for name, _ in result["parcels"]] == [control_log.hex()]
+    assert result["more"]
+
+
 async def test_unknown_bases_are_replaced_by_whole_summaries(event):
     await relay(event)
     lines = event.far.lines
@@ -122,6 +132,13 @@ async def test_unknown_bases_are_replaced_by_whole_summaries(event):
     result = await event.far.run(event.near)
     assert result["want_summaries"] == [event.far.base]
     assert (result["parcels"], result["summary"]["base"], event.far.lines) == ([], "", lines)
+
+
+async def test_short_request_cannot_multiply_a_large_summary(event):
+    await event.far.run(SimpleNamespace(lines={"x" * 600_000}))
+    copies = [{"id": digit * 32, "zone": "", "base": event.far.base, "changes": ""} for digit in "12"]
+    status, reason = await event.public.request("POST", "/round", json.dumps(EMPTY | {"summaries": copies}).encode())
+    assert status == 400 and b"bytes in all" in reason
 
 
 async def test_damaged_parcel_does_not_hold_up_the_others(event):
