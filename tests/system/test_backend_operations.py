@@ -39,7 +39,8 @@ def test_backend_alone_is_warned_of_and_the_documented_remedy_renews_offline_lim
         (tmp_path / "gateway/device.toml").write_text(f'upstream = "{backend.address}"\n', encoding="utf-8")
         assert "tapmesh settlement run" in doctor("gateway")
 
-        (commands,) = re.findall(r"^```sh\n(.*?)^```", PAGE.read_text("utf-8"), re.DOTALL | re.MULTILINE)
+        introduction = PAGE.read_text("utf-8").partition("\n## ")[0]
+        (commands,) = re.findall(r"^```sh\n(.*?)^```", introduction, re.DOTALL | re.MULTILINE)
         with reserved_port() as port:
             commands = commands.replace("7443", str(port)).replace("json+https://shop.example/taps", backend.address)
         enrol, settle, forward = (shlex.split(line)[1:] for line in commands.splitlines())
