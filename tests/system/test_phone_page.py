@@ -158,10 +158,18 @@ def test_lists_go_after_blocks_and_sales_and_not_for_ever(page, tmp_path):
     assert "may not have reached forest" in page.run("element('#remark').textContent")
 
 
+def test_sales_go_over_mobile_data_before_any_stop_that_is_not_urgent(page, tmp_path):
+    show_state(page, "to the gateway")
+    page.run(f"route.stops = {json.dumps([stop('lake', 'no_contact')])}")
+    assert shown(page, tmp_path / "walk.png")[0] == "GO TO lake"
+    assert page.run("uplinkTask = { error: {} }; currentStatus().word") == "LEAVE THIS WI-FI"
+
+
 def test_phone_takes_the_confirmation_of_a_list_to_the_gateway(page, tmp_path):
     show_state(page, "lists delivered")
     page.run("about.gateways = [{ name: 'Main Gate' }]")
     assert shown(page, tmp_path / "back.png")[0] == "GO TO Main Gate"
+    assert page.run("uplinkTask = { hasConnected: true }; currentStatus().word") == "Nothing to carry"
 
 
 def test_mobile_data_replaces_only_the_walks_that_it_saves(page):

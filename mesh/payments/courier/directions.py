@@ -24,7 +24,7 @@ from mesh.limits import CARRYING_PHONES_MAX
 from mesh.payments.device.clock_readings import put_newest
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
-from mesh.payments.views.night.liveness import Liveness
+from mesh.payments.views.night.liveness import GRACE_MS, Liveness
 from mesh.payments.views.night.network import Network, Observer, survey_network
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.stops import Reason, Stop, choose_reason, find_stops
@@ -80,13 +80,17 @@ class Direction:
     skipped_ms: int | None = None
     """When the courier skipped it, unless it has been heard since."""
     updates: tuple[UrgentUpdate, ...] = ()
+    sales: frozenset[int] = frozenset()
+    """The serials of the bars whose sales it delivers."""
 
     @property
     def place(self) -> tuple[str | None, str | None]:
         return self.zone, self.bar
 
-    def is_same_job(self, other: Direction) -> bool:
-        return (self.place, self.reason, self.updates) == (other.place, other.reason, other.updates)
+    def covers(self, other: Direction) -> bool:
+        """Return True if a phone that follows this direction also does the job of `other`."""
+        is_alike = (self.place, self.reason, self.updates) == (other.place, other.reason, other.updates)
+        return is_alike and self.sales >= other.sales
 
 
 def survey_venue(
@@ -138,7 +142,7 @@ class Dispatcher:
         """Return the directions of a phone that carries unsettled sales of the serials in `unsettled`."""
         now_ms = survey.network.observer.now_ms
         directions = [direction for stop in survey.stops for direction in _to_stop(survey, stop, unsettled)]
-        directions += _to_ledger(survey, has_sales=not survey.network.connected.issuperset(unsettled))
+        directions += _to_ledger(survey, frozenset(unsettled) - survey.network.connected)
         self._forget_finished(directions, now_ms)
         rivals = list(self._find_rivals(phone))
         # Phones that start at different devices break ties differently.
@@ -147,7 +151,7 @@ class Dispatcher:
         own = self._assignments.get(phone)
         if not directions or directions[0].ready_ms > now_ms:
             self._assignments.pop(phone, None)
-        elif own is None or not own.direction.is_same_job(directions[0]):
+        elif own is None or not own.direction.covers(directions[0]):
             put_newest(self._assignments, phone, _Assignment(directions[0], now_ms), CARRYING_PHONES_MAX)
         return directions
 
@@ -170,7 +174,7 @@ class Dispatcher:
 
 def _rank(direction: Direction, rivals: Sequence[_Assignment], now_ms: int) -> tuple[int, int, int]:
     sent = [rival for rival in rivals if rival.direction.place == direction.place]
-    is_taken = any(rival.direction.is_same_job(direction) and now_ms - rival.time_ms < HEAD_START_MS for rival in sent)
+    is_taken = any(rival.direction.covers(direction) and now_ms - rival.time_ms < HEAD_START_MS for rival in sent)
     priority = len(_PRIORITIES)
     if direction.reason in _PRIORITIES and direction.skipped_ms is None and not is_taken:
         priority = _PRIORITIES.index(direction.reason)
@@ -190,7 +194,7 @@ def _to_stop(survey: Survey, stop: Stop, unsettled: Collection[int]) -> Iterator
         yield replace(direction, reason=Reason.LISTS, updates=lists)
     if not stop.is_cut_off:
         return
-    if visits and visits[0].outcome is Outcome.COLLECTED and stop.serials.isdisjoint(unsettled):
+    if visits and _owes_acknowledgements(visits[0], stop, now_ms) and stop.serials.isdisjoint(unsettled):
         yield replace(direction, reason=Reason.ACKNOWLEDGEMENTS)
     elif stop.due_ms is None or stop.heard_ms is None:
         yield _as_round(direction, None, now_ms)
@@ -198,7 +202,13 @@ def _to_stop(survey: Survey, stop: Stop, unsettled: Collection[int]) -> Iterator
         yield _as_round(direction, stop.due_ms - stop.heard_ms, now_ms)
 
 
-def _to_ledger(survey: Survey, *, has_sales: bool) -> list[Direction]:
+def _owes_acknowledgements(visit: Visit, stop: Stop, now_ms: int) -> bool:
+    """A later contact means that another phone has either brought them, or collected the same sales."""
+    left_ms = now_ms - (visit.age_ms or 0)
+    return visit.outcome is Outcome.COLLECTED and (stop.heard_ms or 0) <= left_ms + GRACE_MS
+
+
+def _to_ledger(survey: Survey, sales: frozenset[int]) -> list[Direction]:
     """Return at most one direction. Even without sales, a phone fetches updates there and reports on its round."""
     network = survey.network
     now_ms = network.observer.now_ms
@@ -214,10 +224,10 @@ def _to_ledger(survey: Survey, *, has_sales: bool) -> list[Direction]:
         way = Direction(zone, names[0], Reason.SALES, names, heard_ms)
         ways.append(_after_visits(way, _visits_to(survey, zone, names), now_ms))
     if not ways:
-        return [_guess_way(survey)] if has_sales else []
+        return [replace(_guess_way(survey), sales=sales)] if sales else []
     # The most recent report of an uplink is the most likely to still be true.
     best = min(ways, key=lambda way: (way.skipped_ms or 0, -(way.heard_ms or 0)))
-    return [best if has_sales else _as_round(best, None, now_ms)]
+    return [replace(best, sales=sales) if sales else _as_round(best, None, now_ms)]
 
 
 def _guess_way(survey: Survey) -> Direction:

@@ -90,7 +90,7 @@ function impliedStops() {
   const stopsOf = (some, reason) => uniquePlaces(some.flatMap(({ stops }) => stops)).map(({ zone, bar }) => ({ zone, bar, reason }));
   const gateways = (about.gateways ?? []).slice(0, 3);
   const toGateway = gateways.length === 1 ? { zone: gateways[0].zone, bar: gateways[0].name } : { access_points: gateways.map(describePlace) };
-  const hasConfirmation = visit.hasDeliveredLists && gateways.length && !visit.forwards;
+  const hasConfirmation = visit.hasDeliveredLists && gateways.length && !visit.forwards && !uplinkTask?.hasConnected;
   return [
     ...stopsOf(urgentErrands(), "urgent"),
     ...route.stops.some(({ reason }) => reason === "sales") ? [] : [{ ...toGateway, reason: "sales" }],
@@ -188,7 +188,9 @@ function currentStatus() {
     return { word: _("Syncing: stay here"), sum: "", say };
   }
   const next = currentStops().find(isReady);
-  const overMobileData = uplinkStatus(next, sum);
+  // Mobile data takes no walk, so it also serves where the device knows no way to the ledger, or has sent another phone.
+  const areSalesFirst = hasSalesToDeliver() && next?.reason !== "urgent";
+  const overMobileData = uplinkStatus(areSalesFirst ? null : next, sum);
   if (overMobileData) return overMobileData;
   if (here && route.stops.length && next?.reason !== "urgent" && isAwaitingAcknowledgements(open)) {
     return { word: _("Syncing: stay here"), sum, say: _("Waiting for the ledger to settle these sales.") };

@@ -14,8 +14,8 @@ from enum import StrEnum
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
+from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.network import Network
-from mesh.payments.views.night.nights import Night
 from mesh.payments.views.night.undelivered import UndeliveredUpdate, open_bars
 
 

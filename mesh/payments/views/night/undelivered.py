@@ -18,7 +18,8 @@ from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
-from mesh.payments.views.night.nights import Night, current_night, find_nights
+from mesh.payments.views.night.division import Night
+from mesh.payments.views.night.nights import current_night, find_nights
 
 
 @dataclass(frozen=True, slots=True)

@@ -85,6 +85,16 @@ def test_couriers_who_meet_do_not_both_take_the_same_sales_while_a_zone_waits():
     assert [event.route(HOUR_S, phone=phone, sales=[B])[0][0] for phone in (b"1", b"2")] == ["bar A", "west"]
 
 
+def test_second_courier_with_other_sales_delivers_them_too():
+    event = Event(B)
+    assert event.route(HOUR_S, sales=[B])[0] == ("bar A", "sales")
+    assert event.route(HOUR_S, phone=b"2", sales=[B, C])[0] == ("bar A", "sales")
+
+
+def test_acknowledgements_are_left_to_a_phone_that_was_there_later():
+    assert Event(A).route(100, Visit("west", "bar C", 90_000, Outcome.COLLECTED)) == []
+
+
 def test_phone_that_never_leaves_does_not_keep_others_from_its_stop():
     event = Event(A)
     for seconds in (HOUR_S, 2 * HOUR_S):
