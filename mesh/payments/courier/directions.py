@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import Lane
+from mesh.core.kinds import SELLING, Lane
 from mesh.core.zone import plain_zone
 from mesh.courier.exchange import VisitPlan
 from mesh.courier.messages import Outcome, Visit
@@ -53,6 +53,8 @@ class Survey:
     undelivered: Sequence[UndeliveredUpdate]
     access_points: Sequence[DeviceCertificate]
     visits: Sequence[Visit]
+    bar_zones: Collection[str]
+    """The zones with a bar. Any other may be a rented server, where nobody can walk."""
 
     @property
     def delivery_points(self) -> list[DeviceCertificate]:
@@ -116,7 +118,8 @@ def survey_venue(
     stops = find_stops(views, network, undelivered, awaiting, night=night)
     located = network.access_points.intersection(network.zones)
     access_points = [device for device in devices if device.serial in located]
-    return Survey(network, stops, undelivered, access_points, visits)
+    bar_zones = {zones[device.serial] for device in devices if device.roles & SELLING and device.serial in zones}
+    return Survey(network, stops, undelivered, access_points, visits, bar_zones)
 
 
 def unsettled_authors(logs: Snapshot, carried: Iterable[ChunkName], plan: VisitPlan) -> set[int]:
@@ -233,7 +236,7 @@ def _to_ledger(survey: Survey, sales: frozenset[int]) -> list[Direction]:
 def _guess_way(survey: Survey) -> Direction:
     """Return the way to the ledger while no access point is known there: another zone that reaches it, if any."""
     network = survey.network
-    zones = {zone for serial, zone in network.zones.items() if serial in network.connected}
+    zones = {zone for serial, zone in network.zones.items() if serial in network.connected and zone in survey.bar_zones}
     zone = min(zones - {network.zones.get(network.observer.serial, "")}, default=None)
     way = Direction(zone, None, Reason.SALES, (), network.last_contact_ms(network.connected))
     return _after_visits(way, _visits_to(survey, zone or "", [None]), network.observer.now_ms)

@@ -95,6 +95,12 @@ def test_acknowledgements_are_left_to_a_phone_that_was_there_later():
     assert Event(A).route(100, Visit("west", "bar C", 90_000, Outcome.COLLECTED)) == []
 
 
+def test_zone_with_only_a_server_is_not_named():
+    event = Event(B)
+    event.beat(GATE, 100, zone="cloud", uplink=UplinkState(None, 0))
+    assert event.route(110, sales=[B]) == [(None, "sales")]
+
+
 def test_phone_that_never_leaves_does_not_keep_others_from_its_stop():
     event = Event(A)
     for seconds in (HOUR_S, 2 * HOUR_S):
