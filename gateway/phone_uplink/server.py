@@ -16,6 +16,7 @@ from mesh.courier.rounds import ROUND_CONTENT_TYPE, ROUND_REQUEST_BYTES_MAX, par
 from mesh.errors import PeerError
 from mesh.payments.courier.passes import BadPass, issue_pass, verify_pass
 from mesh.payments.courier.server import PhoneServer
+from mesh.payments.running.device import Device
 from mesh.payments.service.program import Program
 from mesh.payments.views.night.undelivered import is_in_service
 from mesh.shell.system.output import Json
@@ -35,6 +36,11 @@ _PREFLIGHT_HEADERS: Final = {
     "access-control-allow-headers": "authorization",
     "access-control-max-age": "86400",
 }
+
+
+def is_turned_on(device: Device) -> bool:
+    config = device.venue.document()
+    return config is not None and bool(config.phone_uplink)
 
 
 class UplinkServer:
@@ -64,6 +70,8 @@ class UplinkServer:
         """
         if request.method == "OPTIONS":
             raise BodyRefused(Response(HTTPStatus.NO_CONTENT, "text/plain", b"", headers=_PREFLIGHT_HEADERS))
+        if not is_turned_on(self._device):
+            raise BodyRefused(_refuse(HTTPStatus.GONE, "the organiser has turned off delivery over mobile data"))
         serial = self._authenticate(request)
         bytes_max = _BODY_BYTES_MAX.get((request.method, request.path))
         if bytes_max is None:

@@ -1,4 +1,4 @@
-"""Keeps the public endpoint open while the venue configuration has `phone_uplink`."""
+"""Opens the public endpoint once the venue configuration has `phone_uplink`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 import trio
 
 from gateway.phone_uplink.admission import PhoneAdmission
-from gateway.phone_uplink.server import UplinkServer
+from gateway.phone_uplink.server import UplinkServer, is_turned_on
 from mesh.limits import UPSTREAM_POLL_S
 from mesh.payments.courier.server import listen_for_phones
 from mesh.payments.service.program import Program
@@ -18,25 +18,10 @@ DEFAULT_ENDPOINT: Final = Endpoint("127.0.0.1", 7446)
 
 
 async def serve_phone_uplink(program: Program, at: Endpoint) -> None:
-    """Follow the setting until cancelled."""
+    """Serve until cancelled. If the setting is cleared, the port stays open to say so: cut-off bars cannot know."""
     await program.ready.wait()
-    while True:
-        await _wait_for_setting(program, is_on=True)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(_serve, program, at)
-            await _wait_for_setting(program, is_on=False)
-            nursery.cancel_scope.cancel()
-
-
-async def _wait_for_setting(program: Program, *, is_on: bool) -> None:
-    while True:
-        config = program.device.venue.document()
-        if bool(config and config.phone_uplink) == is_on:
-            return
+    while not is_turned_on(program.device):  # noqa: ASYNC110
         await trio.sleep(UPSTREAM_POLL_S)
-
-
-async def _serve(program: Program, at: Endpoint) -> None:
     server = UplinkServer(program, PhoneAdmission())
     listeners = await listen_for_phones(program, at)
     address = Endpoint(at.host, listeners[0].socket.getsockname()[1])

@@ -45,8 +45,7 @@ class ChunkSource:
         await self._device.replica.flushed()
         return logs
 
-    async def summary(self, bytes_max: int) -> bytes:
-        logs = await self.snapshot()
+    async def summary(self, logs: Snapshot, bytes_max: int) -> bytes:
         return await trio.to_thread.run_sync(lambda: Frontiers(logs).summary(bytes_max), limiter=self._one_plan)
 
     async def plan(self, state: DeviceState, phone: Inventory) -> VisitPlan:

@@ -97,7 +97,7 @@ class Endpoints(ABC):
         if path == "/here":
             return json_response(self._describe_device())
         if path == "/summary":
-            summary = await self.chunks.summary(self.summary_bytes_max)
+            summary = await self.chunks.summary(await self.chunks.snapshot(), self.summary_bytes_max)
             return Response(HTTPStatus.OK, "text/plain", summary, headers=PAGE_HEADERS)
         if path.startswith(_PARCEL_PATH):
             return await self._send_parcel(parse_chunk_name(path.removeprefix(_PARCEL_PATH)))

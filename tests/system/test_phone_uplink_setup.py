@@ -75,4 +75,4 @@ def test_doctor_follows_the_endpoint_from_on_to_off(tmp_path, stack, require_pro
 
     run_ok(VENUE, "edit", "--venue", office, "--phone-uplink", "")
     load_bootstrap_bundle(office, server)
-    eventually(lambda: "no gateway behind its proxy" in finding(bar))
+    eventually(lambda: "turned off on the server" in finding(bar))

@@ -101,6 +101,8 @@ def _diagnose_replies(preflight: _Reply, reply: _Reply, set_up: str) -> Diagnosi
             return Diagnosis(_NAME, Severity.BAD, "belongs to another event", _CHECK_ADDRESS)
         case HTTPStatus.FORBIDDEN, _ if reply.allows_origin:
             return Diagnosis(_NAME, Severity.BAD, "refuses this device as revoked or retired", "enrol it again")
+        case HTTPStatus.GONE, _ if reply.allows_origin:
+            return Diagnosis(_NAME, Severity.BAD, "is turned off on the server", "publish the settings to all devices")
         case HTTPStatus.TOO_MANY_REQUESTS, _:
             return Diagnosis(_NAME, Severity.REMARK, "is limiting requests", "try again in a minute")
         case HTTPStatus.BAD_GATEWAY | HTTPStatus.GATEWAY_TIMEOUT, _:

@@ -214,7 +214,7 @@ class Delivery extends UplinkTask {
     if (!here) await adoptDirections(plan, plan.place, previousSummary);
     this.wanted = plan.want.filter((name) => !this.refusedByLedger.current().has(name));
     this.hasMore = this.wanted.length > 0 || (plan.more && hasRoom);
-    if (parcels.length) this.idleMs = 500; // Their acknowledgements follow shortly.
+    if (parcels.some(([name]) => carried.get(name)?.open)) this.idleMs = 500; // Acknowledgements follow shortly.
   }
 
   async nextUploads() {

@@ -162,9 +162,8 @@ class PhoneServer(Endpoints):
         directions = self._dispatcher.direct(request.phone, survey, unsettled)
         with device.views.changing:
             gateways = find_gateways(device.views)
-        return plan, transfers | describe_stops(survey, directions, gateways) | {
-            "outcome": survey.outcome(unsettled).value
-        }
+        outcome = survey.outcome(unsettled).value
+        return plan, transfers | describe_stops(survey, directions, gateways) | {"outcome": outcome}
 
     def _note_visit(self, request: InventoryRequest) -> None:
         self._device.neighbours.on_phone(request.phone, trio.current_time())
@@ -215,9 +214,9 @@ class PhoneServer(Endpoints):
         self._summaries.apply_deltas(request.deltas)
         # The state is older than the plan, so that no change goes unnoticed.
         fields = fields | {"rejected": rejected, "state": self.changes.current()}
+        logs = await self.chunks.snapshot()
         if is_relay:
-            state = self._device_state(await self.chunks.snapshot())
-            plan, described = await self._plan_transfers(state, request.inventory)
+            plan, described = await self._plan_transfers(self._device_state(logs), request.inventory)
             described = {key: described[key] for key in ("more", "want_summaries")}
         else:
             plan, described = await self._plan_with_directions(request.inventory)
@@ -228,7 +227,7 @@ class PhoneServer(Endpoints):
             download = await self._send_parcel(offer.chunk.name)
             if download.status == HTTPStatus.OK:
                 parcels[offer.chunk.name] = download.body
-        text = await self.chunks.summary(self.summary_bytes_max)
+        text = await self.chunks.summary(logs, self.summary_bytes_max)
         summary = self._summaries.make_delta(os.urandom(16).hex(), text, request.known_summary)
         return encode_round(fields | described, summary, parcels)
 

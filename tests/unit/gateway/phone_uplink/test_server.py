@@ -11,6 +11,7 @@ import trio
 from gateway.phone_uplink.admission import PhoneAdmission
 from gateway.phone_uplink.server import UplinkServer
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.office.settings import SettingsChange, change_settings
 from mesh.payments.courier.passes import issue_pass
 from mesh.payments.courier.relay import PROOF_S, RelayVerifier
 from mesh.payments.entries.heartbeat import Heartbeat
@@ -72,6 +73,7 @@ class Rounds:
 async def event(tmp_path):
     """The gateway knows of a revocation and a new key. The bar does not."""
     office = await Office(tmp_path / "office").create("bar")
+    await change_settings(office.directory, SettingsChange(typed={"phone_uplink": "example.org"}))
     await office.enrol("stolen", Role.GATEWAY)
     await office.revoke("stolen")
     await office.enrol("gateway", Role.GATEWAY)
