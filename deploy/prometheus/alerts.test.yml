@@ -60,7 +60,7 @@ tests:
       - {series: 'tapmesh_dead_letters{instance="gate"}', values: 0 2x20}
       - {series: 'tapmesh_refused_logs{instance="gate"}', values: 0 1x20}
       - {series: 'tapmesh_backend_behind{instance="slow"}', values: 0 1x20}
-      - {series: 'tapmesh_backend_deliverers{instance="forgotten"}', values: 1 0x20}
+      - {series: 'tapmesh_backend_deliverers{instance="after the event"}', values: 1 0x20}
       - {series: 'tapmesh_settlement_contact_age_seconds{instance="ledger", device="dead"}', values: 0+60x20}
       - {series: 'tapmesh_settlement_contact_age_seconds{instance="last year", device="old"}', values: 9000+60x20}
       - {series: 'tapmesh_database_replicas{instance="ledger"}', values: 1 0x20}
@@ -75,7 +75,6 @@ tests:
         exp_samples:
           - {labels: '{alertname="TapmeshDeadLetters", instance="gate"}', value: 1}
           - {labels: '{alertname="TapmeshBackendBehind", instance="slow"}', value: 1}
-          - {labels: '{alertname="TapmeshBackendBehind", instance="forgotten"}', value: 1}
           - {labels: '{alertname="TapmeshRefusedLogs", instance="gate"}', value: 1}
           - {labels: '{alertname="TapmeshGatewaySilent", instance="ledger"}', value: 1}
           - {labels: '{alertname="TapmeshDatabaseReplicaLost", instance="ledger"}', value: 1}

@@ -60,11 +60,11 @@ groups:
           description: >-
             'tapmesh gateway dead-letters' gives the reasons. Fix the backend; they are retried.
       - alert: TapmeshBackendBehind
-        expr: tapmesh_backend_behind > 0 or tapmesh_backend_deliverers == 0
+        expr: tapmesh_backend_behind > 0
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "The backend {{ $labels.backend }} is behind, or nobody delivers to it"
+          summary: "The backend {{ $labels.backend }} is behind, failing or in doubt"
           description: >-
             The overview and 'tapmesh night' say what it lacks. Fix the backend, or let another gateway take over.
       - alert: TapmeshRefusedLogs

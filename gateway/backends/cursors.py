@@ -101,6 +101,15 @@ class Outbox(ABC, Generic[ChangeT]):
         found = select(self._db, "SELECT unix_ms, told FROM last_rewind WHERE address = ?", (address,))
         return found[0] if found else (0, 0)
 
+    def record_doubt(self, address: str, change: int) -> None:
+        """Record that the backend may lack the events from `change` on, until a rewind queues them again."""
+        upsert = "INSERT INTO doubt VALUES (?1, ?2) ON CONFLICT (address) DO UPDATE SET change = ?2 WHERE change > ?2"
+        with transaction(self._db):
+            self._db.execute(upsert, (address, change))
+
+    def is_in_doubt(self, address: str) -> bool:
+        return bool(select(self._db, "SELECT 1 FROM doubt WHERE address = ?", (address,)))
+
     def cursor(self, address: str) -> int:
         """Return the change number up to which the backend has everything except its dead letters."""
         matches = select(self._db, "SELECT told FROM backend WHERE address = ?", (address,))

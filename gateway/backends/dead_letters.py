@@ -41,8 +41,7 @@ class DeadLetter:
         fields = self.fields()
         amount = Currency(fields["payload"]["currency"], fields["payload"]["decimals"]).format(fields["amount_minor"])
         time = format_local_minute(round(1000 * datetime.fromisoformat(fields["time"]).timestamp()))
-        summary = f"{heading}: {amount} at {fields['bar']}, {time}"
-        return f"{summary}\n  Response: {self.reason}\n  Payload: {self.payload.decode()}"
+        return f"{heading}: {self.reason}\n  {amount} at {fields['bar']}, {time}\n  Payload: {self.payload.decode()}"
 
     def fields(self) -> dict[str, Any]:
         fields: dict[str, Any] = {"upstream": self.upstream, **self.ids, "reason": self.reason}

@@ -26,6 +26,8 @@ def read_progress(
         resent_ms = max(resent_ms, rewound_ms)
         if outbox.cursor(key) < rewound_from:
             conditions |= Condition.RESENDING
+        if outbox.is_in_doubt(key):
+            conditions |= Condition.IN_DOUBT
         for number, seq in outbox.first_queued(key):
             conditions |= Condition.QUEUED
             if number in heads:

@@ -66,12 +66,7 @@ class BackendEndpoint:
     async def read_progress(self, backend: BackendProgress, log_tags: Container[bytes]) -> BackendProgress:
         """Fill in the progress of `backend` in these logs."""
         failure = next((worker.failure for worker in self.workers if worker.failure), "")
-        conditions = Condition(0)
-        if any(worker.is_down for worker in self.workers):
-            conditions |= Condition.DOWN
-        if any(worker.is_in_doubt for worker in self.workers):
-            conditions |= Condition.IN_DOUBT
-            failure = failure or "web page"
+        conditions = Condition.DOWN if any(worker.is_down for worker in self.workers) else 0
         known = replace(backend, failure=failure, conditions=conditions)
         return await self._updater.use(partial(read_progress, self._keys, log_tags, known))
 

@@ -22,6 +22,7 @@ CREATE TABLE IF NOT EXISTS cursor_snapshot (
 );
 CREATE INDEX IF NOT EXISTS cursor_snapshot_address ON cursor_snapshot (address);
 CREATE TABLE IF NOT EXISTS last_rewind (address TEXT PRIMARY KEY, unix_ms INTEGER NOT NULL, told INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS doubt (address TEXT PRIMARY KEY, change INTEGER NOT NULL);
 """
 SNAPSHOT_INTERVAL_S: Final = 60.0
 """The resolution of `resend --since`."""
@@ -77,5 +78,6 @@ def rewind(db: apsw.Connection, address: str, cursor: int) -> None:
     """Move a backend's cursor back, never forward. Its snapshots follow, or a later resend could skip lost events."""
     record = "INSERT OR REPLACE INTO last_rewind SELECT address, ?, told FROM backend WHERE address = ? AND told > ?"
     db.execute(record, (SYSTEM_RUNTIME.unix_ms(), address, cursor))
+    db.execute("DELETE FROM doubt WHERE address = ? AND change > ?", (address, cursor))
     for table in ("backend", "cursor_snapshot"):
         db.execute(f"UPDATE {table} SET told = ?1 WHERE address = ?2 AND told > ?1", (cursor, address))

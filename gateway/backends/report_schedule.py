@@ -13,13 +13,11 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final
 
-from mesh.payments.entries.backend import HEADS_MAX, REPORT_S_MAX, BackendProgress, Condition
+from mesh.payments.entries.backend import HEADS_MAX, REPORT_S_MAX, BackendProgress, Condition, report_interval_s
 
 SLOW_S: Final = 60.0
 """A backend is slow while it lacks an entry that the device stored this long ago."""
 PAUSE_S_MAX: Final = 30.0
-_ROUND_S_MIN: Final = 120.0
-_ROUND_S_PER_LOG: Final = 15.0
 
 
 class ReportSchedule:
@@ -83,8 +81,7 @@ class ReportSchedule:
         """Return True if all changes are to be reported."""
         is_quiet = now_s - self._changed_s >= self._pause_s
         has_trouble_changed = now_s - self._trouble_matched_s >= self._pause_s
-        interval_s = min(REPORT_S_MAX, _ROUND_S_MIN + _ROUND_S_PER_LOG * changed_logs)
-        return is_quiet or has_trouble_changed or now_s - self._round_s >= interval_s
+        return is_quiet or has_trouble_changed or now_s - self._round_s >= report_interval_s(changed_logs)
 
 
 def _trouble(progress: BackendProgress) -> object:

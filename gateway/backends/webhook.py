@@ -129,6 +129,8 @@ def _is_html(response: Response) -> bool:
     """Recognise a web page by its declared type, or by its beginning if a server labels it wrongly."""
     is_declared = response.content_type.lower().startswith(("text/html", "application/xhtml"))
     start = response.body[:_EXCERPT_CHARS].removeprefix(BOM_UTF8).lstrip().lower()
+    if start.rstrip() == b"ok":
+        return False  # Flask, Express and PHP label any text as HTML.
     return (is_declared and response.status != HTTPStatus.NO_CONTENT) or start.startswith((b"<!doctype html", b"<html"))
 
 

@@ -123,11 +123,6 @@ class DeliveryWorker:
         """The kind of the last failure, while it holds any event up."""
         return self._last_failure if self.is_down or self.dead_letter_count else ""
 
-    @property
-    def is_in_doubt(self) -> bool:
-        """True if a web page has acknowledged a batch."""
-        return bool(self._html_warning)
-
     async def run(self) -> None:
         """Deliver until cancelled."""
         try:
@@ -279,6 +274,8 @@ class DeliveryWorker:
         elif response.kind is DeliveryStatus.ACCEPTED:
             if response.is_html:
                 self._warn_of_html()
+                if page.events:
+                    await self._use_outbox(lambda outbox: outbox.record_doubt(self._key, page.changes[0].number))
             if response.warning not in {"", self._backend_warning}:
                 self._notify(notices.BackendWarning(response.warning))
             self._backend_warning = response.warning

@@ -52,15 +52,16 @@ class BackendReporter:
                     await append_telemetry(self._device, (Kind.BACKEND_PROGRESS, report.encode()))
 
     def _schedule_for(self, progress: BackendProgress, now_s: float) -> ReportSchedule:
-        """Begin a new epoch at the start, after a rewind, and when reports from before a restore come back."""
+        """Begin a new epoch at the start, after a rewind or a removal, and when a restore is noticed."""
         device = self._device
         with device.views.changing:
             epoch, log_id = device.views.backends.epoch_of(progress.backend, device.certificate.serial)
+            is_removed = device.views.backends.is_removed(progress.backend, device.certificate.serial)
         schedule = self._schedules.get(progress.backend)
         if schedule is not None and progress.resent_ms == schedule.current.resent_ms:
             # Two running copies of a device would supersede each other without end, so this waits.
             is_recent = now_s - schedule.started_s < PAUSE_S_MAX
-            if log_id in device.own_logs or is_recent:
+            if is_recent or (log_id in device.own_logs and not is_removed):
                 return schedule
         schedule = self._schedules[progress.backend] = ReportSchedule(replace(progress, epoch=epoch + 1), now_s)
         return schedule

@@ -11,32 +11,25 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from hashlib import sha256
 from random import Random
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 import trio
 
 from gateway.backends.delivery import EVENTS_INITIAL, EVENTS_MAX, DeliveryPolicy
+from gateway.backends.identity import identify_backend
 from gateway.backends.notices import BackendNotice, BackendUnavailable
 from gateway.backends.retry_request import take_retry_request
 from gateway.forwarding.sender import Sender, SenderNotice
 from gateway.forwarding.settlement import DeviceLogs
 from gateway.forwarding.uplink import Uplink
-from gateway.upstreams.addresses import AnyAddress, BackendAddress, WebAddress
+from gateway.upstreams.addresses import AnyAddress, BackendAddress
 from gateway.upstreams.settlement import SettlementAddress
 from mesh.core.kinds import SELLING
 from mesh.errors import StorageError, TapmeshError
 from mesh.limits import UPSTREAM_POLL_S
-from mesh.payments.entries.backend import (
-    BACKEND_ID_BYTES,
-    BackendAction,
-    BackendProgress,
-    BackendRequest,
-    Condition,
-    Content,
-)
-from mesh.payments.entries.health import Fault, FaultCode, to_health_text
+from mesh.payments.entries.backend import BackendAction, BackendProgress, BackendRequest, Condition
+from mesh.payments.entries.health import Fault, FaultCode
 from mesh.payments.running.device import Device
 from mesh.payments.running.upstreams import UpstreamHealth
 from mesh.shell.system.alerts import Alert
@@ -52,22 +45,6 @@ LEDGER_REOPEN_S: Final = 60.0
 UpstreamNotice: TypeAlias = SenderNotice | BackendNotice
 Notify: TypeAlias = Callable[[AnyAddress, UpstreamNotice], None]
 _OPENING: Final = "the local ledger for backends is being opened"
-
-
-def identify_backend(address: BackendAddress) -> BackendProgress:
-    """Return a report without progress. Every device gets it, so it names only the host: a path may be a secret."""
-    if isinstance(address, WebAddress):
-        name = to_health_text(address.authority)
-        location = address.key
-    else:
-        name = "PostgreSQL"
-        location = address.location
-    content = Content(0)
-    if address.wants_sales:
-        content |= Content.SALES
-    if address.wants_accounts:
-        content |= Content.ACCOUNTS
-    return BackendProgress(sha256(location.encode()).digest()[:BACKEND_ID_BYTES], name, content)
 
 
 class UpstreamManager:

@@ -158,7 +158,7 @@ async def forward(
     )
     uplink = Uplink(device, settings, reporter.report, program.network.addresses_of)
     upstreams = UpstreamManager(device, uplink, backends, reporter.report)
-    progress = BackendReporter(device, upstreams) if backends and options.heartbeats else None
+    progress = BackendReporter(device, upstreams)
     async with trio.open_nursery() as nursery:
         await nursery.start(uplink.run)
         if backends:
@@ -166,7 +166,6 @@ async def forward(
             nursery.start_soon(upstreams.serve_retries)
             device.alerts.add_source(upstreams.alerts)
             device.faults.add_source(upstreams.faults)
-        if progress is not None:
             nursery.start_soon(progress.run)
         device.upstreams = upstreams.statuses
         if options.uplink and settings.is_designated:
@@ -177,7 +176,7 @@ async def forward(
             nursery.start_soon(metrics.track_ages)
         try:
             yield upstreams
-            if progress is not None:
+            if backends:
                 await progress.report(is_last=True)
         finally:
             program.reporting.cancel()

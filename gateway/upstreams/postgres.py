@@ -11,7 +11,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
-from urllib.parse import unquote
+from urllib.parse import parse_qsl, unquote
 
 from gateway.upstreams.address_parts import ACCOUNTS_PREFIX, ENCODING_HINT, SALES_PREFIX, query_secrets, storage_key
 from gateway.upstreams.settlement import BadUpstream
@@ -53,6 +53,16 @@ class PostgresAddress:
         """What selects the tables, without the passwords and files that may differ between devices."""
         parameters = (parameter for parameter in _query(self.conninfo).split("&") if parameter.startswith(_LOCATORS))
         return storage_key(str(self), "&".join(sorted(parameters)))
+
+    @property
+    def network_hosts(self) -> list[str]:
+        """The hosts that the address names, without ports and Unix sockets."""
+        endpoints = _split(self.conninfo).authority.rpartition("@")[2].split(",")
+        hosts = [unquote(re.sub(r":[0-9]*$", "", endpoint)).strip("[]") for endpoint in endpoints]
+        parameters = dict(parse_qsl(_query(self.conninfo)))
+        if override := parameters.get("hostaddr") or parameters.get("host"):
+            hosts = override.split(",")
+        return [host for host in hosts if host and not host.startswith(("/", "@"))]
 
     @property
     def libpq_uri(self) -> str:

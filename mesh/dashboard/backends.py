@@ -23,6 +23,6 @@ def render_backends(report: NightReport, remedy: Callable[[str], Content]) -> Ma
 
 def _render_row(backend: BackendStatus, wording: Wording) -> Markup:
     name, state, lack, failure, devices = backend.cells(wording)
-    status = tag("mark" if backend.state is BackendState.BEHIND else "span", state)
+    status = tag("mark" if backend.state in {BackendState.BEHIND, BackendState.FAILING} else "span", state)
     facts = f"Lacks: {lack}. Last failure: {failure}. Delivered by {devices}."
     return tag("article", tag("p", tag("b", name), " ", status), sections.note(facts))

@@ -18,7 +18,7 @@ from mesh.dashboard.text import amount, clock, name_list
 from mesh.dashboard.zone_map import render_map
 from mesh.dashboard.zones import count_states, group_by_zone
 from mesh.payments.formatting.partial_amounts import PartialAmounts
-from mesh.payments.views.night.backends import BACKEND_CODES
+from mesh.payments.views.night.backend_problems import BACKEND_CODES, without_repeated_faults
 from mesh.payments.views.night.faults import FAULT_CODES
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
 from mesh.payments.views.night.report import DeviceState, NightReport, Problem, Severity
@@ -48,6 +48,7 @@ def render_page(
     control: ProblemView = lambda problem: None,
 ) -> str:
     """`remedy` renders a remedy's text, and `control` what follows a problem. The office adds its buttons there."""
+    report = without_repeated_faults(report)
 
     def show(problem: Problem) -> Content:
         return _problem(report, problem, remedy), control(problem)

@@ -23,22 +23,18 @@ def retry_backend(venue: Path, query: str) -> str:
 
 
 def remove_backend(venue: Path, query: str, review: Callable[[str], None] = lambda effect: None) -> str:
-    """Forget the devices that no longer deliver to a backend, and with the last one the backend. Return a message."""
+    """Forget a backend to which no device delivers. Return a message."""
     deliverers = _find_backend(venue, query)
     progress = deliverers[0].progress
     running = ", ".join(device.name for device in deliverers if device.is_running)
-    stopped = [device for device in deliverers if not device.is_running]
-    if not stopped:
+    if running:
         raise LocalError(
             f"{progress.name} still gets deliveries from {running}, so nothing was changed. First remove its address "
             "from the setting 'upstream' there, and restart the program"
         )
-    if running:
-        effect = f"The backend {progress.name} stays listed, but only the deliveries from {running} count."
-    else:
-        effect = f"The overview no longer lists the backend {progress.name}, or warns of what it lacks."
+    effect = f"The overview no longer lists the backend {progress.name}, or warns of what it lacks."
     review(effect)
-    _sign(venue, progress.backend, BackendAction.REMOVE, [device.report_tag for device in stopped])
+    _sign(venue, progress.backend, BackendAction.REMOVE, [device.report_tag for device in deliverers])
     return effect
 
 

@@ -19,7 +19,8 @@ from mesh.shell.net.network import Endpoint, NetworkSettings
 from tests.support.deadline import DEADLINE_S
 
 COMMAND_ONLY = (
-    "board setup|cases credit-top-up|device load|doctor|fiscal status|gateway dead-letters|guest-page run|log |office|"
+    "board setup|cases credit-top-up|device load|doctor|fiscal status|gateway (dead-letters|resend)|"
+    "guest-page run|log |office|"
     "payouts (confirm|erase|cancel .*--not-submitted)|plan|settlement (show|summary)|status|traders verify|"
     "venue (release|revoke --(list|help|exclude-payouts))|wristband personalise|join CODE"
 )

@@ -191,7 +191,9 @@ def test_rejections_and_outages_are_shown_and_repaired_and_another_gateway_takes
 
     with running_office(festival.office) as browser:
         browser.wait_for("/closing", "The backend PostgreSQL lacks up to 2 taps and sales")
-        assert "HTTP 500. Delivered by North" in browser.get("/").text
+        overview = browser.get("/").text
+        assert "HTTP 500. Delivered by North" in overview
+        assert "North cannot deliver" not in overview and "which keeps retrying" not in overview
         page = browser.wait_for("/backends", "South Bar 13.00")
         festival.repair()
         for row in report["backends"]:

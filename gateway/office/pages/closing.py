@@ -25,7 +25,7 @@ from mesh.payments.remedies import Caution
 from mesh.payments.service.night import open_holdings
 from mesh.payments.service.night_archive import archive_night, archived_figures
 from mesh.payments.views.night.assemble import night_report
-from mesh.payments.views.night.backends import BACKEND_CODES
+from mesh.payments.views.night.backend_problems import BACKEND_CODES, without_repeated_faults
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import DeviceState, NightReport, Severity
@@ -58,6 +58,7 @@ def closing(visit: Visit) -> Page:
         views, current = replica.holdings.views, replica.report
         number = parse_night(visit.query.get("night") or str(current.night))
         report = replica.reporter.report(None if number == current.night else number, closing=True)
+        report = without_repeated_faults(report)
         warnings = [problem for problem in report.problems if problem.severity is Severity.WARNING]
         # Backends are always spelled out, because their gateways are about to be switched off.
         on_overview = [problem for problem in current.problems if problem.code not in BACKEND_CODES]

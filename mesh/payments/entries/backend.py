@@ -25,6 +25,13 @@ HEADS_MAX: Final = 2000
 REJECTED_MAX: Final = 20
 REPORT_S_MAX: Final = 45 * 60
 """A running device reports each delivery within this time."""
+_REPORT_S_MIN: Final = 120
+_REPORT_S_PER_LOG: Final = 15
+
+
+def report_interval_s(logs: int) -> int:
+    """Return the longest time between a device's reports while this many logs change."""
+    return min(REPORT_S_MAX, _REPORT_S_MIN + _REPORT_S_PER_LOG * logs)
 
 
 class Content(IntFlag):

@@ -15,7 +15,10 @@ from mesh.payments.service.status_socket import live_status
 from mesh.payments.storage.stored_state import StoredState, open_stored_state, read_surviving_state
 from mesh.payments.storage.stores import DAMAGE_ADVICE, DAMAGE_CODE
 from mesh.payments.views.night.assemble import NightReporter
+from mesh.payments.views.night.backend_status import BackendStatus
+from mesh.payments.views.night.backends import BackendsSection
 from mesh.payments.views.night.faults import LocalState, StoredHoldings
+from mesh.payments.views.night.presence import presence_section
 from mesh.payments.views.night.report import NightReport, Problem, Severity
 from mesh.payments.views.night.scope import NightChoice
 from mesh.shell.identity.keys import read_device_certificates
@@ -62,6 +65,14 @@ def read_night(directory: Path, night: NightChoice | None = None, *, closing: bo
         earlier_nights=tuple(replace(earlier, is_complete=False) for earlier in report.earlier_nights),
         problems=(*problems, *report.problems),
     )
+
+
+def read_backends(directory: Path) -> tuple[BackendStatus, ...]:
+    """Return only the backends of a ledger's night report, which is much less work."""
+    now_ms = unix_ms()
+    live = live_status(directory)
+    with open_holdings(directory) as holdings:
+        return BackendsSection(holdings, presence_section(holdings, now_ms, live), now_ms).rows(())
 
 
 @contextmanager

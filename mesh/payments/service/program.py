@@ -194,7 +194,7 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
         click.option(
             "--heartbeats/--no-heartbeats",
             default=True,
-            help="Send heartbeats, faults and the progress of backends, for 'tapmesh night' [default: yes].",
+            help="Send heartbeats, so that 'tapmesh night' can tell idle from switched off [default: yes].",
         ),
         metrics_option(),
         click.option("--json", "as_json", is_flag=True, help="Print events as JSON, one object per line."),

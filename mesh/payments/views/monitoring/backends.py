@@ -27,7 +27,8 @@ from mesh.payments.views.lists.published import ManagerRecords
 from mesh.replication.trust import TrustView
 
 BACKENDS_PER_DEVICE_MAX: Final = 32
-"""This bounds the work that a stolen key can cause."""
+LOGS_PER_BACKEND_MAX: Final = 10_000
+"""These bound the work that a stolen key can cause."""
 
 
 class _Row(NamedTuple):
@@ -68,7 +69,8 @@ class BackendsView:
                 with suppress(PeerError):
                     progress = decode_backend_progress(body)
                     key = progress.backend + encode_serial(genesis.certificate.serial)
-                    row = _Row(progress.epoch, batch.log_id, seq, entry_id, time_ms, body, dict(progress.heads))
+                    heads = {tag: seq for tag, seq in sorted(progress.heads.items()) if seq}
+                    row = _Row(progress.epoch, batch.log_id, seq, entry_id, time_ms, body, heads)
                     self._rows[key] = _merge(row, self._rows.get(key) or row)
 
     def epoch_of(self, backend: bytes, serial: int) -> tuple[int, bytes]:
@@ -79,16 +81,23 @@ class BackendsView:
     def requested(self, action: BackendAction) -> set[BackendRequest]:
         return {request for request in self.requests.trusted() if request.action == action}
 
+    def is_removed(self, backend: bytes, serial: int) -> bool:
+        """Return True if a manager has removed a device's newest report."""
+        row = self._rows.get(backend + encode_serial(serial))
+        return row is not None and row.entry_id[:TAG_BYTES] in self._removed_tags()
+
+    def _removed_tags(self) -> set[bytes]:
+        return {tag for request in self.requested(BackendAction.REMOVE) for tag in request.reports}
+
     def reports(self) -> Iterator[ProgressReport]:
         """Yield the reports that no manager has removed. An untrusted one names its backend, but confirms nothing."""
-        removed = {tag for request in self.requested(BackendAction.REMOVE) for tag in request.reports}
+        removed = self._removed_tags()
         counts = Counter[int]()
         for key, row in sorted(self._rows.items()):
-            if (tag := row.entry_id[:TAG_BYTES]) in removed:
-                continue
+            tag = row.entry_id[:TAG_BYTES]
             serial = int.from_bytes(key[BACKEND_ID_BYTES:], "big")
             counts[serial] += 1
-            if counts[serial] > BACKENDS_PER_DEVICE_MAX:
+            if counts[serial] > BACKENDS_PER_DEVICE_MAX or tag in removed:
                 continue
             progress = replace(decode_backend_progress(row.body), heads=row.heads)
             if not self._trust.counts(row.log_id, row.seq, row.entry_id):
@@ -100,5 +109,9 @@ def _merge(first: _Row, second: _Row) -> _Row:
     older, newer = sorted((first, second), key=lambda row: (row.epoch, row.log_id, row.seq, row.entry_id))
     if (older.epoch, older.log_id) != (newer.epoch, newer.log_id):
         return newer
-    highest = Counter(older.heads) | Counter(newer.heads)
-    return newer._replace(heads=dict(sorted(highest.items())))
+    advanced = {tag: seq for tag, seq in newer.heads.items() if seq > older.heads.get(tag, 0)}
+    highest = older.heads | advanced
+    if len(highest) > len(older.heads):
+        # Keeping the lowest tags gives the same result in any order of arrival.
+        highest = {tag: highest[tag] for tag in sorted(highest)[:LOGS_PER_BACKEND_MAX]}
+    return newer._replace(heads=highest)

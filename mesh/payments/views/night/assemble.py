@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formats.currency import Currency
+from mesh.payments.views.night.backend_problems import backend_problems
 from mesh.payments.views.night.backends import BackendsSection
 from mesh.payments.views.night.backlogs import backlogs_section, stops_section
 from mesh.payments.views.night.bars import BarDescription, retired_ledger_problems, unsettled_problems
@@ -81,7 +82,7 @@ class NightReporter:
         self._remedies = _remedies(holdings, local)
         self._cases, self._case_problems = cases_section(holdings, self._wording, self._remedies)
         self.money = EventMoney(holdings, self._nights, self._cases, self._wording)
-        self._backends = BackendsSection(holdings, self._presence, self._wording)
+        self._backends = BackendsSection(holdings, self._presence, now_ms)
         self._ticket_problems = list(ticket_problems(holdings, self._wording))
         nights = self._nights
         self._giveaways_of = cache(lambda number: giveaways_section(holdings, nights[number - 1]))
@@ -119,7 +120,7 @@ class NightReporter:
             *card_refund_problems(holdings.views, wording),
             *reissue_override_problems(holdings, nights, number, wording),
             *self._ticket_problems,
-            *self._backends.problems(is_complete=is_complete),
+            *backend_problems(self._backends.rows(()), wording, is_complete=is_complete),
             *outdated_till_problems(holdings.views),
             *large_giveaways,
             *exceeded_cap_problems(holdings.views),

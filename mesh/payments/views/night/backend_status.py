@@ -11,6 +11,10 @@ from mesh.payments.entries.backend import RejectedEvent
 from mesh.payments.views.night.wording import Wording
 
 BACKEND_HEADINGS: Final = ("Backend", "Status", "Lacks", "Last failure", "Delivered by")
+WEB_PAGE: Final = "web page"
+INTERRUPTED_RESEND: Final = "interrupted resend"
+MISSING_PREFIX: Final = "missing prefix"
+"""The kinds of failure that the observer finds. Devices report the others."""
 _BARS_MAX: Final = 3
 
 
@@ -20,6 +24,8 @@ class BackendState(StrEnum):
     """Everything is delivered, but no one device had all entries, so corrections between sites may be missing."""
     DELIVERING = "delivering"
     """The confirmation of recent events is not due yet."""
+    FAILING = "failing"
+    """Nothing is missing yet, but no running device could deliver the next sale."""
     BEHIND = "behind"
     UNKNOWN = "unknown"
 
@@ -54,6 +60,8 @@ class BackendStatus:
         match self.state:
             case BackendState.UP_TO_DATE:
                 return "nothing"
+            case BackendState.FAILING:
+                return "nothing yet"
             case BackendState.UNKNOWN:
                 return "unknown"
             case BackendState.IN_PARTS:

@@ -12,24 +12,25 @@ from typing import Final
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.payments.entries.backend import REPORT_S_MAX, TAG_BYTES, BackendProgress, Condition, Content
+from mesh.payments.entries.backend import TAG_BYTES, BackendProgress, Condition, Content, report_interval_s
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
 from mesh.payments.entries.fields import KIND, TIME_MS
 from mesh.payments.entries.health import FaultCode
-from mesh.payments.remedies import RemoveBackend, RetryBackend, advise
 from mesh.payments.views.monitoring.backends import ProgressReport
-from mesh.payments.views.night.backend_status import BackendState, BackendStatus
+from mesh.payments.views.night.backend_status import (
+    INTERRUPTED_RESEND,
+    MISSING_PREFIX,
+    WEB_PAGE,
+    BackendState,
+    BackendStatus,
+)
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.liveness import newest_by_device
 from mesh.payments.views.night.presence import PresenceSection
 from mesh.payments.views.night.presence_problems import STALE_CODES
-from mesh.payments.views.night.report import Problem, Severity
-from mesh.payments.views.night.wording import Wording
+from mesh.payments.views.night.report import Problem
 from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS
 
-BEHIND: Final = "backend_behind"
-UNATTENDED: Final = "backend_unattended"
-BACKEND_CODES: Final = frozenset({BEHIND, UNATTENDED})
 GRACE_MS: Final = 3 * 60_000
 """The time for a sale to reach a gateway and its backend, and for the report to come back."""
 _READ_ENTRIES: Final = 2000
@@ -60,6 +61,19 @@ class Deliverer:
         )
 
     @property
+    def can_deliver(self) -> bool:
+        return self.is_running and not self.progress.conditions & Condition.DOWN
+
+    @property
+    def is_resending(self) -> bool:
+        return bool(self.progress.conditions & Condition.RESENDING)
+
+    @property
+    def content(self) -> int:
+        """The prefixes that this release knows."""
+        return self.progress.content & int(Content.SALES | Content.ACCOUNTS)
+
+    @property
     def has_queue(self) -> bool:
         return bool(self.progress.conditions & Condition.QUEUED)
 
@@ -83,8 +97,11 @@ def find_deliverers(holdings: Holdings, presence: PresenceSection) -> dict[bytes
     in_use = {device.serial for device in presence.in_use}
 
     def is_running(report: ProgressReport) -> bool:
-        if report.serial in processes and processes[report.serial].log_id != report.log_id:
-            return False  # It was restarted without this backend.
+        process = processes.get(report.serial)
+        if process is not None and process.log_id != report.log_id:
+            is_later = len(process.genesis.known_heads) >= len(holdings.geneses[report.log_id].known_heads)
+            if is_later:
+                return False  # It was restarted without this backend.
         evidence = presence.devices[report.serial]
         return report.serial in in_use and (evidence.is_active or evidence.awaits_courier)
 
@@ -100,12 +117,12 @@ def find_deliverers(holdings: Holdings, presence: PresenceSection) -> dict[bytes
 
 
 class BackendsSection:
-    """The backends' rows and warnings. They cover the whole event, and never keep a night from being complete."""
+    """The backends' rows. They cover the whole event."""
 
-    def __init__(self, holdings: Holdings, presence: PresenceSection, wording: Wording) -> None:
+    def __init__(self, holdings: Holdings, presence: PresenceSection, now_ms: int) -> None:
         self._holdings = holdings
         self._presence = presence
-        self._wording = wording
+        self._now_ms = now_ms
         rows = [self._measure(deliverers) for deliverers in find_deliverers(holdings, presence).values()]
         self._rows = sorted([*rows, *self._find_unreported(rows)], key=lambda row: (row.name, row.id))
 
@@ -118,44 +135,32 @@ class BackendsSection:
             row if row.state is BackendState.BEHIND else replace(row, state=BackendState.UNKNOWN) for row in self._rows
         )
 
-    def problems(self, *, is_complete: bool) -> Iterator[Problem]:
-        for row in self._rows:
-            if not row.id:
-                continue  # Its fault is a warning already.
-            lack = row.describe_lack(self._wording)
-            devices = ", ".join(row.delivered_by or row.stopped)
-            if not row.delivered_by:
-                text = f"Nobody delivers to the backend {row.name}: {devices} stopped."
-                if row.state is BackendState.BEHIND:
-                    text += f" It lacks {lack}."
-                takeover = "Start a gateway with its address and secret. If it is no longer needed, "
-                yield _warning(UNATTENDED, row, text, advise(takeover, RemoveBackend(row.id), "."))
-            elif row.state is BackendState.BEHIND:
-                yield _warning(BEHIND, row, f"The backend {row.name} lacks {lack}.", _advise_catching_up(row, devices))
-            elif row.state is BackendState.DELIVERING and is_complete:
-                text = f"The last deliveries to the backend {row.name} are not confirmed yet."
-                yield _warning(BEHIND, row, text, f"Keep {devices} running until the backend is up to date.")
-
     def _measure(self, deliverers: Sequence[Deliverer]) -> BackendStatus:
-        content = reduce(or_, (device.progress.content for device in deliverers))
-        credible = _select_credible([device for device in deliverers if device.progress.content == content])
+        content = reduce(or_, (device.content for device in deliverers))
+        running = [device for device in deliverers if device.is_running]
+        credible = _select_credible([device for device in deliverers if device.content == content])
         kinds = _delivered_kinds(content)
         # Another device's failures do not matter if one has delivered everything.
         finished = [device for device in credible if self._has_finished(device.progress, kinds)]
         reports = [device.progress for device in finished or credible]
         gaps = [] if finished else list(self._find_gaps(reports, kinds))
-        rejected = {event.tag: event for report in reports for event in report.rejected}
+        rejecting = [device.progress for device in finished or (*credible, *running)]
+        rejected = {event.tag: event for report in rejecting for event in report.rejected}
+        state = BackendState.UP_TO_DATE if finished else self._judge(credible, gaps)
+        if finished and running and not any(device.can_deliver for device in credible):
+            state = BackendState.FAILING
+        failures = {failure for device in (*credible, *running) for failure in _find_failures(device, content)}
         return BackendStatus(
             id=deliverers[0].progress.backend.hex(),
             name=deliverers[0].progress.name,
-            state=BackendState.UP_TO_DATE if finished else self._judge(credible, gaps),
-            delivered_by=tuple(sorted(device.name for device in deliverers if device.is_running)),
+            state=state,
+            delivered_by=tuple(sorted(device.name for device in running)),
             stopped=tuple(sorted(device.name for device in deliverers if not device.is_running)),
-            failure=", ".join(sorted({device.progress.failure for device in credible} - {""})),
+            failure=", ".join(sorted(failures)),
             unconfirmed=sum(gap.events for gap in gaps),
             since_ms=min((gap.since_ms for gap in gaps if gap.since_ms is not None), default=None),
             bars=tuple(sorted({gap.author.name for gap in gaps})),
-            rejected_count=max([len(rejected), *(report.rejected_count for report in reports)]),
+            rejected_count=max([len(rejected), *(report.rejected_count for report in rejecting)]),
             rejected=tuple(sorted(rejected.values(), key=lambda event: event.time_ms)),
         )
 
@@ -185,12 +190,13 @@ class BackendsSection:
         if gap.since_ms is None:
             return False
         allowed_ms = GRACE_MS
-        if any(gap.log_tag in report.heads for report in healthy):
-            allowed_ms += 1000 * REPORT_S_MAX  # Only a log's first delivery is sure to be reported at once.
+        # Only a log's first delivery is sure to be reported at once.
+        intervals_s = (report_interval_s(len(report.heads)) for report in healthy if gap.log_tag in report.heads)
+        allowed_ms += 1000 * max(intervals_s, default=0)
         author = self._presence.devices[gap.author.serial]
         if author.courier_due_ms is not None and author.heard_ms is not None:
             allowed_ms += author.courier_due_ms - author.heard_ms
-        return abs(self._wording.now_ms - gap.since_ms) > allowed_ms
+        return abs(self._now_ms - gap.since_ms) > allowed_ms
 
     def _find_gaps(self, reports: Sequence[BackendProgress], kinds: set[int]) -> Iterator[_Gap]:
         holdings = self._holdings
@@ -214,20 +220,36 @@ class BackendsSection:
     def _find_unreported(self, rows: Sequence[BackendStatus]) -> Iterator[BackendStatus]:
         """Yield the backends of devices with an earlier release, which report only faults."""
         reporting = {name for row in rows for name in (*row.delivered_by, *row.stopped)}
+        failures: dict[str, dict[str, str]] = defaultdict(dict)
         for device in self._presence.in_use:
             health = self._holdings.views.health.of(device.serial)
             if health is not None and device.name not in reporting:
-                codes = {fault.detail: fault.code for fault in health.faults if fault.code in _RELEASED_FAULTS}
-                for name, code in codes.items():
-                    yield BackendStatus("", name, BackendState.UNKNOWN, (device.name,), failure=_RELEASED_FAULTS[code])
+                for fault in health.faults:
+                    if fault.code in _RELEASED_FAULTS:
+                        failures[fault.detail][device.name] = _RELEASED_FAULTS[fault.code]
+        for name, by_device in failures.items():
+            failure = ", ".join(sorted(set(by_device.values())))
+            yield BackendStatus("", name, BackendState.UNKNOWN, tuple(sorted(by_device)), failure=failure)
+
+
+def _find_failures(device: Deliverer, content: int) -> Iterator[str]:
+    if device.progress.failure:
+        yield device.progress.failure
+    if device.progress.conditions & Condition.IN_DOUBT:
+        yield WEB_PAGE
+    if device.is_resending and not device.is_running:
+        yield INTERRUPTED_RESEND
+    if device.content != content:
+        yield MISSING_PREFIX
 
 
 def _select_credible(devices: Sequence[Deliverer]) -> list[Deliverer]:
     """Leave out replaced devices, and what a resend casts doubt on: it means that the backend has lost events."""
     running = [device for device in devices if device.is_running]
-    if resending := [device for device in running if device.progress.conditions & Condition.RESENDING]:
-        return resending
     resent_ms = max((device.resent_ms for device in devices), default=0)
+    current = (device for device in devices if device.is_running or device.resent_ms == resent_ms)
+    if resending := [device for device in current if device.is_resending]:
+        return resending
     stopped = (device for device in devices if not device.is_running and device.reported_ms >= resent_ms)
     return running + [device for device in stopped if not any(other.has_overtaken(device) for other in running)]
 
@@ -249,17 +271,3 @@ def _unconfirmed_seqs(holdings: Holdings, log_id: bytes, head: int) -> range:
         if head < fork_seq - 1 + len(forked):
             head = min(head, fork_seq - 1)
     return range(head + 1, last_seq + 1)
-
-
-def _advise_catching_up(row: BackendStatus, devices: str) -> str:
-    if row.failure or row.rejected_count:
-        return advise(f"Fix the backend ({row.failure or 'refused'}), then ", RetryBackend(row.id), ".")
-    return (
-        f"Keep {devices} running. If this lasts, check the backend's speed, and that a gateway which is not metered "
-        "delivers to it, with all of its prefixes."
-    )
-
-
-def _warning(code: str, row: BackendStatus, text: str, remedy: str) -> Problem:
-    occurrence = f"{row.id} {row.state} {row.failure} {row.rejected_count}"
-    return Problem(code, Severity.WARNING, row.name, text, remedy, occurrence=occurrence)

@@ -116,7 +116,12 @@ async def test_401_is_explained_without_the_credentials(tmp_path, user, advice):
 
 @pytest.mark.parametrize(
     ("content_type", "body", "is_html"),
-    [("Text/HTML", b"Back soon", True), ("text/plain", b"\n<!DOCTYPE html>", True), ("application/json", b"{}", False)],
+    [
+        ("Text/HTML", b"Back soon", True),
+        ("text/plain", b"\n<!DOCTYPE html>", True),
+        ("application/json", b"{}", False),
+        ("text/html", b"OK\n", False),
+    ],
 )
 async def test_web_page_is_recognised(tmp_path, content_type, body, is_html):
     async with webhook(tmp_path, respond=lambda request: Response(200, content_type, body)) as (send, _):

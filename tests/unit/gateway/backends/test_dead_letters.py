@@ -52,6 +52,10 @@ async def test_bad_taps_are_listed_while_the_rest_arrive_and_are_retried_after_a
         assert receiver.stored == {event.tap for event in queue} - bad
         assert min(notice.remaining for notice in rig.notices if isinstance(notice, TapsDelivered)) >= len(bad)
     assert {letter.ids["tap"] for letter in read_dead_letters(tmp_path / LOCAL_LEDGER_FILE)} == bad
+    for letter in read_dead_letters(tmp_path / LOCAL_LEDGER_FILE):
+        assert str(letter).startswith(
+            f"tap {letter.ids['tap']}, wristband {letter.ids['wristband']}: {letter.reason}\n"
+        )
     async with open_rig(tmp_path, Receiver(), sales=10) as rig:
         assert [await rig.worker.run_round() for _ in bad] == [0.0] * len(bad)
         assert (rig.shop.stored, rig.notices[-1]) == (bad, TapsDelivered(1, remaining=0))

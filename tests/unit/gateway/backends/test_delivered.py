@@ -36,3 +36,16 @@ def test_heads_follow_acknowledgements_dead_letters_and_a_resend(tmp_path):
             assert rewound.resent_ms and rewound.conditions & Condition.RESENDING and not any(rewound.heads.values())
 
     trio.run(scenario)
+
+
+def test_doubt_survives_a_restart_and_ends_with_a_resend(tmp_path):
+    async def scenario():
+        async with open_rig(tmp_path, Shop([(200, {"content-type": "text/html"})]), sales=10) as rig:
+            await rig.until_delivered()
+        async with open_rig(tmp_path, Shop(), sales=10) as rig:
+            assert (await progress_of(rig)).conditions == Condition.IN_DOUBT
+            await rig.worker.resend()
+            await rig.until_delivered()
+            assert not (await progress_of(rig)).conditions
+
+    trio.run(scenario)

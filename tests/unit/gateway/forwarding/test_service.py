@@ -9,6 +9,7 @@ import trio
 from gateway.forwarding.service import forward
 from gateway.upstreams.addresses import parse_upstreams
 from mesh.core.kinds import Kind, Lane
+from mesh.payments.entries.backend import BackendRequest
 from mesh.payments.running.device import open_device
 from mesh.payments.service.program import Program, ProgramOptions, report_state
 from mesh.payments.views.config.automerge_document import make_initial_change
@@ -66,6 +67,30 @@ def test_setting_keeps_a_gateway_off_the_configured_address(tmp_path, uplink):
             async with forward(program, []) as upstreams:
                 assert len(await upstreams.statuses()) == len(device.uplinks) == uplink
                 assert "no_ledger" not in [alert.code for alert in device.alerts.current()]
+
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        run_virtually(scenario, refusing.getsockname()[1])
+
+
+def test_backend_is_reported_without_heartbeats_and_again_after_a_mistaken_removal(tmp_path):
+    async def scenario(port):
+        directory = GATEWAY.write_directory(tmp_path / "gate")
+        options = replace(ProgramOptions(directory, None, None, (), False, None, True, False), heartbeats=False)
+        async with open_device(directory, zone="north", surroundings=runtime(10**6)) as device:
+            program = Program(device, Network(device, options.settings()), Output(as_json=True), options, None)
+            async with forward(program, parse_upstreams([f"json+http://127.0.0.1:{port}/taps"])):
+                await trio.sleep(10)
+                (removed,) = device.views.backends.reports()
+                office = LogWriter(MANAGER, Lane.CONTROL)
+                office.append(
+                    Kind.BACKEND_REQUEST, BackendRequest(removed.progress.backend, "remove", 1, (removed.tag,)).encode()
+                )
+                for batch in runs_of(office):
+                    deliver(device, office, batch)
+                await trio.sleep(40)
+                (report,) = device.views.backends.reports()
+                assert report.progress.epoch == removed.progress.epoch + 1
 
     with socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))

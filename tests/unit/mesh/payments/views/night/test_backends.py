@@ -6,7 +6,6 @@ from mesh.core.chain import validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation
 from mesh.payments.entries.backend import (
-    REPORT_S_MAX,
     TAG_BYTES,
     BackendProgress,
     BackendRequest,
@@ -15,6 +14,8 @@ from mesh.payments.entries.backend import (
     RejectedEvent,
 )
 from mesh.payments.entries.health import Fault, Health
+from mesh.payments.views.monitoring import backends
+from mesh.payments.views.night.backend_problems import backend_problems
 from mesh.payments.views.night.backends import BackendsSection
 from mesh.payments.views.night.presence import presence_section
 from mesh.payments.views.night.report import Problem, Severity
@@ -52,12 +53,17 @@ class Event(Site):
 
     def backends(self, *running, seconds=HOUR_S):
         presence = presence_section(self, at(seconds), status(OFFICE, *running))
-        return BackendsSection(self, presence, Wording(EUR, at(seconds)))
+        return BackendsSection(self, presence, at(seconds))
+
+    def problems(self, *running, seconds=HOUR_S, is_complete=False):
+        rows = self.load().backends(*running, seconds=seconds).rows(())
+        return list(backend_problems(rows, Wording(EUR, at(seconds)), is_complete=is_complete))
 
     def verdict(self, *running, seconds=HOUR_S, is_complete=False):
         section = self.load().backends(*running, seconds=seconds)
         (row,) = section.rows(())
-        return row.state, row.unconfirmed, *(problem.code for problem in section.problems(is_complete=is_complete))
+        problems = self.problems(*running, seconds=seconds, is_complete=is_complete)
+        return row.state, row.unconfirmed, *(problem.code for problem in problems)
 
 
 @pytest.fixture
@@ -70,7 +76,8 @@ def test_recent_sale_is_no_alarm_until_it_is_overdue_or_the_night_is_complete(ev
     event.sell(A, kind=Kind.TILL)
     assert event.verdict(GATE) == ("up_to_date", 0)
     event.sell(A)
-    assert event.verdict(GATE, seconds=REPORT_S_MAX) == ("delivering", 1)
+    assert event.verdict(GATE, seconds=300) == ("delivering", 1)
+    assert event.verdict(GATE, seconds=360) == ("behind", 1, "backend_behind")
     assert event.verdict(GATE, seconds=5, is_complete=True) == ("delivering", 1, "backend_behind")
     assert event.verdict(GATE) == ("behind", 1, "backend_behind")
     assert event.verdict() == ("behind", 1, "backend_unattended")
@@ -86,10 +93,11 @@ def test_trouble_counts_at_once_unless_another_gateway_keeps_up(event, condition
 
 def test_metered_gateway_confirms_only_its_own_site(event):
     event.deliver(GATE, A)
-    (problem,) = event.load().backends(GATE, seconds=200).problems(is_complete=False)
+    (problem,) = event.problems(GATE, seconds=200)
     assert "lacks up to 2 taps and sales from bar B since" in problem.text and problem.severity is Severity.WARNING
     event.deliver(SPARE_GATE, B)
     assert event.verdict(GATE, SPARE_GATE) == ("delivered_in_parts", 0)
+    assert event.verdict(GATE, SPARE_GATE, is_complete=True) == ("delivered_in_parts", 0, "backend_behind")
 
 
 def test_settled_sales_count_before_the_observer_has_them(event):
@@ -163,6 +171,7 @@ def test_only_a_manager_removes_a_row_and_a_later_report_restores_it(event):
     assert event.load().backends().rows(())
     event.write(OFFICE, 0, Kind.BACKEND_REQUEST, removal, Lane.CONTROL)
     assert not event.load().backends().rows(())
+    assert event.views.backends.is_removed(b"shop", GATE.certificate.serial)
     event.deliver(GATE, B)
     assert event.verdict(GATE) == ("up_to_date", 0)
 
@@ -173,3 +182,63 @@ def test_progress_is_unknown_for_an_older_gateway_and_to_a_metered_observer(even
     event.deliver(GATE, A, B)
     metered = Problem("observer_metered", Severity.WARNING, "office", "", "")
     assert [row.state for row in event.load().backends(GATE).rows([metered])] == ["unknown"]
+
+
+def test_gateway_may_be_off_after_a_complete_night_unless_the_backend_lacks_something(event):
+    event.deliver(GATE, A, B)
+    assert event.verdict(is_complete=True) == ("up_to_date", 0)
+    event.sell(A)
+    assert event.verdict(is_complete=True) == ("behind", 1, "backend_unattended")
+
+
+def test_interrupted_resend_counts_until_another_gateway_has_resent(event):
+    event.deliver(SPARE_GATE, A, B)
+    event.deliver(GATE, A, seconds=10, resent_ms=at(9), conditions=Condition.RESENDING | Condition.QUEUED)
+    assert event.verdict(SPARE_GATE) == ("behind", 2, "backend_behind")
+    assert "gateway resend" in event.problems(SPARE_GATE)[0].remedy
+    event.deliver(SPARE_GATE, A, B, seconds=20, epoch=1, resent_ms=at(19))
+    assert event.verdict(SPARE_GATE) == ("up_to_date", 0)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "advice"), [({"conditions": Condition.DOWN, "failure": "HTTP 401"}, "401"), ({"content": 0}, "prefix")]
+)
+def test_failed_takeover_shows_before_the_next_sale(event, mistake, advice):
+    event.deliver(GATE, A, B)
+    event.deliver(SPARE_GATE, **mistake)
+    assert event.verdict(SPARE_GATE) == ("failing", 0, "backend_behind")
+    assert advice in event.problems(SPARE_GATE)[0].remedy
+
+
+def test_doubt_is_a_warning(event):
+    event.deliver(GATE, A, B, conditions=Condition.IN_DOUBT)
+    assert event.verdict(GATE) == ("unknown", 0, "backend_behind")
+
+
+def test_unknown_prefix_discards_no_report(event):
+    event.deliver(GATE, A, B)
+    event.deliver(SPARE_GATE, content=4)
+    assert event.verdict(GATE) == ("up_to_date", 0)
+
+
+def test_mixed_prefixes_hide_no_failure(event):
+    event.deliver(GATE, A, B, failure="HTTP 422", **REJECTED)
+    event.deliver(SPARE_GATE, A, B, content=Content.ACCOUNTS)
+    (row,) = event.load().backends(GATE, SPARE_GATE).rows(())
+    assert (row.failure, row.rejected_count) == ("HTTP 422, missing prefix", 1)
+
+
+def test_invented_logs_are_limited_in_any_order(event, monkeypatch):
+    monkeypatch.setattr(backends, "LOGS_PER_BACKEND_MAX", 3)
+    tags = [number.to_bytes(TAG_BYTES) for number in range(10)]
+    for tag in reversed(tags):
+        event.write(GATE, 0, Kind.BACKEND_PROGRESS, BackendProgress(b"shop", "shop", heads={tag: 1}).encode())
+    (report,) = event.load().views.backends.reports()
+    assert list(report.progress.heads) == tags[:3]
+
+
+def test_gateway_that_restarts_without_heartbeats_still_delivers(event):
+    event.beat(GATE, 0)
+    event.restart(GATE)
+    event.deliver(GATE, A, B, seconds=10)
+    assert event.verdict(GATE) == ("up_to_date", 0)
