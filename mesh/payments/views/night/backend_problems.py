@@ -10,7 +10,7 @@ from typing import Final
 from mesh.payments.entries.health import FaultCode
 from mesh.payments.remedies import RemoveBackend, RetryBackend, advise
 from mesh.payments.views.night.backend_status import (
-    INTERRUPTED_RESEND,
+    INCOMPLETE_RESEND,
     MISSING_PREFIX,
     WEB_PAGE,
     BackendState,
@@ -80,8 +80,8 @@ def _advise(row: BackendStatus) -> str:
         return advise(takeover, RemoveBackend(row.id), ".")
     if MISSING_PREFIX in row.failure:
         return f"On {devices}, give its address every prefix (sales+, accounts+) that other devices have used."
-    if INTERRUPTED_RESEND in row.failure:
-        return f"A resend was interrupted. Run 'tapmesh gateway resend' on {devices}."
+    if INCOMPLETE_RESEND in row.failure:
+        return f"A resend covered only some sales. Run 'tapmesh gateway resend' on {devices}."
     if row.failure == WEB_PAGE:
         return f"Make the receiver respond with status 204 or JSON, then run 'tapmesh gateway resend' on {devices}."
     if row.failure or row.rejected_count:

@@ -12,7 +12,7 @@ from mesh.payments.views.night.wording import Wording
 
 BACKEND_HEADINGS: Final = ("Backend", "Status", "Lacks", "Last failure", "Delivered by")
 WEB_PAGE: Final = "web page"
-INTERRUPTED_RESEND: Final = "interrupted resend"
+INCOMPLETE_RESEND: Final = "incomplete resend"
 MISSING_PREFIX: Final = "missing prefix"
 """The kinds of failure that the observer finds. Devices report the others."""
 _BARS_MAX: Final = 3

@@ -18,7 +18,7 @@ from mesh.payments.entries.fields import KIND, TIME_MS
 from mesh.payments.entries.health import FaultCode
 from mesh.payments.views.monitoring.backends import ProgressReport
 from mesh.payments.views.night.backend_status import (
-    INTERRUPTED_RESEND,
+    INCOMPLETE_RESEND,
     MISSING_PREFIX,
     WEB_PAGE,
     BackendState,
@@ -33,6 +33,8 @@ from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS
 
 GRACE_MS: Final = 3 * 60_000
 """The time for a sale to reach a gateway and its backend, and for the report to come back."""
+_SAME_LOSS_MS: Final = 3600_000
+"""Resends by several devices within this time are taken to repair the same loss."""
 _READ_ENTRIES: Final = 2000
 _READ_ENTRIES_PER_LOG_MIN: Final = 8
 """Unconfirmed entries beyond these limits are counted without being read."""
@@ -140,6 +142,8 @@ class BackendsSection:
         running = [device for device in deliverers if device.is_running]
         credible = _select_credible([device for device in deliverers if device.content == content])
         kinds = _delivered_kinds(content)
+        outdated = self._find_outdated(deliverers, kinds)
+        credible = [device for device in credible if device not in outdated]
         # Another device's failures do not matter if one has delivered everything.
         finished = [device for device in credible if self._has_finished(device.progress, kinds)]
         reports = [device.progress for device in finished or credible]
@@ -150,6 +154,9 @@ class BackendsSection:
         if finished and running and not any(device.can_deliver for device in credible):
             state = BackendState.FAILING
         failures = {failure for device in (*credible, *running) for failure in _find_failures(device, content)}
+        is_resending = any(device.is_resending for device in running)
+        if not is_resending and any(device.is_running for device in outdated):
+            failures.add(INCOMPLETE_RESEND)
         return BackendStatus(
             id=deliverers[0].progress.backend.hex(),
             name=deliverers[0].progress.name,
@@ -163,6 +170,15 @@ class BackendsSection:
             rejected_count=max([len(rejected), *(report.rejected_count for report in rejecting)]),
             rejected=tuple(sorted(rejected.values(), key=lambda event: event.time_ms)),
         )
+
+    def _find_outdated(self, devices: Sequence[Deliverer], kinds: set[int]) -> list[Deliverer]:
+        """Return the devices that must resend too, because the last resend left out sales, such as another site's."""
+        resent_ms = max((device.resent_ms for device in devices), default=0)
+        others = [device for device in devices if device.resent_ms < resent_ms - _SAME_LOSS_MS]
+        if not others:
+            return []
+        gaps = self._find_gaps([device.progress for device in devices if device not in others], kinds)
+        return others if any(gap.since_ms is not None and gap.since_ms < resent_ms for gap in gaps) else []
 
     def _has_finished(self, report: BackendProgress, kinds: set[int]) -> bool:
         if report.rejected_count or report.conditions & (Condition.QUEUED | Condition.IN_DOUBT):
@@ -238,7 +254,7 @@ def _find_failures(device: Deliverer, content: int) -> Iterator[str]:
     if device.progress.conditions & Condition.IN_DOUBT:
         yield WEB_PAGE
     if device.is_resending and not device.is_running:
-        yield INTERRUPTED_RESEND
+        yield INCOMPLETE_RESEND
     if device.content != content:
         yield MISSING_PREFIX
 

@@ -242,3 +242,21 @@ def test_gateway_that_restarts_without_heartbeats_still_delivers(event):
     event.restart(GATE)
     event.deliver(GATE, A, B, seconds=10)
     assert event.verdict(GATE) == ("up_to_date", 0)
+
+
+@pytest.mark.parametrize(("bars", "state"), [((B,), "delivered_in_parts"), ((A, B), "up_to_date")])
+def test_resend_of_one_site_withdraws_the_other_sites_until_they_are_resent(event, bars, state):
+    event.deliver(SPARE_GATE, *bars)
+    event.deliver(GATE, A, seconds=10, resent_ms=at(9))
+    assert event.verdict(GATE, SPARE_GATE) == ("behind", 2, "backend_behind")
+    assert event.verdict(SPARE_GATE)[0] == "behind"
+    assert "gateway resend" in event.problems(GATE, SPARE_GATE)[0].remedy
+    event.deliver(SPARE_GATE, *bars, seconds=20, epoch=1, resent_ms=at(19))
+    assert event.verdict(GATE, SPARE_GATE) == (state, 0)
+
+
+def test_spare_need_not_repeat_a_complete_resend(event):
+    event.deliver(GATE, A, B, seconds=10, resent_ms=at(9))
+    event.sell(A, 20)
+    event.deliver(SPARE_GATE, A, B, seconds=30)
+    assert event.verdict(SPARE_GATE) == ("up_to_date", 0)
