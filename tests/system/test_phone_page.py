@@ -174,7 +174,8 @@ def test_phone_takes_the_confirmation_of_a_list_to_the_gateway(page, tmp_path):
 
 def test_mobile_data_replaces_only_the_walks_that_it_saves(page):
     headlines = {
-        "mobile data question": "GO TO A GATEWAY",
+        "mobile data question": "ANSWER BELOW",
+        "relay lost": "No connection",
         "relaying": "CONNECTED",
         "relaying with a stop": "GO TO lake",
         "sending": "Sending",

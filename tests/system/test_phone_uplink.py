@@ -142,6 +142,11 @@ def test_phones_with_both_networks_connect_their_bars(festival, tmp_path):
     eventually(lambda: is_acknowledged(north) and is_acknowledged(south))
     assert festival.settled_sales_minor() == 39_00
 
+    # A mistyped address does not cut off the bars that receive it.
+    run_ok(VENUE, "edit", "--venue", festival.office, "--phone-uplink", f"{SERVER}:1")
+    load_bootstrap_bundle(festival.office, festival.ledger)
+    north_page.until("mobileData.address.includes(':1/') && usesFallback && isRelaying()")
+
     # The signal fails while the bar still counts as connected, so the phone has to carry the next sale.
     festival.switch_mobile_data(festival.phones["north"], on=False)
     assert present(north, guest, "sale 1.00")["event"] == "green"

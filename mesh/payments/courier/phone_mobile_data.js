@@ -5,10 +5,13 @@ const MOBILE_TIMEOUT_MS = 15 * 1000;
 const REQUEST_OVERHEAD_BYTES = 2000; // Headers, TLS and TCP, which a page cannot measure.
 const FAILED_REQUEST_BYTES = 500;
 const OVERHEAD_FACTOR = 1.06;
+const MOBILE_DATA_QUESTION = _("Deliver over your mobile data? It saves walks, and uses your data plan.");
 
 // Stored for each venue. `isAllowed` is undefined until the owner has answered. `devices` has the
 // { place, pass, isCutOff } of those that this phone has visited, with the pass to try next first.
 let mobileData = { devices: [], usedBytes: 0 };
+// The correction of a mistyped address may have no other way to a bar than the address that worked before.
+let usesFallback = false;
 
 // Each scan of a poster opens another tab. Only the visible one uses data, or knows the owner's latest answer.
 const mayUseMobileData = () => Boolean(mobileData.address && mobileData.isAllowed) && !document.hidden;
@@ -28,6 +31,7 @@ async function rememberUplink({ place, uplink, forwards }) {
   const address = uplink?.address ?? mobileData.address;
   const isKnown = mobileData.devices.some((known) => JSON.stringify(known) === JSON.stringify(device));
   if (isKnown && address === mobileData.address) return;
+  if (address !== mobileData.address) usesFallback = false;
   const others = mobileData.devices.filter((known) => known.place !== place);
   Object.assign(mobileData, { address, devices: [device, ...others].slice(0, SUMMARIES_MAX) });
   await saveMobileData();
@@ -38,7 +42,10 @@ async function postToLedger(route, body, signal, processingMs = MOBILE_TIMEOUT_M
   const issuer = mobileData.devices.find(({ pass }) => pass);
   const headers = { authorization: `Bearer ${issuer?.pass}` };
   const options = { headers, signal, idleMs: MOBILE_TIMEOUT_MS, processingMs };
-  const request = await transmit("POST", mobileData.address + route, body, options);
+  const address = (usesFallback && mobileData.fallback) || mobileData.address;
+  const request = await transmit("POST", address + route, body, options);
+  if (request.status === 200) mobileData.fallback = address;
+  else if (!signal.aborted) usesFallback = address === mobileData.address;
   const overheadBytes = request.status ? REQUEST_OVERHEAD_BYTES : FAILED_REQUEST_BYTES;
   mobileData.usedBytes += overheadBytes + OVERHEAD_FACTOR * (request.sentBytes + request.receivedBytes);
   // Another device's pass may still be valid, and then brings a revoked bar its revocation.
@@ -53,7 +60,7 @@ async function postToLedger(route, body, signal, processingMs = MOBILE_TIMEOUT_M
 function renderMobileData() {
   const { address, isAllowed, usedBytes } = mobileData;
   const size = (usedBytes / 1e6).toFixed(1);
-  let text = _("Deliver over your mobile data? It saves walks, and uses your data plan.");
+  let text = MOBILE_DATA_QUESTION;
   if (isAllowed === true) text = _("Mobile data: about {size} MB used.", { size });
   if (isAllowed === false) text = _("Mobile data is off. About {size} MB used.", { size });
   element("#uplink").hidden = !address;

@@ -1,10 +1,12 @@
 // Runs the task of phone_uplink_tasks.js that suits where the phone is, and words its status.
 // biome-ignore-all lint/correctness/noUnusedVariables: The page's scripts share one scope.
 
+const NO_UPLINK = _("No connection to the ledger over mobile data. This page keeps trying.");
+
 function chooseUplinkTask() {
   if (!mayUseMobileData() || mobileData.venue !== venue) return null;
   if (!here) return misses ? Delivery : null;
-  if (here.uplink) return here.uplink.needed ? Relay : null;
+  if (here.uplink) return here.uplink.needed && !here.uplink.revoked ? Relay : null;
   return here.forwards ? null : Delivery; // A device of an older release cannot be relayed for.
 }
 
@@ -44,14 +46,14 @@ const isRelaying = () => Boolean(uplinkTask?.reachesLedger && here?.uplink?.rela
 
 // Returns the status that replaces a walk to the ledger, if any. Other zones still need their visits.
 function uplinkStatus(next, sum) {
-  if (!uplinkTask || (next && next.reason !== "sales")) return null;
+  if (next && next.reason !== "sales") return null;
   const hasSales = hasSalesToDeliver();
-  if (uplinkTask.error) {
-    const hasBothNetworks = uplinkTask.hasConnected || uplinkTask.error.status;
-    if (!here || !hasSales || hasBothNetworks || failuresAway >= NO_SIGNAL_FAILURES) return null;
-    const say = _("Walk out of range, or turn Wi-Fi off for a moment. This phone then delivers over mobile data.");
-    return { light: "amber", word: _("LEAVE THIS WI-FI"), sum, say };
+  const isAsking = mobileData.address && mobileData.isAllowed === undefined;
+  if (isAsking && hasSales && !next?.zone && !next?.bar) {
+    return { light: "amber", word: _("ANSWER BELOW"), sum, say: MOBILE_DATA_QUESTION };
   }
+  if (!uplinkTask) return null;
+  if (uplinkTask.error) return here && failedUplinkStatus(hasSales, sum);
   if (isRelaying()) {
     const say = _("This phone connects {place} to the ledger. Leave it here if you can, with the screen on.", here);
     return { light: "green", word: _("CONNECTED"), say };
@@ -60,13 +62,22 @@ function uplinkStatus(next, sum) {
   return { word: _("Sending"), sum, say: _("Delivering over mobile data. Keep this page open.") };
 }
 
+function failedUplinkStatus(hasSales, sum) {
+  const hasBothNetworks = uplinkTask.hasConnected || uplinkTask.error.status;
+  if (hasBothNetworks) return hasSales ? null : { word: _("No connection"), sum, say: NO_UPLINK };
+  if (!hasSales || failuresAway >= NO_SIGNAL_FAILURES) return null;
+  const say = _("Walk out of range, or turn Wi-Fi off for a moment. This phone then delivers over mobile data.");
+  return { light: "amber", word: _("LEAVE THIS WI-FI"), sum, say };
+}
+
 function uplinkNote() {
+  if (here?.uplink?.revoked) return _("{place} is revoked. Go to another bar for current directions.", here);
   if (isRelaying() && currentStatus().stop)
     return _("While this phone is here, it connects {place} to the ledger.", here);
   const error = uplinkTask?.error;
   const refusal = error?.status ? error.message : uplinkTask?.rejection;
   if (refusal) return sentences(_("Delivery over mobile data was refused."), details(refusal));
-  if (error) return _("No connection to the ledger over mobile data. This page keeps trying.");
+  if (error) return NO_UPLINK;
   return uplinkTask?.reachesLedger === false ? _("Mobile data works, but the ledger is down. Tell the office.") : "";
 }
 

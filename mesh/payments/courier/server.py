@@ -123,6 +123,7 @@ class PhoneServer(Endpoints):
                 "pass": self._pass,
                 "needed": device.site.needs_relay(trio.current_time()),
                 "relayed": device.site.is_relayed(trio.current_time()),
+                "revoked": device.certificate.serial in device.trust.revocations,
             },
         }
 

@@ -83,6 +83,8 @@ STATES = {
     "relaying with a stop": {"here": _RELAYED, "uplink": {"reachesLedger": True}, "stops": [stop("lake", "waiting")]},
     "sending": {"cargo": _CARGO, "uplink": {}},
     "one network at a time": {"here": _BAR, "cargo": _CARGO, "uplink": {"error": {}}},
+    "relay lost": {"here": _RELAYED, "uplink": {"error": {}, "hasConnected": True}},
+    "revoked bar": {"here": _BAR | {"uplink": {"revoked": True}}},
     "no signal": {"cargo": _CARGO, "uplink": {"error": {}}},
     "pass refused": {"here": _BAR, "cargo": _CARGO, "uplink": {"error": {"status": 403, "message": "Tent is revoked"}}},
     "ledger down": {"here": _RELAYED, "cargo": _CARGO, "uplink": {"reachesLedger": False}},
