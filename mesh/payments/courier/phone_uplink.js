@@ -49,7 +49,8 @@ function uplinkStatus(next, sum) {
   if (next && next.reason !== "sales") return null;
   const hasSales = hasSalesToDeliver();
   const isAsking = mobileData.address && mobileData.isAllowed === undefined;
-  if (isAsking && hasSales && !next?.zone && !next?.bar) {
+  const knowsWay = route.stops.some((stop) => stop.reason === "sales" && stop.bar);
+  if (isAsking && hasSales && !knowsWay) {
     return { light: "amber", word: _("ANSWER BELOW"), sum, say: MOBILE_DATA_QUESTION };
   }
   if (!uplinkTask) return null;

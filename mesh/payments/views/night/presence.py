@@ -163,6 +163,9 @@ def _gateways(
     for device in devices:
         log = liveness.newest.get(device.serial)
         name, serial, evidence = device.name, str(device.serial), presence[device.serial]
+        was_relayed = log is not None and log.newest.is_relayed and not evidence.is_active
+        if was_relayed and Role.GATEWAY not in device.roles:
+            continue  # Its phone has moved on, which is no gateway's failure.
         if log is not None and (uplink := log.newest.uplink) is not None:
             since_ms = (
                 None
