@@ -163,9 +163,6 @@ def _gateways(
     for device in devices:
         log = liveness.newest.get(device.serial)
         name, serial, evidence = device.name, str(device.serial), presence[device.serial]
-        was_relayed = log is not None and log.newest.is_relayed and not evidence.is_active
-        if was_relayed and Role.GATEWAY not in device.roles:
-            continue  # Its phone has moved on, which is no gateway's failure.
         if log is not None and (uplink := log.newest.uplink) is not None:
             since_ms = (
                 None
@@ -202,9 +199,11 @@ def _mark_standby_bars(
 ) -> Iterator[Gateway]:
     """A bar needs no uplink while its network has one. Where a phone relays, bars keep trying their own in vain."""
     uplinks = {int(gateway.serial) for gateway in gateways if gateway.uplink_up and gateway.presence.is_running}
-    bars = (device.serial for device in devices if device.roles & SELLING)
+    bars = {device.serial for device in devices if device.roles & SELLING}
     served = {serial for serial in bars if not uplinks.isdisjoint(network.islands.get(serial, ()))}
     for gateway in gateways:
+        if gateway.is_relayed and not gateway.presence.is_active and int(gateway.serial) in bars:
+            continue  # Its phone has moved on, which is no gateway's failure.
         if gateway.uplink_up is False and int(gateway.serial) in served:
             yield Gateway(gateway.name, gateway.serial, gateway.presence, None, None, None, is_standby=True)
         else:

@@ -80,6 +80,7 @@ def test_courier_zone_is_connected_while_a_phone_relays_for_one_of_its_bars():
     assert not stops(site, 5) and not site.problems(5, status(SERVICE))
     assert [stop.reason for stop in stops(site, 100)] == ["waiting"]
     assert "uplink_down" not in {code for code, _, _ in site.problems(100, status(SERVICE))}
+    assert A.certificate.name not in [gateway.name for gateway in site.section(100, status(SERVICE)).gateways]
 
 
 def test_relayed_bar_is_online_in_its_own_report_although_its_upstream_fails():
