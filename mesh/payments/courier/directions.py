@@ -55,6 +55,8 @@ class Survey:
     visits: Sequence[Visit]
     bar_zones: Collection[str]
     """The zones with a bar. Any other may be a rented server, where nobody can walk."""
+    last_relayed: Sequence[DeviceCertificate]
+    """The access points elsewhere that had a relaying phone when they were last heard, however long ago."""
 
     @property
     def delivery_points(self) -> list[DeviceCertificate]:
@@ -119,7 +121,9 @@ def survey_venue(
     located = network.access_points.intersection(network.zones)
     access_points = [device for device in devices if device.serial in located]
     bar_zones = {zones[device.serial] for device in devices if device.roles & SELLING and device.serial in zones}
-    return Survey(network, stops, undelivered, access_points, visits, bar_zones)
+    relayed = {serial for serial, log in liveness.newest.items() if log.newest.is_relayed} - network.local
+    last_relayed = [device for device in access_points if device.serial in relayed]
+    return Survey(network, stops, undelivered, access_points, visits, bar_zones, last_relayed)
 
 
 def unsettled_authors(logs: Snapshot, carried: Iterable[ChunkName], plan: VisitPlan) -> set[int]:
@@ -218,7 +222,7 @@ def _to_ledger(survey: Survey, sales: frozenset[int]) -> list[Direction]:
     if not network.connected or network.observer.serial in network.connected:
         return []
     by_zone: defaultdict[str, list[DeviceCertificate]] = defaultdict(list)
-    for device in survey.delivery_points:
+    for device in survey.delivery_points or survey.last_relayed:
         by_zone[network.zones[device.serial]].append(device)
     ways = []
     for zone, points in by_zone.items():

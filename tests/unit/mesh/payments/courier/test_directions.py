@@ -11,7 +11,7 @@ from mesh.courier.parcels import BadParcel
 from mesh.payments.courier.directions import SKIP_MS, Dispatcher, survey_venue
 from mesh.payments.courier.errands import describe_stops
 from mesh.payments.entries.confirmation import access_point_id, encode_confirmation
-from mesh.payments.entries.heartbeat import UplinkState
+from mesh.payments.entries.heartbeat import RELAY_MARKER, UplinkState
 from mesh.payments.views.monitoring.urgent_updates import UpdateType, UrgentUpdate
 from mesh.payments.views.night.network import Observer
 from tests.support.devices.telemetry import GATE, HOUR_S, A, B, C, Site, party, serial
@@ -99,6 +99,13 @@ def test_zone_with_only_a_server_is_not_named():
     event = Event(B)
     event.beat(GATE, 100, zone="cloud", uplink=UplinkState(None, 0))
     assert event.route(110, sales=[B]) == [(None, "sales")]
+
+
+def test_last_known_relay_is_better_than_no_way_to_the_ledger():
+    event = Event(B)
+    event.beat(GATE, 100, zone="cloud", uplink=UplinkState(None, 0))
+    event.beat(A, 100, uplink=UplinkState(None, 0), contacts=(RELAY_MARKER,))
+    assert event.route(HOUR_S, sales=[B])[0] == ("bar A", "sales")
 
 
 def test_phone_that_never_leaves_does_not_keep_others_from_its_stop():
