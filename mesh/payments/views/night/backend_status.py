@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import Final
 
 from mesh.core.text import format_count
-from mesh.payments.entries.backend import RejectedEvent
+from mesh.payments.entries.backend import Content, RejectedEvent
 from mesh.payments.views.night.wording import Wording
 
 BACKEND_HEADINGS: Final = ("Backend", "Status", "Lacks", "Last failure", "Delivered by")
@@ -16,6 +16,7 @@ INCOMPLETE_RESEND: Final = "incomplete resend"
 MISSING_PREFIX: Final = "missing prefix"
 """The kinds of failure that the observer finds. Devices report the others."""
 _BARS_MAX: Final = 3
+_PREFIXES: Final = {Content.SALES: "sales+", Content.ACCOUNTS: "accounts+"}
 
 
 class BackendState(StrEnum):
@@ -48,10 +49,13 @@ class BackendStatus:
     """The devices that recorded them."""
     rejected_count: int = 0
     rejected: tuple[RejectedEvent, ...] = ()
+    content: int = 0
+    """The `Content` flags of what it should receive."""
 
     def cells(self, wording: Wording) -> tuple[str, ...]:
         """Return the texts under `BACKEND_HEADINGS`."""
-        name = f"{self.name} ({self.id})" if self.id else self.name
+        prefixes = "".join(prefix for flag, prefix in _PREFIXES.items() if self.content & flag)
+        name = f"{self.name} ({self.id}, {prefixes or 'taps only'})" if self.id else self.name
         devices = ", ".join(self.delivered_by) or f"nobody (was {', '.join(self.stopped)})"
         return name, self.state.replace("_", " "), self.describe_lack(wording), self.failure or "none", devices
 

@@ -169,6 +169,7 @@ class BackendsSection:
             bars=tuple(sorted({gap.author.name for gap in gaps})),
             rejected_count=max([len(rejected), *(report.rejected_count for report in rejecting)]),
             rejected=tuple(sorted(rejected.values(), key=lambda event: event.time_ms)),
+            content=content,
         )
 
     def _find_outdated(self, devices: Sequence[Deliverer], kinds: set[int]) -> list[Deliverer]:
