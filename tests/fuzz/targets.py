@@ -454,7 +454,7 @@ PLAIN: Final = {
         (encode_clocks([ClockOffset(b"", 10_800, 0), ClockOffset(b"barA", -9, 30)]),),
         bytes_max=256,
     ),
-    "backend_progress": Target(
+    "backend progress": Target(
         lambda data: decode_backend_progress(data).encode(),
         (
             BackendProgress(
@@ -462,7 +462,7 @@ PLAIN: Final = {
             ).encode(),
         ),
     ),
-    "backend_request": Target(
+    "backend request": Target(
         lambda data: decode_backend_request(data).encode(),
         (BackendRequest(b"shop", "remove", 1, (bytes(6),)).encode(),),
     ),
