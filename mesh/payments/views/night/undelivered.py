@@ -42,7 +42,8 @@ def listed_zones(views: DeviceViews) -> dict[int, str]:
 def locate_devices(views: DeviceViews, observed: Mapping[int, str]) -> dict[int, str]:
     """Return the zones of bars and gateways by serial, as configured. `observed` overrides their heartbeats."""
     config, heartbeats = views.venue.document(), _last_heartbeats(views)
-    zones = listed_zones(views) | {device.serial: last.zone for device, last in heartbeats.items()} | dict(observed)
+    zones = listed_zones(views) | {device.serial: last.zone for device, last in heartbeats.items()}
+    zones |= {serial: zone for serial, zone in observed.items() if zone}  # An archive omits its peers' zones.
     spelling = {plain_zone(zone): zone for zone in (*zones.values(), *(() if config is None else config.zones))}
     stationary = (device.serial for device in views.devices.all() if device.roles & {*SELLING, Role.GATEWAY})
     return {serial: spelling[plain_zone(zones[serial])] for serial in stationary if zones.get(serial)}
