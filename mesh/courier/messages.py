@@ -89,7 +89,9 @@ def _parse_visit(visit: object) -> Visit:
         ):
             return Visit(_parse_zone(zone), bar, age_ms, Outcome(outcome))
         case _:
-            raise BadParcel("a visit must have 'zone', 'bar', an 'age_ms' of at least 0, and a known 'outcome'")
+            raise BadParcel(
+                "a visit must have a zone, a device's name or null, an 'age_ms' of at least 0, and a known 'outcome'"
+            )
 
 
 def _parse_zone(zone: object) -> str:
