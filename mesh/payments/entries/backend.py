@@ -15,7 +15,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, TIME_MS_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
-from mesh.payments.entries.fields import UINT32_MAX, is_int_in
+from mesh.payments.entries.fields import UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.health import to_health_text
 
 BACKEND_ID_BYTES: Final = 4
@@ -95,7 +95,7 @@ def decode_backend_progress(body: bytes) -> BackendProgress:
     """Decode and validate a BACKEND_PROGRESS body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [backend, name, failure, [_, _, _, _, _] as numbers, list(rejected), bytes(tags), list(seqs)] if (
-            _is_id(backend, BACKEND_ID_BYTES)
+            is_bytes_of(backend, BACKEND_ID_BYTES)
             and _is_text(name)
             and _is_text(failure)
             and len(rejected) <= REJECTED_MAX
@@ -113,7 +113,7 @@ def decode_backend_progress(body: bytes) -> BackendProgress:
 def _parse_rejected(value: Value) -> RejectedEvent:
     match value:
         case [tag, event_type, time_ms, bar, int(amount_minor)] if (
-            _is_id(tag, TAG_BYTES) and _is_text(event_type) and _is_text(bar)
+            is_bytes_of(tag, TAG_BYTES) and _is_text(event_type) and _is_text(bar)
         ):
             return RejectedEvent(tag, event_type, _parse_number(time_ms), bar, amount_minor)
         case _:
@@ -128,10 +128,6 @@ def _parse_number(value: Value) -> int:
 
 def _split_tags(tags: bytes) -> list[bytes]:
     return [tags[start : start + TAG_BYTES] for start in range(0, len(tags), TAG_BYTES)]
-
-
-def _is_id(value: Value, length: int) -> TypeGuard[bytes]:
-    return isinstance(value, bytes) and len(value) == length
 
 
 def _is_text(value: Value) -> TypeGuard[str]:
@@ -161,7 +157,7 @@ def decode_backend_request(body: bytes) -> BackendRequest:
     """Decode and validate a BACKEND_REQUEST body, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [backend, action, number, bytes(tags)] if (
-            _is_id(backend, BACKEND_ID_BYTES) and _is_text(action) and is_int_in(number, 0, UINT32_MAX)
+            is_bytes_of(backend, BACKEND_ID_BYTES) and _is_text(action) and is_int_in(number, 0, UINT32_MAX)
         ):
             return BackendRequest(backend, action, number, tuple(_split_tags(tags)))
         case _:
