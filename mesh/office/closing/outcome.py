@@ -1,0 +1,42 @@
+"""One row of the closing's preview, and the answers with which a manager changes the rows."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from mesh.core.kinds import Kind
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answers:
+    """What a manager knows beyond the logs. The defaults give the standard outcomes."""
+
+    not_stolen: Collection[int] = ()
+    """The serials of revoked devices that were in honest hands."""
+    reimburses_clones: bool = False
+    changes: Mapping[str, str] = field(default_factory=dict)
+    """The chosen option of each changed row, by the row's id."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outcome:
+    """A doubt, and the entries that settle it. One without entries stays open."""
+
+    id: str
+    """Short, and the same in every preview."""
+    topic: str
+    """The heading of all such rows, such as "Interrupted top-ups"."""
+    card: bytes
+    detail: str
+    """What happened, in one sentence."""
+    options: Mapping[str, str]
+    """The label of each possible outcome, by its name. The first is the standard one."""
+    chosen: str
+    entries: Sequence[tuple[Kind, bytes]]
+    guest_minor: int = 0
+    """What this adds to the guest's money; negative for a charge."""
+    cost_minor: int = 0
+    """What the organiser bears."""
+    risk_minor: int = 0
+    """What the organiser may bear besides, which the logs cannot tell."""
