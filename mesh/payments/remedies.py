@@ -169,6 +169,10 @@ class WriteOffPermanently(Remedy):
     words, action = "night write-off", "write it off permanently"
 
 
+class SettleDoubts(Remedy):
+    words, action = "closing", "settle the open items"
+
+
 class SettleMissingTaps(Remedy):
     words, action = "adjust missing-taps", "post the missing taps"
 
