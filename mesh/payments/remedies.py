@@ -170,7 +170,7 @@ class WriteOffPermanently(Remedy):
 
 
 class SettleDoubts(Remedy):
-    words, action = "closing", "settle the open items"
+    words, action = "night finish", "settle the open items"
 
 
 class SettleMissingTaps(Remedy):
