@@ -138,6 +138,8 @@ class Kind(IntEnum):
     """How far a device has delivered each log to a backend; telemetry lane."""
     BACKEND_REQUEST = 72
     """A manager's request to retry the deliveries to a backend, or to remove it; control lane."""
+    TAKINGS = 73
+    """A manager's statement of the cash and card payments that really arrived; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

@@ -90,6 +90,7 @@ from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Ten
 from mesh.payments.entries.sighting import decode_sighting, encode_sighting
 from mesh.payments.entries.staff import decode_supervisors
 from mesh.payments.entries.stock import Delivery, decode_delivery
+from mesh.payments.entries.takings import CashAndCard, ReceivedTakings, TillNight, decode_takings
 from mesh.payments.entries.tap_body import decode_abort, decode_tap
 from mesh.payments.entries.ticket import (
     TicketList,
@@ -465,6 +466,11 @@ PLAIN: Final = {
     "backend request": Target(
         lambda data: decode_backend_request(data).encode(),
         (BackendRequest(b"shop", "remove", 1, (bytes(6),)).encode(),),
+    ),
+    "takings": Target(
+        lambda data: decode_takings(data).encode(),
+        (ReceivedTakings(TillNight(7, 2), 1000, CashAndCard(-500, 8000), CashAndCard(9100)).encode(),),
+        bytes_max=128,
     ),
     "health": Target(
         lambda data: decode_health(data).encode(),

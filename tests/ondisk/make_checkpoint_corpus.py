@@ -33,6 +33,7 @@ from mesh.payments.entries.reissue_override import ReissueOverride
 from mesh.payments.entries.sighting import encode_sighting
 from mesh.payments.entries.staff import Cashier, StaffList
 from mesh.payments.entries.supplement import Supplement
+from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
 from mesh.payments.entries.ticket import TicketList
 from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
@@ -293,6 +294,12 @@ def backends():
     return [as_history(VENUE, [LogWriter(TILL), office, checkpoints.telemetry_log()])]
 
 
+def takings():
+    office = checkpoints.office_log([])
+    office.append(Kind.TAKINGS, ReceivedTakings(None, 1000, CashAndCard(500, 80), CashAndCard(580)).encode())
+    return [as_history(VENUE, [LogWriter(TILL), office])]
+
+
 SOURCES = (
     released_events,
     wristband_histories,
@@ -314,6 +321,7 @@ SOURCES = (
     tickets,
     deposit_returns,
     backends,
+    takings,
 )
 
 if __name__ == "__main__":

@@ -34,6 +34,7 @@ class Account(StrEnum):
     CASH = "Cash"
     CASH_MOVED = "Cash taken out of drawers"
     CARDS = "Card payments"
+    UNVERIFIED = "Unverified money"
     SHOP = "Ticket shop"
     BANK = "Bank"
     BY_HAND = "Paid by hand"

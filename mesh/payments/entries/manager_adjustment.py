@@ -103,6 +103,11 @@ class ManagerAdjustment:
         """True if this posts a wristband's first credit. Its record does not tell a top-up from a reissue."""
         return self.gap is not None and self.gap.first_seq == 1 and self.top_ups_minor > 0
 
+    @property
+    def is_unverified(self) -> bool:
+        """True if this has top-ups or payouts that only wristbands show. Their till may have handled no money."""
+        return self.gap not in {None, UNFINISHED_TOP_UP} and self.top_ups_minor != 0
+
     def cancelled(self) -> ManagerAdjustment:
         return replace(self, wristband_minor=0, sales_minor=0, top_ups_minor=0, trader_minor=0)
 

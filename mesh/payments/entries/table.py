@@ -47,6 +47,7 @@ from mesh.payments.entries.sighting import SIGHTING
 from mesh.payments.entries.staff import STAFF, SUPERVISORS
 from mesh.payments.entries.stock import STOCK
 from mesh.payments.entries.supplement import SUPPLEMENT, TICKET_SUPPLEMENT
+from mesh.payments.entries.takings import TAKINGS
 from mesh.payments.entries.tap import ABORT, TAP
 from mesh.payments.entries.ticket import TICKET_ACK, TICKET_LIST, TICKET_LOAD
 from mesh.payments.entries.till import TILL
@@ -63,6 +64,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     SIGHTING,
     DEVICE_RETURN,
     CHIP_KEY,
+    TAKINGS,
     *(SUPERVISORS, GIVEAWAY, FIRST_NIGHT),
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT),

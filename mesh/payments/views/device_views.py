@@ -34,6 +34,7 @@ from mesh.payments.views.lists.catalogue import CatalogueView
 from mesh.payments.views.lists.published import ManagerRecords
 from mesh.payments.views.lists.staff import StaffView
 from mesh.payments.views.lists.stock import StockView
+from mesh.payments.views.lists.takings import TakingsView
 from mesh.payments.views.membership.bundle_keys import BundleKeysView
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.membership.returns import DeviceReturnsView
@@ -109,6 +110,7 @@ class DeviceViews:
         self.staff = StaffView(decode_staff, self.trust)
         self.stock = StockView(self.trust)
         self.assignments = ManagerRecords(decode_assignment, Assignment.encode, self.trust)
+        self.takings = TakingsView(self.trust)
         self.vouchers = VouchersView(self.trust, tables)
         self.tickets = TicketsView(self.cards, tables)
         self.card_refunds = CardRefundsView(self.trust, tables)
@@ -276,6 +278,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     ),
     Kind.STOCK: lambda views, entry: views.stock.fold(*entry.with_roles),
     Kind.TRADER: lambda views, entry: views.assignments.fold(*entry.with_roles),
+    Kind.TAKINGS: lambda views, entry: views.takings.fold(*entry.with_roles),
     Kind.BUNDLE_KEY: lambda views, entry: views.bundle_keys.fold(*entry.with_roles),
     Kind.CARD_KEY: lambda views, entry: views.card_keys.fold(*entry.with_roles),
     Kind.CHIP_KEY: lambda views, entry: views.chip_keys.fold(*entry.with_roles),
