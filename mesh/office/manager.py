@@ -48,23 +48,28 @@ def manager_holdings(venue: Path) -> AbstractContextManager[Holdings]:
 
 async def append_entries(manager: Device, entries: Sequence[tuple[Kind, bytes]]) -> None:
     """Sign any number of control entries in order. A crash may leave only the first of them."""
-    if any(kind in {Kind.BANK_PAYOUT, Kind.MANAGER_ADJUSTMENT} for kind, _ in entries):
+    await append_groups(manager, [[entry] for entry in entries])
+
+
+async def append_groups(manager: Device, groups: Sequence[Sequence[tuple[Kind, bytes]]]) -> None:
+    """Like :func:`append_entries`, but a crash splits no group, such as the two sides of a charge."""
+    if any(kind in {Kind.BANK_PAYOUT, Kind.MANAGER_ADJUSTMENT} for group in groups for kind, _ in group):
         require_edit_quota(manager.usage(Lane.CONTROL))
-    for batch in _batches(EntryDraft(Lane.CONTROL, kind, body) for kind, body in entries):
+    for batch in _batches(groups):
         await manager.with_pen(partial(LogWriter.append_all, drafts=batch))
     await manager.checkpoints.wait_until_saved()
 
 
-def _batches(drafts: Iterable[EntryDraft]) -> Iterator[list[EntryDraft]]:
-    """Split drafts into commits that fit one batch, with room for the log's genesis."""
+def _batches(groups: Iterable[Sequence[tuple[Kind, bytes]]]) -> Iterator[list[EntryDraft]]:
+    """Join small groups into commits that fit one batch, with room for the log's genesis."""
     batch, size_bytes = list[EntryDraft](), 0
-    for draft in drafts:
-        entry_bytes = len(draft.body) + ENTRY_BYTES_MAX - ENTRY_BODY_BYTES_MAX
-        if len(batch) == BATCH_ENTRIES_MAX - 1 or size_bytes + entry_bytes > BATCH_BYTES_MAX - ENTRY_BYTES_MAX:
+    for group in groups:
+        group_bytes = sum(len(body) + ENTRY_BYTES_MAX - ENTRY_BODY_BYTES_MAX for _, body in group)
+        if len(batch) + len(group) >= BATCH_ENTRIES_MAX or size_bytes + group_bytes > BATCH_BYTES_MAX - ENTRY_BYTES_MAX:
             yield batch
             batch, size_bytes = [], 0
-        batch.append(draft)
-        size_bytes += entry_bytes
+        batch += (EntryDraft(Lane.CONTROL, kind, body) for kind, body in group)
+        size_bytes += group_bytes
     if batch:
         yield batch
 

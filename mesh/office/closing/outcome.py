@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from mesh.core.kinds import Kind
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+
+OPEN: Final = "open"
+"""The option, which every row has, to sign nothing for now."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,6 +42,12 @@ class Outcome:
     guest_minor: int = 0
     """What this adds to the guest's money; negative for a charge."""
     cost_minor: int = 0
-    """What the organiser bears."""
+    """What the organiser bears. The plan takes this from the accounts, as Summary does."""
     risk_minor: int = 0
     """What the organiser may bear besides, which the logs cannot tell."""
+    suspects: Collection[int] = ()
+    """The serials of the devices about which to ask whether they were stolen."""
+
+
+def as_entries(adjustments: Iterable[ManagerAdjustment]) -> list[tuple[Kind, bytes]]:
+    return [(Kind.MANAGER_ADJUSTMENT, adjustment.encode()) for adjustment in adjustments]

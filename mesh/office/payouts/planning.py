@@ -127,14 +127,23 @@ def assume_posted(holdings: Holdings, cards: Iterable[bytes]) -> list[tuple[Kind
     views = holdings.views
     if not rules_of(views.money_rules()).has_adjustments:
         return []
+    gaps = assign_nights(holdings, TapSearch(views, entry_reader(holdings)).find(cards))
+    entries = [(Kind.MANAGER_ADJUSTMENT, gap.draft.encode()) for gap in gaps if gap.doubt is None]
     log_id = _own_control_log(holdings)
     if log_id is None:
         return []
-    gaps = assign_nights(holdings, TapSearch(views, entry_reader(holdings)).find(cards))
-    entries = [(Kind.MANAGER_ADJUSTMENT, gap.draft.encode()) for gap in gaps if gap.doubt is None]
-    for kind, body in entries:
-        views.cards.fold_decision(log_id, 0, hashlib.sha256(body).digest(), holdings.certificate.roles, body, kind)
+    assume_signed(holdings, log_id, entries)
     return entries
+
+
+def assume_signed(holdings: Holdings, log_id: bytes, entries: Iterable[tuple[Kind, bytes]]) -> None:
+    """Change the snapshot as if a manager's control log had these decisions."""
+    manager = holdings.certificate
+    for kind, body in entries:
+        if kind is Kind.APPROVAL_RELEASE:
+            holdings.views.approvals.fold_release(manager, body)
+        else:
+            holdings.views.cards.fold_decision(log_id, 0, hashlib.sha256(body).digest(), manager.roles, body, kind)
 
 
 def _own_control_log(holdings: Holdings) -> bytes | None:

@@ -31,15 +31,13 @@ def plan_charges(holdings: Holdings, keep: str = "") -> AdjustmentPlan:
     for duplicate in all_duplicates(views.tickets, kept):
         if not duplicate.open_minor:
             continue
-        charge = _draft(holdings, duplicate, charged)
-        drafts.append(charge)
-        # It supersedes an earlier charge only on the same wristband (spec/money.md, "Adjustments").
-        drafts.extend(earlier.cancelled() for earlier in duplicate.charges if earlier.card != charge.card)
-        notes.append(" ".join(_describe(holdings, duplicate, charge)))
+        adjustments = draft_ticket_charge(holdings, duplicate, charged)
+        drafts += adjustments
+        notes.append(" ".join(_describe(holdings, duplicate, adjustments[0])))
     return make_plan(views, drafts, notes=notes or ["No duplicate credit is open."])
 
 
-def _draft(holdings: Holdings, duplicate: Duplicate, charged: Counter[bytes]) -> ManagerAdjustment:
+def draft_ticket_charge(holdings: Holdings, duplicate: Duplicate, charged: Counter[bytes]) -> list[ManagerAdjustment]:
     """Charge the loaded wristband or one of its replacements, whichever has most (spec/money.md, "Ticket credit").
 
     A charge takes at most what is payable, and the venue bears the rest of the duplicate. `charged` has what the plan
@@ -56,7 +54,7 @@ def _draft(holdings: Holdings, duplicate: Duplicate, charged: Counter[bytes]) ->
     card = max(reversed(available), key=available.__getitem__)  # In a tie, the newest.
     debit_minor = max(0, min(duplicate.amount_minor, available[card]))
     charged[card] += debit_minor
-    return ManagerAdjustment(
+    charge = ManagerAdjustment(
         reason=Reason.DUPLICATE_CREDIT,
         subject=duplicate.load.entry_id,
         card=card,
@@ -64,6 +62,8 @@ def _draft(holdings: Holdings, duplicate: Duplicate, charged: Counter[bytes]) ->
         top_ups_minor=-duplicate.amount_minor,
         night=current_night(find_nights(views)).number,
     )
+    # It supersedes an earlier charge only on the same wristband (spec/money.md, "Adjustments").
+    return [charge, *(earlier.cancelled() for earlier in duplicate.charges if earlier.card != card)]
 
 
 def _describe(holdings: Holdings, duplicate: Duplicate, charge: ManagerAdjustment) -> Iterator[str]:

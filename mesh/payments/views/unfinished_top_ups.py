@@ -12,9 +12,12 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation, Role
 from mesh.payments.entries.end import UnfinishedTap
-from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
+from mesh.payments.entries.transaction import MOVED_AWAY
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.adjustments import posts_top_up_of
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
@@ -74,6 +77,46 @@ def unfinished_top_ups(
         is_decided = any(body.subject == tap_id for body in adjustments)
         if with_posted or not is_decided:
             yield top_up
+
+
+def is_entered_again(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
+    """Return True if the office or another till has credited the same amount. Its own till would have ended the tap."""
+    cards = views.cards
+    for card in holders_of(cards, top_up.tap.card):
+        for body, *_ in cards.account(card).adjustments:
+            is_other_attempt = body.gap == UNFINISHED_TOP_UP and body.top_ups_minor > 0 and not top_up.is_refund
+            may_repeat = body.reason is Reason.CORRECTION or (is_other_attempt and body.subject != top_up.tap.tap_id)
+            if may_repeat and body.wristband_minor == top_up.tap.amount_minor:
+                return True
+    if top_up.is_refund or top_up.is_ticket:
+        return False
+    return _next_top_up_minor(views, top_up) == top_up.tap.amount_minor
+
+
+def _next_top_up_minor(views: DeviceViews, top_up: UnfinishedTopUp) -> int | None:
+    """A torn tap has no time. It follows the newest record that its till is known to have seen on the wristband."""
+    cards = views.cards
+    seen_seq = _last_seen_seq(views, top_up)
+    for card in holders_of(cards, top_up.tap.card):
+        counted = cards.account(card).counted
+        for seq, tap in sorted((decode_record(written).seq, tap) for tap, written in cards.taps(card)):
+            is_later = card != top_up.tap.card or seq > seen_seq
+            is_paid_top_up = tap.operation in TOP_UPS and not views.tickets.loads_by_tap(card, tap.tap_id)
+            if is_later and is_paid_top_up and tap in counted:
+                return tap.amount_minor
+    return None
+
+
+def _last_seen_seq(views: DeviceViews, top_up: UnfinishedTopUp) -> int:
+    if top_up.tap.operation is Operation.ISSUE:
+        return 0
+    cards = views.cards
+    log_ids = cards.log_ids()
+    own_logs = views.trust.logs_of(top_up.till.serial)
+    taps = (item for item in cards.taps(top_up.tap.card) if item[0].operation != MOVED_AWAY)
+    written = [record for tap, record in taps if log_ids[tap.log] in own_logs]
+    sighted = cards.sightings.records(top_up.tap.card, lambda entry: log_ids[entry.log] in own_logs)
+    return max((decode_record(record[:RECORD_BYTES]).seq for record in (*written, *sighted)), default=1)
 
 
 def _is_finished(tickets: TicketsView, tap: UnfinishedTap) -> bool:

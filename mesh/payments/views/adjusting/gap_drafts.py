@@ -75,6 +75,7 @@ class GapDrafter:
                 last_night=self._nights.after_gap(gap),
                 is_estimate=is_credit_unknown or gap.is_estimate,
                 is_split_guessed=split.is_guess,
+                suspects=self._writers.find_suspects(gap),
             )
 
     def _may_be_cashless(self, gap: HistoryGap) -> bool:

@@ -159,7 +159,8 @@ class TapSearch:
             spent_minor = min(txn.amount_minor, self._uncovered_minor(replacement))
             purchases_minor = spent_minor if card == replacement else -spent_minor
         device = None if serial is None else self._devices.get(serial)
-        return UnpostedTaps(superseding(account, draft), device, Doubt.UNTRUSTED, purchases_minor)
+        suspects = frozenset(() if serial is None else [serial])
+        return UnpostedTaps(superseding(account, draft), device, Doubt.UNTRUSTED, purchases_minor, suspects=suspects)
 
     def _uncovered_minor(self, card: bytes) -> int:
         """Return a wristband's overdraft if only the purchases among its untrusted taps count."""

@@ -50,6 +50,8 @@ class UnpostedTaps:
     is_split_guessed: bool = False
     first_night: int = 0
     """For a gap, the earliest night, if it was made after its device had closed."""
+    suspects: frozenset[int] = frozenset()
+    """The serials of the devices whose keys could have forged these taps, if they were stolen."""
 
     @property
     def nights(self) -> range:

@@ -47,10 +47,10 @@ class GapWriters:
         tills = {device.serial for device in devices.values() if Role.TILL in device.roles}
         self._may_lack_top_ups = not tills.isdisjoint(lost | self._unclosed)
 
-        stolen = (
-            devices.get(serial) for serial in views.trust.revocations.serials() if views.returns.is_missing(serial)
-        )
-        self._is_mac_key_stolen = any(may_have_mac_key(device, views.venue.document()) for device in stolen)
+        missing = set(filter(views.returns.is_missing, views.trust.revocations.serials()))
+        self._missing_sellers = {device.serial for device in self._lost_devices} & missing
+        config = views.venue.document()
+        self._missing_with_mac_key = {serial for serial in missing if may_have_mac_key(devices.get(serial), config)}
 
     def has_lost(self, role: Role) -> bool:
         """Return True if a device with this role is lost."""
@@ -66,9 +66,7 @@ class GapWriters:
         if gap.witness.writers and not is_given_up:
             return Doubt.IN_SERVICE
 
-        is_stolen = any(self._views.returns.is_missing(writer.serial) for writer in writers)
-        may_be_forged = self._is_mac_key_stolen and gap.witness.proof is not WriterProof.SIGNATURE
-        if is_stolen or may_be_forged or not gap.is_corroborated:
+        if self._may_have_forged_record(gap) or not gap.is_corroborated:
             return Doubt.STOLEN_KEY
 
         if gap.is_estimate:
@@ -81,6 +79,23 @@ class GapWriters:
         if gap.writes > 1 and other_lost_keys:
             return Doubt.UNKNOWN_WRITER
         return None
+
+    def find_suspects(self, gap: HistoryGap) -> frozenset[int]:
+        """Return the serials of the revoked or forked devices with whose keys a thief could have made up a gap."""
+        views = self._views
+        suspects = self._may_have_forged_record(gap)
+        if gap.writes > 1 and (gap.change_minor > 0 or gap.amounts.credited_minor):
+            suspects |= self._missing_sellers  # An honest device's record does not vouch for the credits before it.
+        if not gap.is_corroborated:
+            authors = (views.trust.author(views.cards.log_id(tap)) for tap in views.cards.account(gap.card).uncounted)
+            suspects.update(serial for serial in authors if serial is not None)
+        return frozenset(suspects)
+
+    def _may_have_forged_record(self, gap: HistoryGap) -> set[int]:
+        serials = {writer.serial for writer in self._candidates(gap) if self._views.returns.is_missing(writer.serial)}
+        if gap.witness.proof is not WriterProof.SIGNATURE:
+            serials |= self._missing_with_mac_key
+        return serials
 
     def choose_device(self, gap: HistoryGap, doubt: Doubt | None) -> DeviceCertificate | None:
         """Return the device whose takings get the gap, or None for the organiser. A proven writer keeps it."""

@@ -1,0 +1,184 @@
+"""Draft the outcome of every doubt, and sign them together (spec/closing.md).
+
+A *drafter* yields the rows for one kind of doubt, and only reads. Each row is folded into the snapshot before the next
+is drafted, because outcomes depend on each other: a lost reader's sale can open a case, or use up a ticket's credit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.messages import join
+from mesh.office.adjustments.plan import CannotAdjust
+from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
+from mesh.office.closing.outcome import OPEN, Answers, Outcome
+from mesh.office.closing.taps import interrupted_tap_outcomes, missing_tap_outcomes
+from mesh.office.manager import append_groups, as_manager, manager_holdings
+from mesh.office.payouts.planning import (
+    assume_signed,
+    closing_obstacles,
+    event_config,
+    signing_obstacle,
+)
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS
+from mesh.payments.formats.currency import Currency
+from mesh.payments.remedies import advise
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.tickets.duplicates import holders_of
+from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, explain_losses, suspense_transactions
+
+_Drafter: TypeAlias = Callable[[Holdings, Answers], Iterator[Outcome]]
+
+_STANDARD: Final = Answers()
+_AT_ANY_TIME: Final[Sequence[_Drafter]] = (missing_tap_outcomes,)
+_AFTER_THE_END: Final[Sequence[_Drafter]] = (interrupted_tap_outcomes, reservation_outcomes, ticket_outcomes)
+"""While a bar is open or has not synced, its entries may still settle these."""
+_ROUNDS_MAX: Final = 4
+"""Anything that further rounds would draft appears in the next preview."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClosingPlan:
+    currency: Currency
+    outcomes: Sequence[Outcome]
+    revoked: Sequence[DeviceCertificate]
+    """The devices on whose theft an outcome depends."""
+    clones_minor: int = 0
+    """What it costs to reimburse the guests whose wristbands were cloned."""
+    notes: Sequence[str]
+
+    @property
+    def entries(self) -> list[tuple[Kind, bytes]]:
+        return [entry for outcome in self.outcomes for entry in outcome.entries]
+
+    @property
+    def cost_minor(self) -> int:
+        return sum(outcome.cost_minor for outcome in self.outcomes)
+
+    @property
+    def risk_minor(self) -> int:
+        return sum(outcome.risk_minor for outcome in self.outcomes)
+
+
+def settle_doubts(venue: Path, answers: Answers, review: Callable[[ClosingPlan], None]) -> ClosingPlan:
+    """Sign the outcomes, unless `review` raises. Blocks."""
+    with manager_holdings(venue) as holdings:
+        plan = plan_closing(holdings, answers)
+    del holdings  # Signing loads the views again.
+    review(plan)
+    if plan.entries:
+        as_manager(venue, partial(append_groups, groups=[outcome.entries for outcome in plan.outcomes]))
+    return plan
+
+
+def has_unsigned_outcomes(holdings: Holdings) -> bool:
+    """Return True if accepting the defaults would sign something. This leaves the snapshot as it is."""
+    if _obstacle(holdings):
+        return False
+    drafters = (stale_outcomes, *_drafters(is_complete=not any(closing_obstacles(holdings))))
+    return any(outcome.entries for draft in drafters for outcome in draft(holdings, _STANDARD))
+
+
+def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPlan:
+    """Draft all outcomes, and change the snapshot as if they were signed. Raises `CannotAdjust`."""
+    views = holdings.views
+    if obstacle := _obstacle(holdings):
+        raise CannotAdjust(obstacle)
+    awaited = list(closing_obstacles(holdings))
+    planner = _Planner(holdings, answers)
+    planner.add(stale_outcomes)  # Only once: staleness depends on when an adjustment was signed.
+    for _ in range(_ROUNDS_MAX):
+        drafted = planner.entry_count
+        for drafter in _drafters(is_complete=not awaited):
+            planner.add(drafter)
+        if planner.entry_count == drafted:
+            break
+    outcomes = planner.finish()
+    suspects = {serial for outcome in outcomes for serial in outcome.suspects}
+    early = advise("Cases, interrupted taps and ticket credit are settled later: ", join(". Also, ", awaited), ".")
+    return ClosingPlan(
+        currency=event_config(views).currency,
+        outcomes=outcomes,
+        revoked=[device for device in views.devices.all() if device.serial in suspects],
+        notes=[early] if awaited else [],
+    )
+
+
+def _obstacle(holdings: Holdings) -> str | None:
+    return signing_obstacle(holdings, RULES_ADJUSTMENTS, "standard outcomes")
+
+
+def _drafters(*, is_complete: bool) -> Sequence[_Drafter]:
+    return (*_AT_ANY_TIME, *_AFTER_THE_END) if is_complete else _AT_ANY_TIME
+
+
+def _trusted_control_log(holdings: Holdings) -> bytes:
+    """Any manager's log will do for the preview. A new manager has none of its own yet."""
+    for log_id, genesis in holdings.geneses.items():
+        is_managers = Role.MANAGER in genesis.certificate.roles and genesis.lane is Lane.CONTROL
+        if is_managers and not holdings.views.trust.is_revoked(log_id):
+            return log_id
+    raise CannotAdjust("the office has no entry of a manager in service. Let it sync first")
+
+
+class _Planner:
+    def __init__(self, holdings: Holdings, answers: Answers) -> None:
+        self._log_id = _trusted_control_log(holdings)
+        self._holdings = holdings
+        self._answers = answers
+        self._rows: dict[str, Outcome] = {}
+        self._last_rows: dict[bytes, str] = {}
+        """For each wristband, the id of the row that shows its cost."""
+        self._borne_before_minor: dict[bytes, int] = {}
+        self.entry_count = 0
+
+    def add(self, drafter: _Drafter) -> None:
+        views = self._holdings.views
+        for drafted in drafter(self._holdings, self._answers):
+            row = self._apply_answer(drafted)
+            if row.entries:
+                for card in holders_of(views.cards, row.card):
+                    self._last_rows[card] = row.id
+                    self._borne_before_minor.setdefault(card, _lost_minor(views, card, LossAccount.BORNE_BY_VENUE))
+            assume_signed(self._holdings, self._log_id, row.entries)
+            self.entry_count += len(row.entries)
+            earlier = self._rows.get(row.id)
+            if earlier is not None and earlier.entries:
+                guest_minor = earlier.guest_minor + row.guest_minor
+                row = replace(earlier, entries=[*earlier.entries, *row.entries], guest_minor=guest_minor)
+            self._rows[row.id] = row
+
+    def _apply_answer(self, row: Outcome) -> Outcome:
+        row = replace(row, options={**row.options, OPEN: "Leave open"})
+        answer = self._answers.changes.get(row.id)
+        if answer == OPEN:
+            return replace(row, chosen=OPEN, entries=(), guest_minor=0)
+        if answer is not None and answer not in row.options and row.id not in self._rows:
+            raise CannotAdjust(f"row {row.id} has no outcome {answer!r}. Choose one of: {', '.join(row.options)}")
+        return row
+
+    def finish(self) -> list[Outcome]:
+        """Return the rows with their costs, which are known only once all of a wristband's outcomes are."""
+        if unknown := sorted(self._answers.changes.keys() - self._rows.keys()):
+            raise CannotAdjust(f"no open row has the id {unknown[0]!r}. Look at the preview again. Nothing was signed")
+        costs_minor = dict.fromkeys(self._rows, 0)
+        for card, row_id in self._last_rows.items():
+            costs_minor[row_id] += (
+                _lost_minor(self._holdings.views, card, *LossAccount) - self._borne_before_minor[card]
+            )
+        return [replace(row, cost_minor=costs_minor[row.id]) for row in self._rows.values()]
+
+
+def _lost_minor(views: DeviceViews, card: bytes, *accounts: LossAccount) -> int:
+    account = views.cards.account(card)
+    in_suspense = suspense_transactions(account, set(filter(views.cards.is_aborted, account.uncounted)))
+    # The last two arguments choose between reasons, and change no amount.
+    losses = explain_losses(account, in_suspense, is_revoked=lambda log: False, has_gaps=False)
+    return sum(loss.amount_minor for loss in losses if loss.account in accounts and loss.reason not in TOP_UP_REASONS)

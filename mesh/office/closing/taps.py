@@ -1,0 +1,200 @@
+"""The standard outcomes of missing, untrusted and interrupted taps (spec/closing.md, "Taps")."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Container, Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from mesh.core.kinds import Operation, Role
+from mesh.office.closing.outcome import OPEN, Answers, Outcome, as_entries
+from mesh.office.payouts.planning import closing_obstacles, entry_reader, event_config
+from mesh.office.traders.gap_nights import assign_nights
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
+from mesh.payments.views.adjusting.search import TapSearch
+from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.sign_off import lost_serials
+from mesh.payments.views.unfinished_top_ups import is_entered_again, unfinished_top_ups
+from mesh.payments.views.wristbands.adjustments import adjustment_id
+from mesh.payments.views.wristbands.gap_split import CountAs
+
+_LOST: Final = "Taps at lost devices"
+_SUSPECT: Final = "Taps that a stolen key could have made"
+_AWAITED: Final = "Taps that a device may still deliver"
+_INTERRUPTED: Final = "Interrupted top-ups and refunds"
+_COUNT_LABELS: Final = {
+    CountAs.SALES: "Accept as sales and voids",
+    CountAs.CASH: "Accept as top-ups and cash payouts",
+    CountAs.DEPOSITS: "Accept as returned deposits",
+    CountAs.TICKET: "Accept as ticket credit",
+}
+
+
+class _Option(NamedTuple):
+    label: str
+    verdict: Verdict | None = Verdict.ACCEPT
+    count_as: CountAs | None = None
+    night: int | None = None
+
+
+def missing_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+    views = holdings.views
+    found = TapSearch(views, entry_reader(holdings)).find()
+    rows = _Rows(holdings, answers, [taps for taps in found if taps.doubt is not Doubt.UNFINISHED])
+    is_complete = not any(closing_obstacles(holdings))
+    lost = lost_serials(views, find_nights(views))
+    for parts in rows.parts:
+        first = parts[0]
+        is_cleared = bool(first.suspects) and first.suspects.issubset(answers.not_stolen)
+        if first.doubt is Doubt.IN_SERVICE or not (is_complete or _needs_no_other_device(first, lost)):
+            yield rows.draft(parts, _AWAITED, OPEN, "Sync every device, or write it off.")
+        elif first.doubt in {Doubt.STOLEN_KEY, Doubt.UNTRUSTED}:
+            yield rows.draft(parts, _SUSPECT, Verdict.ACCEPT if is_cleared else Verdict.REJECT)
+        elif first.suspects and first.doubt is not None:
+            yield rows.draft(parts, _SUSPECT, Verdict.ACCEPT if is_cleared else Verdict.SALES_ONLY)
+        else:
+            yield rows.draft(parts, _LOST, Verdict.ACCEPT)
+
+
+def _needs_no_other_device(taps: UnpostedTaps, lost: Container[int]) -> bool:
+    """Return True if no device in service can have these taps. A record names only the last of several writers."""
+    gap = taps.draft.gap
+    if gap is None:
+        return True
+    return gap.first_seq == gap.last_seq and taps.device is not None and taps.device.serial in lost
+
+
+def interrupted_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+    views = holdings.views
+    unfinished = {top_up.tap.tap_id: top_up for top_up in unfinished_top_ups(views)}
+    found = TapSearch(views, entry_reader(holdings)).find(top_up.tap.card for top_up in unfinished.values())
+    rows = _Rows(holdings, answers, [taps for taps in found if taps.doubt is Doubt.UNFINISHED])
+    caps = event_config(views).caps
+    refunds_minor = Counter[int]()
+    for top_up in unfinished_top_ups(views, with_posted=True):
+        if top_up.tap.operation is Operation.REFUND and Role.TILL not in top_up.till.roles:
+            refunds_minor[top_up.till.serial] += top_up.tap.amount_minor
+    for parts in rows.parts:
+        top_up = unfinished[parts[0].draft.subject]
+        if is_entered_again(views, top_up):
+            yield rows.draft(parts, _INTERRUPTED, Verdict.REJECT, "The guest has since been credited that amount.")
+        elif top_up.is_refund and refunds_minor[top_up.till.serial] > caps.bar_returns_minor:
+            # No wristband vouches for a torn tap, so a reader could list any number of returned deposits.
+            yield rows.draft(parts, _INTERRUPTED, Verdict.REJECT, "That reader lists more than its cap on returns.")
+        else:
+            yield rows.draft(parts, _INTERRUPTED, Verdict.ACCEPT)
+
+
+def _row_key(draft: ManagerAdjustment) -> object:
+    """A gap may take two adjustments, and so does an untrusted replacement. Each pair is decided together."""
+    return draft.subject if draft.gap in {None, UNFINISHED_TOP_UP} else (draft.card, draft.gap)
+
+
+class _Rows:
+    def __init__(self, holdings: Holdings, answers: Answers, found: Sequence[UnpostedTaps]) -> None:
+        self._holdings = holdings
+        self._answers = answers
+        self._money = event_config(holdings.views).currency.format
+        grouped = defaultdict[object, list[UnpostedTaps]](list)
+        for taps in found:
+            grouped[_row_key(taps.draft)].append(taps)
+        self.parts = list(grouped.values())
+        placed = assign_nights(holdings, found)
+        self._changed_hands = {_row_key(taps.draft) for taps in placed if taps.doubt is Doubt.UNKNOWN_NIGHT}
+
+    def draft(self, parts: Sequence[UnpostedTaps], topic: str, standard: str, reason: str = "") -> Outcome:
+        first = parts[0]
+        row_id = adjustment_id(first.draft)
+        options = self._options(parts)
+        chosen = self._answers.changes.get(row_id, standard)
+        option = options.get(chosen, options[OPEN])
+        parts = self._redraft(parts, option)
+        adjustments = [taps.under(option.verdict) for taps in parts] if option.verdict else []
+        return Outcome(
+            id=row_id,
+            topic=topic,
+            card=first.draft.card,
+            detail=" ".join(filter(None, (*self._describe(parts, adjustments), reason))),
+            options={str(name): options[name].label for name in (standard, *options)},
+            chosen=str(chosen),
+            entries=as_entries(adjustments),
+            guest_minor=sum(adjustment.wristband_minor for adjustment in adjustments),
+            risk_minor=sum(self._risk_minor(taps, option) for taps in parts),
+            suspects=first.suspects if topic == _SUSPECT else (),
+        )
+
+    def _options(self, parts: Sequence[UnpostedTaps]) -> dict[str, _Option]:
+        first = parts[0]
+        options: dict[str, _Option] = {Verdict.ACCEPT: _Option("Accept")}
+        ways = [CountAs.SALES, CountAs.CASH, CountAs.DEPOSITS] if first.is_split_guessed else []
+        if self._may_be_ticket(parts):
+            ways.append(CountAs.TICKET)
+        for way in ways:
+            options[way] = _Option(_COUNT_LABELS[way], count_as=way)
+        if _row_key(first.draft) in self._changed_hands:
+            for night in first.nights:
+                options[f"night-{night}"] = _Option(f"Accept for night {night}", night=night)
+        if first.suspects:
+            options[Verdict.SALES_ONLY] = _Option("Accept only purchases", Verdict.SALES_ONLY)
+        options[Verdict.REJECT] = _Option("Reject", Verdict.REJECT)
+        options[OPEN] = _Option("Leave open", None)
+        return options
+
+    def _may_be_ticket(self, parts: Iterable[UnpostedTaps]) -> bool:
+        has_unknown_credit = any(taps.is_estimate and taps.draft.top_ups_minor > 0 for taps in parts)
+        return has_unknown_credit and self._holdings.views.tickets.is_used
+
+    def _redraft(self, parts: Sequence[UnpostedTaps], option: _Option) -> list[UnpostedTaps]:
+        draft = parts[0].draft
+        if option.count_as is not None:
+            search = TapSearch(self._holdings.views, entry_reader(self._holdings), count_as=option.count_as)
+            parts = [taps for taps in search.find([draft.card]) if _row_key(taps.draft) == _row_key(draft)]
+        return [
+            placed
+            for taps in parts
+            for placed in assign_nights(self._holdings, [taps], option.night or taps.draft.night)
+        ]
+
+    def _risk_minor(self, taps: UnpostedTaps, option: _Option) -> int:
+        """Return what the organiser pays if this outcome turns out to be wrong."""
+        draft = taps.draft
+        if option.verdict is None:
+            return 0
+        posted = taps.under(option.verdict)
+        if posted != draft and draft.gap is None:
+            return max(0, draft.wristband_minor - posted.wristband_minor)  # A rejected debit is a certain cost.
+        if posted != draft:
+            return abs(draft.sales_minor - posted.sales_minor) + abs(draft.top_ups_minor - posted.top_ups_minor)
+        if taps.doubt is Doubt.UNKNOWN_WRITER or taps.is_split_guessed or _row_key(draft) in self._changed_hands:
+            return abs(draft.sales_minor) + abs(draft.top_ups_minor)
+        return 0 if taps.doubt is None else max(0, draft.top_ups_minor)
+
+    def _describe(self, parts: Sequence[UnpostedTaps], adjustments: Sequence[ManagerAdjustment]) -> Iterator[str]:
+        first = parts[0]
+        amounts = [
+            f"{label} {self._money(amount_minor)}"
+            for taps in parts
+            for label, amount_minor in _label_amounts(taps.draft).items()
+            if amount_minor > 0
+        ]
+        device = "An unknown device" if first.device is None else first.device.name
+        yield f"{device}, night {first.draft.night}: {', '.join(amounts) or 'no change of the balance'}."
+        for adjustment in adjustments:
+            amount = self._money(adjustment.top_ups_minor)
+            if adjustment.may_be_replacement:
+                yield f"If that replaced a lost wristband, {amount} may be paid twice."
+        if _row_key(first.draft) in self._changed_hands:
+            yield "The night is a guess, and decides which trader is paid."
+
+
+def _label_amounts(draft: ManagerAdjustment) -> dict[str, int]:
+    if draft.gap is None:
+        return {"debit": -draft.wristband_minor, "credit": draft.wristband_minor}
+    return {
+        "purchases": draft.sales_minor,
+        "refund": -draft.sales_minor,
+        "top-up": draft.top_ups_minor,
+        "cash payout": -draft.top_ups_minor,
+    }
