@@ -53,7 +53,9 @@ def payout_steps(
         "claims": Step(Status.DONE if claims or runs else Status.AVAILABLE, f"Claims so far: {len(claims):,}."),
         "sign": _sign_step(left, returned, credited, has_run=bool(signed), can_sign=can_sign),
         "export": _export_step(runs, files),
-        "submit": Step(Status.AVAILABLE, f"Submit each XML or CSV file only once. Newest exported run: {exported[-1]}.")
+        "submit": Step(
+            Status.AVAILABLE, f"Submit each file once, then check its debit. Newest exported run: {exported[-1]}."
+        )
         if any(one.state is PayoutState.RELEASED for one in signed)
         else Step(Status.WAITING, "Export a run first."),
     }

@@ -44,13 +44,16 @@ class Entry:
     currency: str = "EUR"
     is_reversal: bool = False
     batch_size: int = 0
+    run: str = ""
 
     def xml(self, version):
         status = f"<Cd>{self.status}</Cd>" if version == "08" else self.status
-        batch = f"<Btch><NbOfTxs>{self.batch_size}</NbOfTxs></Btch>" if self.batch_size else ""
+        run = self.run and f"<PmtInfId>{self.run}</PmtInfId>"
+        batch = f"<Btch>{run}<NbOfTxs>{self.batch_size}</NbOfTxs></Btch>" if self.batch_size else ""
         return (
             f'<Ntry><Amt Ccy="{self.currency}">{self.amount}</Amt><CdtDbtInd>{self.direction}</CdtDbtInd>'
-            f"{'<RvslInd>true</RvslInd>' * self.is_reversal}<Sts>{status}</Sts><BkTxCd/>"
+            f"{'<RvslInd>true</RvslInd>' * self.is_reversal}<Sts>{status}</Sts>"
+            "<BookgDt><Dt>2031-08-01</Dt></BookgDt><BkTxCd/>"
             f"<NtryDtls>{batch}{''.join(detail.xml(version, self) for detail in self.details)}</NtryDtls></Ntry>\n"
         )
 

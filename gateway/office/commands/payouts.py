@@ -31,6 +31,7 @@ from mesh.core.text import format_count
 from mesh.errors import LocalError
 from mesh.limits import STATEMENT_BYTES_MAX
 from mesh.office.payouts.claims import update_payer
+from mesh.office.payouts.debits import Debit, check_amount
 from mesh.office.payouts.directory import DirectoryOffice, prepare_directory
 from mesh.office.payouts.payer import PAYER_FIELDS, make_payer
 from mesh.office.payouts.planning import Plan, event_config
@@ -39,7 +40,8 @@ from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.return_list import read_returns
 from mesh.office.payouts.returns import Outcome, Return
 from mesh.office.payouts.run_limits import RunLimits
-from mesh.office.payouts.runs import FILE_METHODS, find_runs, select_run, short_id
+from mesh.office.payouts.runs import FILE_METHODS, Run, find_runs, select_run, short_id
+from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.table import format_table
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.wristbands.number import wristband_number
@@ -133,7 +135,7 @@ def run(  # noqa: PLR0913 - one parameter per option
     elif run_ids:
         echo(f"{reports.signed_text(run_ids)} Next:")
         echo(f"  {office_command(venue, 'payouts', 'export', '--all' if run_ids[1:] else short_id(run_ids[0]))}")
-    elif plan.runs:
+    elif plan.runs or plan.obstacles:
         echo_lines(f"This cannot be signed yet: {obstacle}." for obstacle in plan.obstacles)
         echo("Preview: nothing was signed." + ("" if plan.obstacles else " To go ahead, add --sign."))
     if run_ids:
@@ -208,10 +210,7 @@ def export(  # noqa: PLR0913 - one parameter per option
 @json_option
 def list_command(name: str | None, venue: Path, *, as_json: bool) -> None:
     """List the payout runs that the office knows, or the payouts of one run."""
-    open_authority(venue / AUTHORITY_DIRECTORY)
-    with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
-        currency = event_config(holdings.views).currency
-        runs = find_runs(holdings.views)
+    runs, currency = _read_runs(venue)
     runs = runs if name is None else [select_run(runs, name)]
     if as_json and name is None:
         print_json({"currency": currency.code, "runs": list(map(reports.run_fields, runs))})
@@ -222,6 +221,20 @@ def list_command(name: str | None, venue: Path, *, as_json: bool) -> None:
         echo_lines(
             reports.runs_lines(runs, currency) if name is None else reports.payouts_lines(runs[0].payouts, currency)
         )
+
+
+@payouts.command()
+@click.argument("name", metavar="RUN")
+@click.argument("amount")
+@venue_option
+@click.option("--file", type=_BANK_FILE, default="xml", show_default=True, help="The file that the bank executed.")
+def debited(name: str, amount: str, venue: Path, file: str) -> None:
+    """Compare the bank's debit with a run. This changes nothing.
+
+    Banks can drop single transfers from a file. 'returned --from' makes the same check from a camt statement.
+    """
+    runs, currency = _read_runs(venue)
+    echo_lines(reports.debit_lines(check_amount(select_run(runs, name), file, amount, currency), currency))
 
 
 @payouts.command()
@@ -236,14 +249,14 @@ def list_command(name: str | None, venue: Path, *, as_json: bool) -> None:
 def returned(
     payment_ids: tuple[str, ...], venue: Path, file: Path | None, *, all_returned: bool, dry_run: bool, **network: Any
 ) -> None:
-    """Record transfers that the bank has returned.
+    """Record transfers that the bank has returned or dropped.
 
-    Import your bank statement as camt.052, camt.053 or camt.054. Or, once it shows the money, give the transfer's
-    end-to-end reference as PAYMENT_ID. The balance is restored, and the guest must make a new claim.
+    Import your bank statement as camt.052, camt.053 or camt.054, which also checks its debits against the runs. Or give
+    the transfer's end-to-end reference as PAYMENT_ID. The balance is restored, and the guest must make a new claim.
     """
     if bool(payment_ids) == bool(file):
         raise click.UsageError("give either payment ids or --from; nothing was changed")
-    reported: Sequence[str | Return] = payment_ids
+    reported: Sequence[str | Return | Debit] = payment_ids
     if file is not None:
         data = read_list_file(file, csv_bytes_max=STATEMENT_BYTES_MAX, meaning="the statement or list of returns")
         question = "Unclear: {}.\nDoes your bank statement show that every row came back?"
@@ -317,6 +330,12 @@ def confirm(name: str, venue: Path, **network: Any) -> None:
     run = confirm_run(_connect(venue, **network), name)
     echo(f"Confirmed run {run.name}." if run.needs_confirmation else f"Run {run.name} needs no confirmation.")
     _publish(venue, network, is_reached=is_reached)
+
+
+def _read_runs(venue: Path) -> tuple[list[Run], Currency]:
+    open_authority(venue / AUTHORITY_DIRECTORY)
+    with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
+        return find_runs(holdings.views), event_config(holdings.views).currency
 
 
 def _review(preview: reports.Preview, dry_run: bool) -> bool:

@@ -17,15 +17,16 @@ from mesh.limits import STATEMENT_BYTES_MAX
 from mesh.messages import message_of
 from mesh.office.payouts.claim_store import ClaimStore, payer_values
 from mesh.office.payouts.claims import open_claims, update_payer
-from mesh.office.payouts.directory import DirectoryOffice
+from mesh.office.payouts.debits import Debit, check_amount
+from mesh.office.payouts.directory import DirectoryOffice, restore_obstacles
 from mesh.office.payouts.payer import PAYER_FIELDS, Payer, make_payer
-from mesh.office.payouts.planning import Plan, plan_run, run_obstacles
+from mesh.office.payouts.planning import Plan, event_config, plan_run, run_obstacles
 from mesh.office.payouts.procedure import Correction, Reversal, cancel_run, record_paid, record_returns
 from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.return_list import read_returns
 from mesh.office.payouts.returns import Outcome, Return, Returns
 from mesh.office.payouts.run_limits import RunLimits
-from mesh.office.payouts.runs import FILE_METHODS, find_runs
+from mesh.office.payouts.runs import FILE_METHODS, find_runs, select_run
 from mesh.payments.views.wristbands.payouts import PayoutState
 
 _BANK_FILES: Final = "bank"
@@ -54,7 +55,8 @@ def _office(form: Submission) -> DirectoryOffice:
 @routes.page("/payouts")
 def payouts(visit: Visit) -> Page:
     with visit.replica() as replica:
-        runs, obstacles = find_runs(replica.holdings.views), list(run_obstacles(replica.holdings))
+        runs = find_runs(replica.holdings.views)
+        obstacles = [*restore_obstacles(visit.venue), *run_obstacles(replica.holdings)]
         with_balance = replica.reporter.money.wristbands.not_emptied
     names = {f"payouts-{run.name}.{suffix}": (run, suffix) for run in runs for suffix in FILE_METHODS}
     cancelled = {name for name, (run, suffix) in names.items() if run.is_file_cancelled(suffix)}
@@ -102,7 +104,8 @@ def run(form: Submission) -> Done | Page:
     context = {"methods": labels, "describe_hold": reports.describe_hold, "rows_max": _ROWS_SHOWN_MAX}
 
     def show(plan: Plan) -> dict[str, Any]:
-        return context | {"plan": reports.plan_document(plan), "limit_lines": reports.limit_lines(plan)}
+        texts = {"limit_lines": reports.limit_lines(plan), "no_payments": reports.no_payments_text(plan)}
+        return context | texts | {"plan": reports.plan_document(plan)}
 
     def review(plan: Plan) -> bool:
         if can_sign := bool(plan.runs) and not plan.obstacles:
@@ -139,15 +142,30 @@ def export(form: Submission) -> Done:
     return Done(*filter(None, reports.export_lines(exported)), links=links)
 
 
+def _chosen_file(form: Submission) -> tuple[str, str]:
+    """Return the name of the file's run, and its suffix."""
+    name, _, suffix = form.text("file").removeprefix("payouts-").partition(".")
+    if suffix not in FILE_METHODS:
+        raise LocalError("choose a bank file")
+    return name, suffix
+
+
+@routes.action("/payouts/debited", "Checking the debit")
+def debited(form: Submission) -> Done:
+    name, suffix = _chosen_file(form)
+    with _office(form).holdings() as holdings:
+        currency = event_config(holdings.views).currency
+        check = check_amount(select_run(find_runs(holdings.views), name), suffix, form.text("amount"), currency)
+    return Done(*reports.debit_lines(check, currency))
+
+
 @routes.action("/payouts/rejected", "Cancelling the file")
 def cancel_file(form: Submission) -> Done:
-    name, _, suffix = form.text("file").removeprefix("payouts-").partition(".")
+    name, suffix = _chosen_file(form)
 
     def review(reversal: Reversal) -> bool:
         return _confirm(form, "Cancel the file", reports.cancel_preview(reversal, name, suffix))
 
-    if suffix not in FILE_METHODS:
-        raise LocalError("choose a bank file")
     cancelled = cancel_run(_office(form), name, review, not_submitted=True, file=suffix)
     return Done(f"Payouts cancelled: {len(cancelled.payouts):,}. Their claims stay in force: sign a new run.")
 
@@ -168,13 +186,13 @@ def returned(form: Submission) -> Done:
         return bool(preview.table) and _confirm(form, "Record" if preview.changes_anything else "Close", preview, notes)
 
     notes = list[str]()
-    reported: Sequence[str | Return] = [form.text("payment")]
+    reported: Sequence[str | Return | Debit] = [form.text("payment")]
     if not form.flag("payment"):
         data = form.upload("list", csv_bytes_max=STATEMENT_BYTES_MAX)
         reported = read_returns(data, notes.append, lambda _: form.flag("all_returned"))
     returns = record_returns(_office(form), reported, review)
-    closing = ["The guests of returned transfers can claim again."] if returns.payouts(Outcome.NEW) else notes
-    return Done(*reports.return_lines(returns), *closing)
+    closing = ["The guests of returned transfers can claim again."] if returns.payouts(Outcome.NEW) else []
+    return Done(*reports.return_lines(returns), *closing, *notes)
 
 
 @routes.action("/payouts/paid", "Correcting the payouts")

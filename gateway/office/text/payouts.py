@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 from mesh.core.text import format_count, format_list
 from mesh.messages import capitalise
 from mesh.office.payouts.claim_store import payer_values
+from mesh.office.payouts.debits import DebitCheck
 from mesh.office.payouts.directory import Exported
 from mesh.office.payouts.holds import REASON_TEXTS, ClaimHold, HeldBack, Reason
 from mesh.office.payouts.payee import format_iban
@@ -27,10 +28,8 @@ from mesh.payments.remedies import (
     CancelRun,
     Caution,
     ChangeLimits,
-    ChargeDuplicates,
-    ListCases,
     ListClaims,
-    SettleMissingTaps,
+    SettleDoubts,
     ShowNight,
     advise,
     option,
@@ -53,14 +52,12 @@ STATE_LABELS: Final = {
     PayoutState.CANCELLED: "cancelled",
     PayoutState.IN_DOUBT: "in doubt",
 }
-_CASES: Final = advise("Resolve the case", ListCases().phrase("; see '{}'", ""), ".")
-_SEE_CHARGE: Final = advise(option("; see 'tapmesh cases show NUMBER'"), ListCases().offer("."))
+_SETTLE: Final = advise("Before the next run, ", SettleDoubts(), ".")
+"""The remedy for every reason that has a standard outcome. The others follow."""
 _REMEDIES: Final[dict[Reason, str]] = {
-    Hold.BLOCKED: _CASES,
-    Hold.DOUBLE_REISSUE: _CASES,
     Hold.MISSING_TAPS: advise(
         "Sync the missing reader. If it is lost for good, write it off and ",
-        SettleMissingTaps(),
+        SettleDoubts(),
         ". To pay first where the amount is certain, ",
         option("add --allow-missing-taps.", "tick 'Also pay wristbands whose taps have not all synced'."),
     ),
@@ -70,8 +67,7 @@ _REMEDIES: Final[dict[Reason, str]] = {
     Hold.PAYOUT_IN_DOUBT: advise(
         "Check your bank statement, then use 'tapmesh payouts confirm' or ", CancelRun().phrase("'cancel'"), "."
     ),
-    Hold.RESERVED: "Sync that till. If it is lost and did not pay, see 'tapmesh venue release --help'.",
-    Hold.DUPLICATE_CREDIT: advise("To deduct the duplicate, ", ChargeDuplicates(), "."),
+    Hold.RESERVED: advise("Sync that till. If it is lost for good, write it off and ", SettleDoubts(), "."),
     Hold.EXCESS_RETURN: advise("Revoke that reader or, if its returns are genuine, ", ChangeLimits(), "."),
     Hold.OVERDRAWN: "The next run pays what is left.",
     ClaimHold.COMPETING: ListClaims().phrase("See '{} --competing', then use 'tapmesh payouts choose'.", "Choose one."),
@@ -80,14 +76,7 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "Reject it: the guest claims with the new wristband. If money is left here, 'reissue' this number at a till, "
         "or 'choose' a claim that you know is the guest's."
     ),
-    ClaimHold.UNDECIDED_CHARGE: advise("Decide what to charge", _SEE_CHARGE),
-    ClaimHold.OVERCHARGED: advise("Decide again", _SEE_CHARGE, " The next run refunds any excess."),
-    ClaimHold.NETTED_PURCHASES: advise("Credit a finder's purchases, or charge the guest's own", _SEE_CHARGE),
-    ClaimHold.TICKET_OVERCHARGED: advise("To refund it, ", ChargeDuplicates(), "."),
-    **dict.fromkeys(
-        (ClaimHold.STALE_ADJUSTMENT, ClaimHold.REISSUED_AGAIN), advise("For the remedy, ", ShowNight(), ".")
-    ),
-    ClaimHold.UNFINISHED_TOP_UP: advise("To accept or reject the top-up, ", SettleMissingTaps(), "."),
+    ClaimHold.REISSUED_AGAIN: advise("For the remedy, ", ShowNight(), "."),
     ClaimHold.EXPIRED: advise(
         "To pay it, ", option("run 'tapmesh adjust restore NUMBER'.", "restore it under Adjustments.")
     ),
@@ -119,6 +108,17 @@ _OUTCOMES: Final = {
 }
 """The result in a row, the label of the count, and advice."""
 _NO_RETURNS: Final = "No credit in the statement names a transfer of this event."
+_NO_DEBITS: Final = advise(
+    "No debit in the statement names a run. To check one, ",
+    option("run 'tapmesh payouts debited RUN AMOUNT'.", "enter its amount under 'Check the debit'."),
+)
+_SHORTFALL: Final = (
+    "The rest may be on another statement. Otherwise ask your bank which transfers it dropped, and record each as "
+    "returned by its payment id. Never choose one by its amount."
+)
+_EXCESS: Final = (
+    "Ask your bank whether it added a fee, or paid a file twice. If it paid a cancelled file, correct that."
+)
 
 
 class Preview(NamedTuple):
@@ -142,7 +142,7 @@ def totals_lines(amounts: Iterable[tuple[PayoutMethod, int]], currency: Currency
 
 
 def describe_hold(reason: Reason) -> str:
-    return advise(capitalise(REASON_TEXTS[reason]), ". ", _REMEDIES[reason])
+    return advise(capitalise(REASON_TEXTS[reason]), ". ", _REMEDIES.get(reason, _SETTLE))
 
 
 def held_lines(title: str, held: Sequence[HeldBack], currency: Currency) -> list[str]:
@@ -167,11 +167,15 @@ def plan_lines(plan: Plan) -> Iterator[str]:
     amounts = [(payment.method, payment.payable.amount_minor) for payment in plan.payments]
     empty = f"Nothing is due for {format_count(plan.nothing_due, 'claimed wristband')}: empty, or already in a run."
     return join_sections(
-        format_section("To pay", totals_lines(amounts, plan.currency)) if amounts else ["There is nothing to pay."],
+        format_section("To pay", totals_lines(amounts, plan.currency)) if amounts else [f"{no_payments_text(plan)}."],
         limit_lines(plan),
         held_lines("Held back", plan.held, plan.currency),
         [empty] if plan.nothing_due else [],
     )
+
+
+def no_payments_text(plan: Plan) -> str:
+    return "Nothing can be paid yet" if plan.obstacles or plan.held else "There is nothing to pay"
 
 
 def limit_lines(plan: Plan) -> list[str]:
@@ -263,7 +267,9 @@ def returns_preview(returns: Returns) -> Preview:
     lines = return_lines(returns)
     if new := returns.payouts(Outcome.NEW):
         lines += (Caution(_WHOLE_RUN_WARNING.format(short_id(run_id))) for run_id in returns.whole_runs)
-        lines.append("This restores the balances. Confirm only if your bank statement shows the money.")
+        lines.append(
+            "This restores the balances. Confirm only if the money came back, or your bank says that it never left."
+        )
     rows = [
         (
             payout.id.hex(),
@@ -284,7 +290,29 @@ def return_lines(returns: Returns) -> list[str]:
     """Count the returns by outcome, and say what to do about those that are not recorded."""
     groups = ((label, advice, returns.payouts(outcome)) for outcome, (_, label, advice) in _OUTCOMES.items())
     counts = [(_count_line(label, payouts, returns.currency), advice) for label, advice, payouts in groups if payouts]
-    return [Caution(f"{count} {advice}") if advice else count for count, advice in counts] or [_NO_RETURNS]
+    lines = [Caution(f"{count} {advice}") if advice else count for count, advice in counts] or [_NO_RETURNS]
+    for check in returns.debits:
+        lines += debit_lines(check, returns.currency)
+    if not returns.debits and all(match.report.in_statement for match in returns.matches.values()):
+        lines.append(_NO_DEBITS)
+    return lines
+
+
+def debit_lines(check: DebitCheck, currency: Currency) -> list[str]:
+    debit = f"The debit of {currency.format(check.debited_minor)}"
+    transfers = f"{format_count(len(check.transfers), 'transfer')} of {check.file}"
+    difference = currency.format(abs(check.shortfall_minor))
+    if not check.shortfall_minor:
+        return [f"{debit} matches {transfers}."]
+    if check.shortfall_minor < 0:
+        return [Caution(f"WARNING: {debit} is {difference} more than {transfers}. {_EXCESS}")]
+    lines: list[str] = [Caution(f"WARNING: {debit} is {difference} less than {transfers}. {_SHORTFALL}")]
+    if check.missing:
+        ids = format_list([payout.id.hex() for payout in check.missing], _HELD_SHOWN_MAX)
+        lines.append(f"The statement has no debit for {ids}.")
+    elif returned := [payout for payout in check.transfers if payout.is_reversed]:
+        lines.append(_count_line("Already recorded as returned, which may explain this", returned, currency))
+    return lines
 
 
 def paid_preview(correction: Correction) -> Preview:

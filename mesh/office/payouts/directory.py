@@ -30,6 +30,7 @@ from mesh.office.payouts.release import Exporter, ExportOptions
 from mesh.office.payouts.run_limits import RunLimits, apply_limits
 from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_run
 from mesh.payments.entries.bank_payout import ID_BYTES
+from mesh.payments.remedies import ConfirmMove, Publish, advise
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.payouts import PayoutState
@@ -87,6 +88,7 @@ class DirectoryOffice:
             if claims.page is not None:
                 claims.page.send_holds(encode_holds(plan, stored))
         plan = apply_limits(plan, limits)
+        plan = replace(plan, obstacles=[*restore_obstacles(self.venue), *plan.obstacles])
         if not (review(plan) and plan.runs):
             return plan, []
         open_authority(self.venue / AUTHORITY_DIRECTORY).require_up_to_date()
@@ -168,6 +170,13 @@ class DirectoryOffice:
     def append(self, entries: Entries) -> None:
         if entries:
             as_manager(self.venue, partial(append_entries, entries=entries))
+
+
+def restore_obstacles(venue: Path) -> list[str]:
+    if not open_authority(venue / AUTHORITY_DIRECTORY).is_restored:
+        return []
+    cause = "this office was restored from a backup or moved, so it may lack balances, claims and runs"
+    return [advise(cause, ". First ", Publish(), ". If it was only moved, ", ConfirmMove())]
 
 
 def prepare_directory(directory: Path) -> None:

@@ -17,6 +17,7 @@ from mesh.core.entry import Position, decode_entry
 from mesh.core.kinds import Kind
 from mesh.messages import join
 from mesh.office.payouts.commitments import Commitments
+from mesh.office.payouts.debits import Debit
 from mesh.office.payouts.holds import HeldBack
 from mesh.office.payouts.planning import Plan, entry_reader, event_config, signing_obstacle
 from mesh.office.payouts.release import BankFiles, Exporter
@@ -219,7 +220,7 @@ def confirm_run(office: Office, name: str) -> Run:
 
 
 def record_returns(
-    office: Office, reported: Iterable[str | Return], review: Callable[[Returns], bool] = lambda _: True
+    office: Office, reported: Iterable[str | Return | Debit], review: Callable[[Returns], bool] = lambda _: True
 ) -> Returns:
     """Restore the balances of returned transfers, if `review` agrees. A string is an id that the organiser typed."""
     with office.holdings() as holdings:

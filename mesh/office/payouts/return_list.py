@@ -15,6 +15,7 @@ from mesh.errors import LocalError
 from mesh.limits import CLAIM_LIST_BYTES_MAX
 from mesh.office.payouts.bank_files import CSV_COLUMNS
 from mesh.office.payouts.camt import DOWNLOAD_CAMT, PAYMENT_ID, RETURN_REASONS, find_documents, read_statements
+from mesh.office.payouts.debits import Debit
 from mesh.office.payouts.returns import Return
 from mesh.office.spreadsheets.columns import match_columns, words_of
 from mesh.office.spreadsheets.encoding import decode_list
@@ -71,7 +72,7 @@ _ID_LABEL: Final = re.compile(rf"(?:\be?ref\W*)?{PAYMENT_ID.pattern}", re.IGNORE
 _MT940: Final = re.compile(rb"[\r\n@]:25:.{1,40}[\r\n@]+:28C?:")
 
 
-def read_returns(data: bytes, note: Note, confirm: Callable[[str], bool] = lambda _: False) -> list[Return]:
+def read_returns(data: bytes, note: Note, confirm: Callable[[str], bool] = lambda _: False) -> Sequence[Return | Debit]:
     """Read camt statements, a table, or a plain list of ids, which needs no heading. Raises `LocalError`.
 
     `confirm` gets the doubts about a list, and returns whether the organiser states that every row came back.

@@ -12,8 +12,9 @@ from decimal import Decimal
 from enum import IntEnum, auto
 from typing import Final, NamedTuple
 
+from mesh.office.payouts.debits import Debit, DebitCheck, check_debits
 from mesh.office.payouts.planning import event_config
-from mesh.office.payouts.runs import PayoutRefused, select_by_id
+from mesh.office.payouts.runs import PayoutRefused, find_runs, select_by_id
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.formats.currency import CURRENCY_SYMBOLS, Currency
 from mesh.payments.views.device_views import DeviceViews
@@ -38,6 +39,7 @@ class Return(NamedTuple):
     """False if a statement does not say that the credit is a return."""
     is_quoted: bool = False
     """True if the id is only in free text, where anyone can write it."""
+    day: str = ""
 
 
 class Outcome(IntEnum):
@@ -68,12 +70,13 @@ class Returns:
     currency: Currency
     whole_runs: Sequence[bytes]
     """The runs of which every transfer is said to have come back. That suggests the wrong list, or a rejected file."""
+    debits: Sequence[DebitCheck]
 
     def payouts(self, outcome: Outcome) -> list[SignedPayout]:
         return [payout for payout, match in self.matches.items() if match.outcome is outcome]
 
 
-def match_returns(views: DeviceViews, reported: Iterable[str | Return]) -> Returns:
+def match_returns(views: DeviceViews, reported: Iterable[str | Return | Debit]) -> Returns:
     """Judge each report. A string is an id that the organiser typed.
 
     Raises `PayoutRefused` if the organiser names anything but an exported transfer.
@@ -83,7 +86,11 @@ def match_returns(views: DeviceViews, reported: Iterable[str | Return]) -> Retur
     exported = {payout.id.hex(): payout for payout in transfers.values() if payout.was_released}
     currency = event_config(views).currency
     matches: dict[SignedPayout, Match] = {}
+    debits: list[Debit] = []
     for item in reported:
+        if isinstance(item, Debit):
+            debits.append(item)
+            continue
         report = Return(item) if isinstance(item, str) else item
         if report.in_statement:
             payout = exported.get(report.payment.lower())
@@ -97,7 +104,7 @@ def match_returns(views: DeviceViews, reported: Iterable[str | Return]) -> Retur
     reported_by_run = Counter(payout.body.run for payout in matches)
     exported_by_run = Counter(payout.body.run for payout in exported.values())
     whole_runs = [run_id for run_id, count in reported_by_run.items() if count > 1 and count == exported_by_run[run_id]]
-    return Returns(matches, currency, whole_runs)
+    return Returns(matches, currency, whole_runs, list(check_debits(find_runs(views), debits, currency)))
 
 
 def _takes_precedence(match: Match, earlier: Match) -> bool:

@@ -320,6 +320,7 @@ def test_wrong_returns_and_cancellations_are_corrected_on_the_page(desk):
         page = browser.confirm(page)
         payment, run = desk.claims()["3000"]["payment_ids"][0], desk.json("list")["runs"][0]["run"]
         assert "No credit in the statement names" in browser.submit(page, "/payouts/returned", list=statement()).text
+        assert "EUR 7.00 less than 1 transfer" in browser.submit(page, "/payouts/debited", amount="30").text
         unsigned = f"EREF;Amount\n{payment};37.00".encode()
         assert "tick 'Every row in the list came back'" in browser.submit(page, "/payouts/returned", list=unsigned).text
         assert "Record as returned?" in browser.submit(page, "/payouts/returned", list=unsigned, all_returned="on").text

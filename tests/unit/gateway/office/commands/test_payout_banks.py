@@ -2,6 +2,7 @@
 
 import csv
 import json
+import shutil
 from dataclasses import replace
 from functools import partial
 from unittest.mock import Mock
@@ -15,7 +16,7 @@ from mesh.office.payouts import directory, release
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.payee import Payee
 from mesh.payments.service.night import open_holdings
-from tests.support.bank_statements import single, statement, zipped
+from tests.support.bank_statements import Detail, Entry, single, statement, zipped
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN
@@ -237,6 +238,45 @@ def test_a_statement_records_its_returns_once(desk, bands, sent, tmp_path):
     path.write_text(sent[10], "ascii")
     assert "corrected them to paid" in import_again(desk, path)
     assert "is recorded as returned" in desk.run("returned", sent[10]) and states(desk)[0] == "returned"
+
+
+@pytest.mark.full
+def test_debits_are_compared_with_the_run_and_change_nothing(desk, sent, tmp_path):
+    run = desk.json("list")["runs"][0]["run"]
+
+    def batch(amount, *euros, **options):
+        return Entry(amount, [Detail(sent[key], str(key)) for key in euros], "DBIT", batch_size=3, run=run, **options)
+
+    def check(*documents):
+        path = tmp_path / "camt.zip"
+        path.write_bytes(zipped({f"{number}.xml": statement(*entries) for number, entries in enumerate(documents)}))
+        return import_again(desk, path)
+
+    assert "EUR 60.00 matches 3 transfers" in check([batch("60")], [batch("60")], [batch("60", 10, 20, 30)])
+    assert "EUR 60.00 more than" in check([batch("60"), batch("60")])
+    assert "No debit in the statement names" in check([batch("60", status="PDNG"), batch("60", currency="CHF")])
+    for output in check([batch("40")]), check([batch("40", 10)]), desk.run("debited", run, "40,00"):
+        assert "EUR 20.00 less than 3 transfers" in output and sent[20] not in output
+    singles = [single(sent[euros], str(euros), direction="DBIT") for euros in (10, 30)]
+    assert f"no debit for {sent[20]}." in check(singles)
+    assert states(desk) == ["released"] * 3
+    desk.run("returned", sent[20])
+    assert "EUR 40.00 matches 2 transfers" in check(singles)
+    assert "may explain this: 1, EUR 20.00" in desk.run("debited", run, "40")
+    assert "no CSV file" in desk.run("debited", run, "40", "--file=csv", code=2)
+
+
+def test_debit_of_a_cancelled_file_is_an_excess(desk, sent):
+    run = desk.json("list")["runs"][0]["run"]
+    desk.run("cancel", run, "--not-submitted")
+    assert "EUR 60.00 more than 0 transfers" in desk.run("debited", run, "60")
+
+
+def test_restored_office_does_not_claim_that_there_is_nothing_to_pay(desk, bands, tmp_path):
+    assert "There is nothing to pay" in desk.run("run")
+    desk.venue = shutil.copytree(desk.venue, tmp_path / "restored")
+    output = desk.run("run")
+    assert "Nothing can be paid yet" in output and "restored from a backup" in output
 
 
 def test_credits_that_are_no_returns_restore_nothing(desk, sent, tmp_path):

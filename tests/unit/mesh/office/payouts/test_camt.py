@@ -23,9 +23,10 @@ def in_utf16(data):
 
 
 @pytest.mark.parametrize("camt", FORMATS)
-def test_only_credits_and_reversals_are_read_from_a_whole_statement(camt):
+def test_credits_reversals_and_debits_are_read_from_a_whole_statement(camt):
     notes = []
-    returns = read_returns(whole_statement(camt), notes.append)
+    *returns, first, second = read_returns(whole_statement(camt), notes.append)
+    assert [(*debit.ids, debit.amount) for debit in (first, second)] == [("a" * 32, 10), ("e" * 32, 20)]
     assert [(one.payment[0], *one.amounts, one.currency, one.reason, one.is_reversal) for one in returns] == [
         ("a", 10, "EUR", "AC04 account closed", False),
         ("b", 2, "EUR", "AC01 wrong account number", False),
@@ -43,7 +44,7 @@ def test_only_credits_and_reversals_are_read_from_a_whole_statement(camt):
 def test_a_batch_lends_its_details_neither_direction_nor_amount():
     details = [Detail(FIRST, "5.00", direction="DBIT"), Detail(SECOND, None)]
     outgoing = Entry("5.00", [Detail(FIRST, "5.00", direction="CRDT")], "DBIT")
-    (found,) = read(statement(Entry("5.00", details), outgoing))
+    found, _debit = read(statement(Entry("5.00", details), outgoing))
     assert (found.payment, found.amounts) == (SECOND, [])
 
 
@@ -71,9 +72,11 @@ def test_instructed_amounts_count_if_they_add_up_to_the_batch(total, amounts):
 
 def test_whatever_is_skipped_is_noted():
     notes = []
-    archive = zipped({"1.xml": statement(single("NOTPROVIDED", "20.00", "AC04")), "1.pdf": b"%PDF"})
+    archive = zipped({"1.xml": statement(single("NOTPROVIDED", "20.00", "AC04"), single("", "1")), "1.pdf": b"%PDF"})
     assert read_returns(archive, notes.append) == []
-    assert "'1.pdf' is not read" in notes[0] and "without a payment id are skipped: 1" in notes[1]
+    assert "'1.pdf' is not read" in notes[0] and "without a payment id are skipped: 1" in notes[3]
+    assert "these returns have no payment id: 1" in notes[1]
+    assert notes[2] == "EUR 20.00, booked on 2031-08-01: AC04 account closed."
 
 
 REFUSED = {
