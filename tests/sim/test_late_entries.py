@@ -9,6 +9,7 @@ from gateway.guest_page.claims import WristbandClaims
 from gateway.guest_page.holds import find_holds
 from gateway.guest_page.statement import GuestLedger
 from gateway.settlement.journal.accounts import Account
+from gateway.settlement.journal.command import read_journal
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.summary_text import verdict
 from mesh.core.kinds import Kind
@@ -28,7 +29,6 @@ from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.gap_split import CountAs
 from tests.simulators.people.money import adjustments, closing
 from tests.simulators.people.money.festival import Festival
-from tests.simulators.people.money.journal import read_journal
 from tests.simulators.people.money.search import parse_history
 from tests.simulators.people.runner import open_devices
 from tests.simulators.people.venue import Venue

@@ -19,14 +19,17 @@ from tests.simulators.people.nights.truth import NightAssertion
 @click.argument("last", type=click.IntRange(0), required=False)
 @click.option("--shrink", "shrinks", is_flag=True, help="Print the shortest story found for each failing seed.")
 @click.option("--nights", is_flag=True, help="Check the completeness of nights, instead of the money.")
-def main(first: int, last: int | None, *, shrinks: bool, nights: bool) -> None:
+@click.option("--hurried", is_flag=True, help="Close each event with a manager who confirms every default.")
+def main(first: int, last: int | None, *, shrinks: bool, nights: bool, hurried: bool) -> None:
     """Run the seeds from FIRST to LAST, or print the story of seed FIRST. The exit code is 1 on a violation."""
     if last is not None and last < first:
         raise click.BadParameter("must not be less than FIRST", param_hint="LAST")
+    if nights and hurried:
+        raise click.UsageError("--hurried applies only to the money, so it cannot be combined with --nights")
     seeds, broken, counts = range(first, (last or first) + 1), Counter[IntEnum](), Counter[str]()
     search: ModuleType = nights_search if nights else money_search
     for seed in seeds:
-        history = search.draw_history(seed)
+        history = search.draw_history(seed, is_hurried=True) if hurried else search.draw_history(seed)
         outcome = search.run_history(history)
         broken.update(outcome.broken)
         counts.update(outcome.counts)

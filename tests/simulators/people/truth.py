@@ -30,7 +30,7 @@ def euros(cents: int) -> str:
 
 
 class Flow(Enum):
-    """What a deal is about. Nothing changes hands for the last four."""
+    """What a deal is about. Nothing changes hands for the last five."""
 
     GOODS = auto()
     MONEY = auto()
@@ -45,6 +45,8 @@ class Flow(Enum):
     FORGERY = auto()
     RETRACTION = auto()
     """The office learns that it has promised too much, through a mistake or a cancelled ticket."""
+    SHORTAGE = auto()
+    """Cash disappears from a drawer."""
 
 
 class ChipState(NamedTuple):
@@ -90,6 +92,10 @@ class Deal:
     by_owner: bool = True
     cash: int = 0
     """What it put into the drawer, according to the screen."""
+    is_by_card: bool = False
+    """True if its money went through the card terminal, whatever the screen said."""
+    shortage: int = 0
+    """What the drawer lacks because of it. Whoever runs the register bears that."""
     deposit: int = 0
     """The part of `cents` that is for cups, which belong to the organiser and not to the trader."""
     is_cancelled: bool = False
@@ -111,6 +117,21 @@ class Deal:
     @property
     def trader(self) -> str:
         return SELLERS.get(self.bar, self.bar)
+
+    @property
+    def taken_by_card(self) -> int:
+        return self.cents if self.is_by_card else 0
+
+    @property
+    def taken_in_cash(self) -> int:
+        paid = self.cents if self.flow is Flow.MONEY else self.cash
+        return paid - self.taken_by_card - self.shortage
+
+    @property
+    def size(self) -> int:
+        """The most that it can add to, or take from, any account."""
+        cash_for_goods = self.cash if self.flow is Flow.GOODS else 0
+        return max(abs(self.amount), abs(self.cents)) + abs(self.deposit) + cash_for_goods
 
     @property
     def risk(self) -> int:
@@ -157,6 +178,7 @@ class Guest:
     borne_for_tills: int = 0
     """What a manager has charged to the venue, because the guest no longer had money that a till never took."""
     claims: bool = True
+    claims_replaced: bool = False
     add_ons: list[tuple[int, str]] = field(default_factory=list)
     """The price and status of each position of credit in the shop."""
     imported: int = 0
@@ -239,6 +261,8 @@ class Truth:
         self.passers_by = Guest("Passers-by")
         """Has the payments in cash and by voucher, which concern only the traders."""
         self.promised_to_traders, self.paid_to_traders = Counter[str](), Counter[str]()
+        self.from_safe = Counter[str]()
+        """By device, the cash that its drawer got from the safe, less what went back."""
         self.moves = defaultdict[str, list[tuple[int, str]]](list)
         """By register name, the moment at which the manager sent it to each bar."""
         self.stands_at: dict[str, str] = {}
@@ -263,6 +287,12 @@ class Truth:
 
     def deals_at(self, place: str) -> list[Deal]:
         return [deal for deal in self.deals() if deal.place == place]
+
+    def deals_of(self, trader: str) -> list[Deal]:
+        return [deal for deal in self.deals() if deal.trader == trader]
+
+    def in_drawer(self, place: str) -> int:
+        return self.from_safe[place] + sum(deal.taken_in_cash for deal in self.deals_at(place))
 
     def carry(self, device: str, register: str) -> None:
         """Staff carry a register to its new bar when the news reaches them."""
@@ -294,7 +324,7 @@ class Truth:
         return [
             deal
             for deal in deals
-            if deal.flow not in {Flow.SHOP, Flow.BANK, Flow.BY_HAND, Flow.RETRACTION}
+            if deal.flow not in {Flow.SHOP, Flow.BANK, Flow.BY_HAND, Flow.RETRACTION, Flow.SHORTAGE}
             if deal.flow is Flow.FORGERY
             or deal.is_guessed
             or (is_lost(deal) and (deal.is_cancelled or not is_seen(deal)))

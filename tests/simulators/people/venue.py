@@ -34,6 +34,8 @@ class Layout:
     bars: int
     ceiling: int
     copy_cap: int
+    commission: int = 0
+    """The percentage of their sales that traders pay."""
 
 
 @cache

@@ -9,10 +9,11 @@ from mesh.office.adjustments.expiry import plan_expiry, plan_restoration
 from mesh.office.adjustments.manual import Party, PartyType, plan_cancellation, plan_correction, plan_payment
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan
-from mesh.office.traders.book import TraderBook
+from mesh.office.traders.book import Trader, TraderBook
 from mesh.office.traders.drafts import draft_assignment, draft_payment, name_trader
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
+from mesh.payments.entries.trader import Commission
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
 from mesh.payments.views.adjusting.unposted import Doubt, Verdict
@@ -67,11 +68,16 @@ def _newest(festival: Festival, step: Step) -> Wristband | None:
     return next(reversed(festival.person(step).wristbands), None)
 
 
+def hire_trader(festival: Festival, book: TraderBook, name: str) -> Trader:
+    return Trader(name_trader(book, name).name, Commission(rate=100 * festival.venue.layout.commission))
+
+
 def assign_traders(festival: Festival) -> None:
     """Give each reader to a trader of the same name, for what it sells in no bar."""
     for device in festival.devices:
         book = TraderBook.read(festival.office)
-        if assignment := draft_assignment(book, name_trader(book, device.certificate.name), [device.certificate], None):
+        trader = hire_trader(festival, book, device.certificate.name)
+        if assignment := draft_assignment(book, trader, [device.certificate], None):
             festival.venue.publish(Kind.TRADER, assignment.encode())
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from mesh.core.kinds import Kind, Lane
 from mesh.office.bars import BarEdit
 from mesh.office.traders.book import TraderBook
-from mesh.office.traders.drafts import draft_assignment, find_outlets, name_trader
+from mesh.office.traders.drafts import draft_assignment, find_outlets
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.config.bars import Bar, Bars
 from mesh.payments.views.lists.bar_names import BarNames
@@ -26,7 +26,8 @@ def _define_bars(festival: Festival) -> None:
     for bar, seller in SELLERS.items():
         book = TraderBook.read(festival.office)
         outlets = find_outlets(festival.office.views, book.bars, (), [bar])
-        if seller and (assignment := draft_assignment(book, name_trader(book, seller), outlets, None)):
+        trader = adjustments.hire_trader(festival, book, seller) if seller else None
+        if trader and (assignment := draft_assignment(book, trader, outlets, None)):
             festival.venue.publish(Kind.TRADER, assignment.encode())
 
 

@@ -33,7 +33,8 @@ from reader.wristbands.authorisation import DeclineReason
 from tests.simulators.people.money import shop
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.festival import Assertion, Festival
-from tests.simulators.people.truth import SELLERS, Bounds, Deal, Flow, Guest, euros, margin, total
+from tests.simulators.people.money.tolerance import Tolerance
+from tests.simulators.people.truth import SELLERS, Deal, Flow, Guest, euros, total
 from tests.simulators.people.venue import PER_TAP_CAP, Layout
 
 _BLOCKED: Final = {DeclineReason.HELD, DeclineReason.COPY, DeclineReason.OLDER_STATE}
@@ -161,7 +162,7 @@ def _check_totals(festival: Festival) -> None:
 # -- At the end --------------------------------------------------------------------------------------------------------
 
 
-def check_books(festival: Festival, statements: Iterable[Contents]) -> None:
+def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[Contents]) -> None:
     venue, books = festival.venue, shop.ticket_books(festival)
     summary, losses = closing_summary(venue.ledger), venue.ledger.reports.losses()
     reimbursements = venue.ledger.reports.borne_by_venue(limit=1000)
@@ -178,15 +179,17 @@ def check_books(festival: Festival, statements: Iterable[Contents]) -> None:
         expired = -sum(one.wristband_minor for one in adjusted if one.reason is Reason.EXPIRY)
         lost = sum(one.amount_minor for one in losses if one.card in cards and one.reason not in TOP_UP_REASONS)
         lost += guest.borne_for_tills + sum(one.amount_minor for one in reimbursements if one.card in cards)
-        _check_guest(festival, guest, books, expired, lost)
+        _check_guest(festival, tolerance, guest, books, expired, lost)
         charged = (one.venue_cost_minor for one in adjusted if one.reason is Reason.DUPLICATE_CREDIT)
-        _check_loss(festival, guest, forgiven=guest.borne_for_tills + sum(charged))
+        _check_loss(festival, tolerance, guest, forgiven=guest.borne_for_tills + sum(charged))
         all_expired, all_lost = all_expired + expired, all_lost + lost
     stated = summary.expired_minor, summary.lost_minor, summary.unloaded_credit_minor
     items = all_expired, all_lost, books.never_loaded_minor
     message = f"the summary has {stated} expired, lost and not loaded, and its items add up to {items}"
     festival.require(stated == items, Assertion.DIFFERENCE_NAMED, message)
-    _check_traders(festival, statements)
+    for statement in statements:
+        _check_trader(festival, tolerance, statement)
+    _check_drawers(festival)
     _check_bars(festival)
     for message in festival.bank.irregularities({guest.name for guest in festival.truth.guests}):
         festival.require(False, Assertion.FILES_RIGHT, message)
@@ -201,22 +204,24 @@ def _expect_finders_to_be_noticed(festival: Festival) -> None:
             deal.is_disputed |= is_known and deal.begun > replaced_at
 
 
-def _check_guest(festival: Festival, guest: Guest, books: TicketBooks, expired: int, lost: int) -> None:
+def _check_guest(
+    festival: Festival, tolerance: Tolerance, guest: Guest, books: TicketBooks, expired: int, lost: int
+) -> None:
     """The venue has kept or lost exactly what the summary says, and has kept nothing that the guest should have."""
-    doubt = margin(festival.unprovable(guest.deals))
+    doubt = tolerance.for_guest(guest)
     unloaded = shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=False) - guest.recovered
     kept, named = total(guest.deals), f"{euros(expired)} expired, {euros(unloaded)} not loaded and {euros(lost)} lost"
     message = f"the venue kept {euros(kept)} of {guest.name}'s money, and the summary has {named}; {doubt}"
     festival.require(expired + unloaded - lost - kept in doubt, Assertion.DIFFERENCE_NAMED, message)
-    excused = guest.unreimbursed(festival.venue.layout.copy_cap) - doubt.low
+    excused = tolerance.for_thefts(guest) - doubt.low
     excused += expired * (not guest.claims) + unloaded * any(one.is_till for one in festival.missing)
     message = f"{guest.name} is still owed {euros(guest.owed)}, of which {euros(excused)} is excused; {named}"
     festival.require(guest.owed <= excused, Assertion.GUEST_WHOLE, message)
 
 
-def _check_loss(festival: Festival, guest: Guest, forgiven: int) -> None:
+def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven: int) -> None:
     """Each loss has a cause, and stays within the printed exposure. A manager has written off `forgiven`."""
-    layout, doubt = festival.venue.layout, margin(festival.unprovable(guest.deals)).high
+    layout, doubt = festival.venue.layout, tolerance.for_guest(guest).high
     loss, retracted = -total(guest.deals), guest.of(Flow.RETRACTION)
     # The cap does not apply to a thief's taps at a device that is lost or revoked.
     thefts = (one for one in guest.deals if not one.by_owner)
@@ -259,18 +264,30 @@ def _due(guest: Guest, transfer: Deal, forgiven: int) -> int:
     return due + min(loaded, guest.imported + unnoticed) + unnoticed + min(forgiven, spent)
 
 
-def _check_traders(festival: Festival, statements: Iterable[Contents]) -> None:
-    """A trader keeps the cash and the card payments of its registers."""
-    truth, drawers = festival.truth, register_drawers(festival.venue.ledger.reports.takings())
-    for statement in statements:
-        deals, stated = [one for one in truth.deals() if one.trader == statement.trader], amount_due(statement.amounts)
-        due = truth.promised_to_traders[statement.trader] - truth.paid_to_traders[statement.trader] - total(deals)
-        due += sum(deal.deposit for deal in deals)
-        doubt = margin(festival.unprovable(deals)) + _mixed_up(festival, statement.trader)
-        doubt += _unitemised(festival, deals)
-        message = f"{statement.trader} is due {euros(due)}, and its statement has {euros(stated)}; {doubt}"
-        festival.require(due - stated in doubt, Assertion.TRADER_PAID, message)
-        festival.require(not statement.is_provisional, Assertion.BOOKS_CLOSED, f"{statement.trader} is provisional")
+def _check_trader(festival: Festival, tolerance: Tolerance, statement: Contents) -> None:
+    """A trader keeps the cash and the card payments of its registers, and pays commission on its goods."""
+    truth = festival.truth
+    trader = statement.trader
+    deals = truth.deals_of(trader)
+    commission = statement.amounts.commission
+    due = truth.promised_to_traders[trader] - truth.paid_to_traders[trader] - total(deals)
+    due += sum(deal.deposit for deal in deals) - commission
+    stated = amount_due(statement.amounts)
+    doubt = tolerance.for_trader(trader)
+    message = f"{trader} is due {euros(due)}, and its statement has {euros(stated)}; {doubt}"
+    festival.require(due - stated in doubt, Assertion.TRADER_PAID, message)
+    festival.require(not statement.is_provisional, Assertion.BOOKS_CLOSED, f"{trader} is provisional")
+
+    sold = sum(deal.cash + deal.deposit - deal.cents for deal in deals if deal.flow is Flow.GOODS)
+    percent = festival.venue.layout.commission
+    rounding = 50 * len({deal.night for deal in deals})  # Half a cent a night.
+    is_right = abs(100 * commission - percent * sold) <= percent * tolerance.for_sales(trader) + rounding
+    festival.require(is_right, Assertion.TRADER_PAID, f"{trader} pays {euros(commission)} on sales of {euros(sold)}")
+
+
+def _check_drawers(festival: Festival) -> None:
+    truth = festival.truth
+    drawers = register_drawers(festival.venue.ledger.reports.takings())
     expected = {till.serial: till.box_minor for till, _ in drawers}
     for name, serial in ((one.name, one.certificate.serial) for one in festival.venue.readers):
         cash = sum(deal.cash for deal in truth.deals_at(name) if deal.moment)
@@ -289,36 +306,3 @@ def _check_bars(festival: Festival) -> None:
             sold = -total(one for one in deals if one.bar == bar and one.flow is Flow.GOODS)
             message = f"{bar} has sold {euros(sold)}, and its takings are {euros(reported.get(bar, 0))}"
             festival.require(sold == reported.get(bar, 0), Assertion.TRADER_PAID, message)
-
-
-def _unitemised(festival: Festival, deals: list[Deal]) -> Bounds:
-    """A wristband does not show what a tap was for, so deposits without a trusted receipt may count as the trader's."""
-    office, unprovable = festival.venue.office.name, festival.unprovable(deals)
-    doubted = [one for one in deals if one in unprovable or not festival.truth.is_trusted(one, office)]
-    cents = [one.deposit for one in doubted if one in unprovable or not _is_evident_return(festival, one)]
-    # The void of a sale looks like returned cups, if the same wristband has those too.
-    with_cups = {one.wristband for one in doubted if one.deposit > 0}
-    cents += (-one.cents for one in doubted if one.wristband in with_cups and one.cents > max(0, one.deposit))
-    return Bounds(sum(min(0, one) for one in cents), sum(max(0, one) for one in cents))
-
-
-def _is_evident_return(festival: Festival, deal: Deal) -> bool:
-    """Return True for cups that came back without a drink, if the wristband shows them apart from any top-up."""
-    suspects = (one for one in festival.devices if one in festival.missing or one.name == deal.place)
-    if deal.wristband is None or deal.wristband.is_copied:
-        return False
-    taps = (one for one in festival.truth.deals() if one.wristband is deal.wristband)
-    lost = [one for one in taps if not festival.truth.is_trusted(one, festival.venue.office.name)]
-    is_distinct = deal.wristband.is_signed and not any(one.is_till for one in suspects)
-    return deal.cents == deal.deposit > 0 and (is_distinct or lost == [deal])
-
-
-def _mixed_up(festival: Festival, trader: str) -> Bounds:
-    """A wristband has one verdict, bar and night for its missing taps, so several traders' cannot be told apart."""
-    cents, office = 0, festival.venue.office.name
-    for guest, band in festival.wristbands():
-        written = (one for one in guest.deals if one.wristband is band and one.states)
-        missing = [one for one in written if one.is_guessed or not festival.venue.knowledge.knows(office, one.moment)]
-        if {trader} < {one.trader for one in missing}:
-            cents += sum(abs(one.amount) for one in missing)
-    return Bounds(-cents, cents)

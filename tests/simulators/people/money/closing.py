@@ -7,7 +7,6 @@ from functools import partial
 from typing import Final
 
 from gateway.settlement.reports.summary import closing_summary
-from gateway.settlement.reports.summary_text import verdict
 from mesh.core.kinds import Kind
 from mesh.office.adjustments.expiry import plan_restoration
 from mesh.office.payouts.holds import ClaimHold
@@ -20,7 +19,7 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.statement import Contents
 from mesh.payments.views.night.stale_adjustments import repeats_recovered_tap
 from mesh.payments.views.wristbands.number import wristband_number
-from tests.simulators.people.money import adjustments, cases, devices, payouts, shop
+from tests.simulators.people.money import adjustments, cases, devices, hurried, payouts, shop
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.desk import Desk
 from tests.simulators.people.money.festival import Festival
@@ -55,14 +54,17 @@ def settle(festival: Festival) -> None:
     festival.bank.rejects_next = ""
     adjustments.notice_mistakes(festival, _NO_STEP)
     payouts.reconcile(festival, desk)
-    adjustments.decide_missing_taps(festival)
-    _correct_drawers(festival)
-    _confirm_corrections(festival)
+    if festival.is_hurried:
+        _overlook_mistyped_top_ups(festival)
+    else:
+        adjustments.decide_missing_taps(festival)
+        _correct_drawers(festival)
+        _confirm_corrections(festival)
     for _ in range(_ROUNDS_MAX):
-        cases.decide_open_cases(festival)
-        venue.sync()
-        if "tickets charge" in verdict(replace(closing_summary(venue.ledger), has_unattributed=False)):
-            shop.charge_tickets(festival, _NO_STEP)
+        if festival.is_hurried:
+            hurried.confirm_outcomes(festival, _NO_STEP)
+        else:
+            _decide_cases_and_tickets(festival)
         _follow_up_claims(festival)
         before = len(festival.bank.transfers)
         payouts.pay(festival, desk)
@@ -76,6 +78,21 @@ def settle(festival: Festival) -> None:
     for guest in festival.truth.guests:
         guest.refunded_as_safe += (cents := shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=True))
         shop.refund(festival, guest, cents)
+
+
+def _overlook_mistyped_top_ups(festival: Festival) -> None:
+    """No log shows such a mistake. In effect, the cashier has paid the rest of the top-up out of the drawer."""
+    for deal in festival.mistyped:
+        deal.shortage = deal.amount - deal.cents
+        deal.cents = deal.amount
+
+
+def _decide_cases_and_tickets(festival: Festival) -> None:
+    cases.decide_open_cases(festival)
+    festival.venue.sync()
+    summary = closing_summary(festival.venue.ledger)
+    if summary.uncharged_credit_minor or summary.has_obsolete_charge:
+        shop.charge_tickets(festival, _NO_STEP)
 
 
 def _correct_drawers(festival: Festival) -> None:
@@ -107,7 +124,7 @@ def _follow_up_claims(festival: Festival) -> None:
         if ClaimHold.COMPETING in held.reasons or ClaimHold.REPLACED_WRISTBAND in held.reasons:
             payouts.reject_claims(festival, held.wristband)
     for person in (one for one in festival.people.values() if one.guest.claims):
-        for band in (band for band in person.wristbands if not band.is_replaced):
+        for band in (band for band in person.wristbands if person.guest.claims_replaced or not band.is_replaced):
             _claim(festival, person, band)
     for held in plan_run(festival.office, festival.claims).held:
         if ClaimHold.UNKNOWN_WRISTBAND in held.reasons:

@@ -25,6 +25,7 @@ from tests.simulators.people.money.desk import Desk
 from tests.simulators.people.money.steps import GUESTS, Step
 from tests.simulators.people.money.ticket_till import acknowledge
 from tests.simulators.people.nights.bars import Bar
+from tests.simulators.people.station import Station
 from tests.simulators.people.truth import Deal, Guest, Truth, Violation, Wristband
 from tests.simulators.people.venue import Venue
 
@@ -60,6 +61,7 @@ class Assertion(IntEnum):
     FILES_RIGHT = auto()
     COMPLETE_IS_TRUE = auto()
     JOURNAL_TRUE = auto()
+    FRAUD_UNREWARDED = auto()
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")
@@ -103,6 +105,9 @@ class Festival:
         self.orders, self.claims = ShopOrders(), list[StoredClaim]()
         self.desks: dict[int, Desk] = {}
         self.releases: dict[str, Release] = {}
+        self.open_drawers: set[Bar] = set()
+        self.is_hurried = False
+        self.reimburses_clones = False
         self._located_until = 0
         self._note_positions()
 
@@ -169,6 +174,16 @@ class Festival:
     @property
     def office(self) -> Holdings:
         return self.venue.office.as_holdings()
+
+    def copy_office(self, enrolment: str, source: Station | None) -> Station:
+        """Start another computer with a manager's key, and with the entries of `source`."""
+        venue = self.venue
+        station = Station(venue.world, venue.enrolled[enrolment], self.directory, self.rng.getrandbits(64))
+        station.name += f"/{self.rng.getrandbits(16):04x}"
+        station.start()
+        if source is not None:
+            venue.load(source, station)
+        return station
 
     def payable(self, band: Wristband) -> Payable:
         return assess_payable(self.office.views, self.counters.cards[band], entry_reader(self.office))

@@ -5,22 +5,25 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from gateway.settlement.journal.accounts import Account, parent_of
-from gateway.settlement.journal.command import read_journal
+from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.text import FINISHED, journal_verdict
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.statement import Contents
 from tests.simulators.people.money.festival import Assertion, Festival
+from tests.simulators.people.money.tolerance import Tolerance
 from tests.simulators.people.truth import Deal, Flow, euros, total
 
 
-def check_journal(festival: Festival, statements: Sequence[Contents]) -> None:
+def check_journal(
+    festival: Festival, tolerance: Tolerance, journal: EventJournal, statements: Sequence[Contents]
+) -> None:
     """The statements have been compared with the truth, so the journal must equal them to the cent."""
-    journal, truth = read_journal(festival.office), festival.truth
+    truth = festival.truth
     balances, deals = journal.balances(), truth.deals()
 
     def expect(accounts: Sequence[str], cents: int, doubted: Iterable[Deal] = ()) -> None:
         stated = sum(minor for name, minor in balances.items() if name in accounts or parent_of(name) in accounts)
-        doubt = sum(max(abs(one.amount), abs(one.cents)) + abs(one.deposit) for one in doubted)
+        doubt = sum(deal.size for deal in doubted)
         message = f"{' and '.join(accounts)} should have {euros(cents)}, and has {euros(stated)}; doubt {euros(doubt)}"
         festival.require(abs(stated - cents) <= doubt, Assertion.JOURNAL_TRUE, message)
 
@@ -36,20 +39,18 @@ def check_journal(festival: Festival, statements: Sequence[Contents]) -> None:
     expect([Account.BANK], total(of(Flow.BANK)) - truth.paid_to_traders.total())
     expect([Account.BY_HAND], total(of(Flow.BY_HAND)))
 
-    # Without a trusted receipt, nothing says what a tap was for, or for which of the sellers that share its gap.
-    unprovable = set(festival.unprovable(deals))
-    untrusted = {one for one in deals if one.wristband and not truth.is_trusted(one, festival.venue.office.name)}
-    own_gaps = {one.wristband for one in untrusted if not one.trader or one.deposit}
-    doubted = unprovable | {one for one in untrusted if one.wristband in own_gaps}
-    own_goods, own_money = ([one for one in of(flow) if not one.trader] for flow in (Flow.GOODS, Flow.MONEY))
+    doubted = tolerance.for_organiser()
+    own_goods = [deal for deal in of(Flow.GOODS) if not deal.trader]
     cash_sales = sum(one.cash for one in own_goods)
     deposits = sum(one.deposit for one in deals if one.trader)
     revenue = Account.SALES, Account.DEPOSITS, Account.CREDITS, Account.VAT
     expect(revenue, total(own_goods) - cash_sales + deposits, doubted)
-    expect([Account.CASH, Account.CARDS], total(own_money) + cash_sales, doubted)
+    own = [deal for deal in deals if not deal.trader]
+    expect([Account.CASH], sum(deal.taken_in_cash for deal in own), doubted)
+    expect([Account.CARDS], sum(deal.taken_by_card for deal in own), doubted)
     expect([Account.VOUCHERS], -total(truth.passers_by.deals), doubted)
     # The closing imports no list after it has refunded the unused credit.
-    expect([Account.SHOP], sum(guest.credit for guest in truth.guests), unprovable)
+    expect([Account.SHOP], sum(guest.credit for guest in truth.guests), tolerance.unproven(deals))
 
     is_settled = not any(amount_due(one.amounts) for one in statements) and not journal.summary.unloaded_credit_minor
     verdict = journal_verdict(journal)

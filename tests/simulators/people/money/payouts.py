@@ -31,7 +31,6 @@ from tests.simulators.people.money import adjustments
 from tests.simulators.people.money.desk import Crash, Desk
 from tests.simulators.people.money.festival import ACTIONS, TODAY, Festival, Release, action
 from tests.simulators.people.money.steps import Step, pick
-from tests.simulators.people.station import Station
 from tests.simulators.people.truth import Flow, Guest, Wristband
 from tests.support.bank_statements import single, statement
 
@@ -91,20 +90,10 @@ def never_claim(festival: Festival, step: Step) -> None:
 # -- The computers -----------------------------------------------------------------------------------------------------
 
 
-def _copy_of(festival: Festival, enrolment: str, source: Station | None) -> Station:
-    venue = festival.venue
-    station = Station(venue.world, venue.enrolled[enrolment], festival.directory, festival.rng.getrandbits(64))
-    station.name += f"/{festival.rng.getrandbits(16):04x}"
-    station.start()
-    if source is not None:
-        venue.load(source, station)
-    return station
-
-
 def _desk(festival: Festival, step: Step) -> Desk:
     if (index := step.device % 2) not in festival.desks:
         festival.desks[index] = Desk(
-            _copy_of(festival, f"Manager {'AB'[index]}", festival.venue.office), festival.venue
+            festival.copy_office(f"Manager {'AB'[index]}", festival.venue.office), festival.venue
         )
     return festival.desks[index]
 
@@ -155,7 +144,7 @@ def copy_desk(festival: Festival, step: Step) -> None:
     """Replace the other computer with a copy of this one's directory."""
     station = _desk(festival, step).station
     copy = festival.desks[1 - step.device % 2] = Desk(
-        _copy_of(festival, station.certificate.name, station), festival.venue
+        festival.copy_office(station.certificate.name, station), festival.venue
     )
     festival.story.append(f"{station.name} is copied to {copy.name}")
 
@@ -165,7 +154,7 @@ def restore_desk(festival: Festival, step: Step) -> None:
     """Lose the computer's disk, and restore a backup that has no entries."""
     lost = _desk(festival, step)
     desk = festival.desks[step.device % 2] = Desk(
-        _copy_of(festival, lost.station.certificate.name, None), festival.venue
+        festival.copy_office(lost.station.certificate.name, None), festival.venue
     )
     festival.story.append(f"{lost.name} is lost, and restored as {desk.name}")
 
@@ -186,7 +175,7 @@ def restore_laptop(festival: Festival, step: Step) -> None:
     venue, lost = festival.venue, festival.venue.office
     if lost.views.closes.last_night() is None or not venue.has_uplink:
         return
-    backup, others, venue.stations = _copy_of(festival, "Office", lost), venue.stations[1:], [lost]
+    backup, others, venue.stations = festival.copy_office("Office", lost), venue.stations[1:], [lost]
     by_hand = adjustments.pay_by_hand(festival, step)
     pay(festival, Desk(lost, venue))
     festival.story.append("The laptop is lost with the office and the ledger, and the backup is restored")

@@ -8,15 +8,27 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Final
 
+from gateway.settlement.journal.command import read_journal
 from tests.simulators.people import runner
-from tests.simulators.people.money import bars, checks, closing, coverage, cups, journal  # noqa: F401  # Two register actions.
+from tests.simulators.people.money import bars, checks, closing, coverage, cups, drawers, frauds, journal  # noqa: F401  # Some only register actions.
 from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
-from tests.simulators.people.money.table import AFTER, DURING, RARE, RARE_PERIOD, WORDS
+from tests.simulators.people.money.table import (
+    AFTER,
+    DURING,
+    HURRIED,
+    HURRIED_AFTER,
+    HURRIED_WORDS,
+    RARE,
+    RARE_PERIOD,
+    WORDS,
+)
+from tests.simulators.people.money.tolerance import NamedTolerance, Tolerance
 from tests.simulators.people.runner import Outcome, noting_story, open_devices
 from tests.simulators.people.venue import TILL_CAP, Layout, Venue
 
 _AMOUNTS: Final = (2_00, 5_00, 10_00, 30_00, 50_00, 50_00)
+_HURRIED_WORD: Final = "hurried"
 _LAYOUT: Final = Layout(tills=2, bars=1, ceiling=100_00, copy_cap=30_00)
 
 
@@ -24,29 +36,37 @@ _LAYOUT: Final = Layout(tills=2, bars=1, ceiling=100_00, copy_cap=30_00)
 class History:
     steps: tuple[Step, ...]
     layout: Layout = _LAYOUT
+    is_hurried: bool = False
+    """True if the hurried manager closes the event, instead of the informed one."""
 
     def __str__(self) -> str:
         layout = (f" {name}:{value}" for name, value in asdict(self.layout).items() if value != getattr(_LAYOUT, name))
-        return " ".join(map(str, self.steps)) + "".join(layout)
+        return " ".join(map(str, self.steps)) + "".join(layout) + f" {_HURRIED_WORD}" * self.is_hurried
 
 
 def parse_history(text: str) -> History:
-    """Parse steps, and words like `tills:1` that change the layout."""
+    """Parse steps, words like `tills:1` that change the layout, and `hurried`."""
     layout = {name: int(value) for name, _, value in (word.partition(":") for word in text.split()) if value}
-    return History(tuple(parse_step(word) for word in text.split() if ":" not in word), replace(_LAYOUT, **layout))
+    steps = tuple(parse_step(word) for word in text.split() if ":" not in word and word != _HURRIED_WORD)
+    return History(steps, replace(_LAYOUT, **layout), _HURRIED_WORD in text.split())
 
 
-def draw_history(seed: int, themes: Sequence[str] = ()) -> History:
+def draw_history(seed: int, themes: Sequence[str] = (), *, is_hurried: bool = False) -> History:
     """Draw up to three nights, and perhaps what follows the end. By default, the themes are drawn too."""
     rng = random.Random(f"money {seed}")
     tills, readers = rng.choice(((1, 1), (2, 0), (2, 1), (2, 1), (1, 2), (3, 0)))
     layout = Layout(tills, readers, rng.choice((50_00, 150_00, TILL_CAP)), rng.choice((30_00, 150_00)))
+    during = DURING | HURRIED if is_hurried else DURING
+    endings = AFTER + HURRIED_AFTER if is_hurried else AFTER
+    words = HURRIED_WORDS if is_hurried else WORDS
+    if is_hurried:
+        layout = replace(layout, commission=rng.choice((0, 10)))
     rare = "" if themes else RARE.get(seed % RARE_PERIOD, "")
-    themes = themes or [name for name in DURING if rng.random() < 0.5] or ["guests"]
+    themes = themes or [name for name in during if rng.random() < 0.5] or ["guests"]
     draw = partial(_draw_steps, rng, layout, rng.choice((0.0, 0.1, 0.3)))
 
     def episode() -> str:
-        return rng.choice(WORDS) if rng.random() < 0.25 else rng.choice(DURING[rng.choice(themes)])
+        return rng.choice(words) if rng.random() < 0.25 else rng.choice(during[rng.choice(themes)])
 
     episodes = [f"{who}top_up={rng.choice((30, 100, 300))}" for who in ("", "Bob.") if rng.random() < 0.9]
     steps = [parse_step(word, Step("", device=rng.randrange(tills))) for word in episodes]
@@ -54,20 +74,22 @@ def draw_history(seed: int, themes: Sequence[str] = ()) -> History:
         steps[:0] = (
             Step("place_register", device=one, choice=rng.choice((0, 0, 2, 3))) for one in range(tills + readers)
         )
+    if is_hurried:  # The organiser runs about half of the tills.
+        steps[:0] = (Step("place_register", device=till, choice=3) for till in range(tills) if rng.random() < 0.5)
     if "tickets" in themes:
         steps += map(parse_step, ("order_credit=50", "Bob.order_credit=30", "import_list"))
     for night in range(rng.choice((1, 2, 2, 3))):
         for one in ["next_night"] * bool(night) + [episode() for _ in range(rng.randint(1, 4))]:
             steps += draw(one)
     if rng.random() < 0.4:
-        after = (rng.choice(AFTER) if rng.random() < 0.75 else episode() for _ in range(rng.randint(1, 2)))
+        after = (rng.choice(endings) if rng.random() < 0.75 else episode() for _ in range(rng.randint(1, 2)))
         steps += (step for one in ("end_event claim Bob.claim", *after) for step in draw(one))
     if "end_event" in rare:
         steps += draw(rare)
     elif opening := list(draw(rare)):
         # The other guest takes over, because further top-ups and losses would hide the episode's effect.
         steps = [*opening, *(replace(step, guest=1 - opening[0].guest) for step in steps)]
-    return History(tuple(steps), layout)
+    return History(tuple(steps), layout, is_hurried)
 
 
 def _draw_steps(rng: random.Random, layout: Layout, mishaps: float, episode: str) -> Iterator[Step]:
@@ -85,6 +107,7 @@ def _draw_steps(rng: random.Random, layout: Layout, mishaps: float, episode: str
 def play(festival: Festival, history: History) -> Outcome:
     """Play a history, up to the first violation. An exception carries the story so far as a note."""
     festival.story.append(str(history))
+    festival.is_hurried = history.is_hurried
     with noting_story(festival.story):
         for step in history.steps:
             festival.run(step)
@@ -98,9 +121,12 @@ def play(festival: Festival, history: History) -> Outcome:
         checks.check_wristbands(festival)
         checks.check_guest_page(festival)
         closing.settle(festival)
-        checks.check_books(festival, statements := closing.trader_statements(festival))
-        journal.check_journal(festival, statements)
-    unprovable = festival.unprovable(deal for guest in festival.truth.guests for deal in guest.deals)
+        statements = closing.trader_statements(festival)
+        books = read_journal(festival.office)
+        tolerance = NamedTolerance(festival, books) if history.is_hurried else Tolerance(festival)
+        checks.check_books(festival, tolerance, statements)
+        journal.check_journal(festival, tolerance, books, statements)
+    unprovable = tolerance.unproven(deal for guest in festival.truth.guests for deal in guest.deals)
     features = coverage.reached(festival.venue.office) | ({"unprovable taps"} if unprovable else set())
     return Outcome(festival.story, festival.violations, dict.fromkeys(features, 1))
 

@@ -134,6 +134,29 @@ AFTER: Final = (
 )
 """Episodes that need the event to have ended. The others follow the end too."""
 
+HURRIED: Final = {
+    "drawers": (
+        "enter_float@A top_up@A split_order@A count_drawer@A",
+        "enter_float@A top_up@A#0!bc count_drawer@A",
+        "enter_float@A enter_card_as_cash@A count_drawer@A",
+        "top_up@A count_drawer@A#1 next_night top_up@A count_drawer@A",
+        "top_up@A enter_float@A count_drawer@A",
+        "enter_float@A pocket_cash@A count_drawer@A",
+    ),
+    "frauds": (
+        "copy partition@A thief.buy@A buy@B",
+        "copy partition@A thief.buy@A buy@B tick_reimbursement",
+        "copy partition@A thief.pay_out@A buy@B tick_reimbursement",
+        "partition@A lose_wristband ask_at_till@B thief.buy@A claim_every_number",
+        "partition@A lose_wristband ask_at_till@A lose@A buy claim_every_number",
+        "partition@A pay_once@A",
+        "partition@A top_up@A buy@A lose@A check_balance",
+        "steal@A forge@A forge@A revoke",
+    ),
+}
+"""Further themes, for the seeds with the hurried manager. Mutants have recorded the others, which must not change."""
+HURRIED_AFTER: Final = ("confirm_outcomes sign export", "confirm_outcomes find", "confirm_outcomes expire")
+
 RARE: Final = {
     14: "top_up@A#1 void_top_up@A",
     17: "connect_all top_up Bob.top_up end_event claim#0 Bob.claim#0 sign@A export@A misstate_transfer",
@@ -152,12 +175,11 @@ changes no other seed, so choose a remainder that no mutant has recorded.
 """
 RARE_PERIOD: Final = 100
 
-WORDS: Final = sorted(
-    {
-        word.partition("@")[0].partition("!")[0]
-        for theme in (*DURING.values(), AFTER)
-        for one in theme
-        for word in one.split()
-    }
-    | {"end_event"}
-)
+
+def _words(*themes: tuple[str, ...]) -> set[str]:
+    words = (word for theme in themes for episode in theme for word in episode.split())
+    return {word.partition("@")[0].partition("!")[0] for word in words}
+
+
+WORDS: Final = sorted(_words(*DURING.values(), AFTER) | {"end_event"})
+HURRIED_WORDS: Final = sorted(_words(*HURRIED.values(), HURRIED_AFTER).union(WORDS))

@@ -1,0 +1,31 @@
+"""The hurried manager, who sees only what the office shows, and confirms whatever is preselected."""
+
+from __future__ import annotations
+
+from mesh.office.closing.outcome import Answers
+from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from tests.simulators.people.money.festival import Assertion, Festival, action
+from tests.simulators.people.money.steps import Step
+from tests.simulators.people.truth import euros
+
+
+@action
+def confirm_outcomes(festival: Festival, step: Step) -> None:
+    """Sign the closing's preview as it is."""
+    venue = festival.venue
+    snapshot = festival.copy_office("Office", venue.office)  # Planning changes it.
+    plan = plan_closing(snapshot.as_holdings(), Answers(reimburses_clones=festival.reimburses_clones))
+    names = {card: band.name for band, card in festival.counters.cards.items()}
+    for row in plan.outcomes:
+        amounts = f"guest {euros(row.guest_minor)}, cost {euros(row.cost_minor)}, risk {euros(row.risk_minor)}"
+        festival.story.append(f"Office confirms '{row.chosen}' for {names.get(row.card)}: {row.detail} ({amounts})")
+    for kind, body in plan.entries:
+        venue.publish(kind, body)
+    festival.require(not has_unsigned_outcomes(festival.office), Assertion.BOOKS_CLOSED, "one preview was not enough")
+    venue.sync()
+
+
+@action
+def tick_reimbursement(festival: Festival, step: Step) -> None:
+    """From now on, the manager ticks the box that reimburses clones."""
+    festival.reimburses_clones = True
