@@ -23,11 +23,13 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.wristbands.account import WristbandAccount
-from mesh.payments.views.wristbands.cases import BranchTap, DoubleSpendCase, select_wristband
+from mesh.payments.views.wristbands.answers import draft_answer
+from mesh.payments.views.wristbands.cases import BranchTap, CaseSource, DoubleSpendCase, select_wristband
 from mesh.payments.views.wristbands.charges import ChargeDraft, draft_charge, follow_decision
 from mesh.payments.views.wristbands.missing_top_ups import count_posted, draft_top_up_credit
 from mesh.payments.views.wristbands.other_hands import list_taps, select_dispute
 from mesh.payments.views.wristbands.preview import preview_balance
+from mesh.payments.views.wristbands.questions import questions_of
 from mesh.payments.views.wristbands.reimbursements import preview_decision
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.resolution import (
@@ -91,19 +93,49 @@ async def record_decision(
             selection = select_dispute(source, name, keep, first, last)
             draft = draft_decision(source, selection.case, action, selection.kept, config, selection.disputed)
             charge = follow_decision(source, selection.case, draft, config)
-            draft = replace(draft, is_new=draft.is_new or charge is not None)
-            card, wristbands = selection.case.card, source.wristband_source()
-            balances = charge.balances[card] if charge else preview_balance(wristbands, card, {card: draft.account})
-            taps = () if action is CaseAction.WRITE_OFF else list_taps(source, card)
-        posted = (tap for tap in taps if tap.transaction.is_posted)
-        disputed = tuple(tap for tap in posted if tap.transaction.written in draft.decision.disputed)
-        outdated = _outdated_devices(device.views, min(config.rules, RULES_ACCOUNTS))
-        planned = RecordedDecision(selection.case, draft, config.currency, outdated, disputed, balances, charge)
+            planned = _plan_decision(source, device.views, config, selection.case, draft, charge)
         review(planned)
-        if draft.is_new:
-            transfers = [] if charge is None else _charge_entries(device.views, charge)
-            await append_entries(device, [(draft.decision.kind, draft.decision.encode()), *transfers])
+        await _sign(device, draft, charge)
         return planned
+
+
+async def record_answer(
+    venue: Path, name: str, choice: str, review: Callable[[RecordedDecision | ChargeDraft], None]
+) -> RecordedDecision | ChargeDraft:
+    """Sign one of the options of the `Question` with the id `name`. Raises `LocalError` if that is refused."""
+    async with _open_deciding_manager(venue) as (device, config):
+        with open_cases(venue / MANAGER_DIRECTORY) as source:
+            questions = {question.id: question for question in questions_of(source, select_wristband(source, name))}
+            if name not in questions:
+                raise CannotResolve("this case has changed. Open it again")
+            answer = draft_answer(source, questions[name], choice, config)
+            planned: RecordedDecision | ChargeDraft | None = answer.charge
+            if answer.decision is not None and (case := questions[name].case) is not None:
+                planned = _plan_decision(source, device.views, config, case, answer.decision, answer.charge)
+        assert planned is not None
+        review(planned)
+        await _sign(device, answer.decision, answer.charge)
+        return planned
+
+
+def _plan_decision(
+    source: CaseSource,
+    views: DeviceViews,
+    config: VenueConfig,
+    case: DoubleSpendCase,
+    draft: DecisionDraft,
+    charge: ChargeDraft | None,
+) -> RecordedDecision:
+    card = case.card
+    wristbands = source.wristband_source()
+    if charge is not None and charge.adjustments:
+        draft = replace(draft, is_new=True)
+    balances = charge.balances[card] if charge else preview_balance(wristbands, card, {card: draft.account})
+    taps = () if draft.decision.action is CaseAction.WRITE_OFF else list_taps(source, card)
+    posted = (tap for tap in taps if tap.transaction.is_posted)
+    disputed = tuple(tap for tap in posted if tap.transaction.written in draft.decision.disputed)
+    outdated = _outdated_devices(views, min(config.rules, RULES_ACCOUNTS))
+    return RecordedDecision(case, draft, config.currency, outdated, disputed, balances, charge)
 
 
 async def record_charge(
@@ -115,13 +147,19 @@ async def record_charge(
         with open_cases(venue / MANAGER_DIRECTORY) as source:
             charge = draft_charge(source, select_wristband(source, name), config, amount_minor)
         review(charge)
-        await append_entries(device, _charge_entries(device.views, charge))
+        await _sign(device, None, charge)
         return charge
 
 
-def _charge_entries(views: DeviceViews, charge: ChargeDraft) -> list[tuple[Kind, bytes]]:
-    night = current_night(find_nights(views)).number
-    return [(Kind.MANAGER_ADJUSTMENT, replace(one, night=night).encode()) for one in charge.adjustments]
+async def _sign(device: Device, draft: DecisionDraft | None, charge: ChargeDraft | None) -> None:
+    await append_entries(device, case_entries(draft, charge, current_night(find_nights(device.views)).number))
+
+
+def case_entries(draft: DecisionDraft | None, charge: ChargeDraft | None, night: int) -> list[tuple[Kind, bytes]]:
+    """Return the entries of a decision and its charge, which must be committed together."""
+    decisions = [(draft.decision.kind, draft.decision.encode())] if draft is not None and draft.is_new else []
+    adjustments = () if charge is None else charge.adjustments
+    return decisions + [(Kind.MANAGER_ADJUSTMENT, replace(body, night=night).encode()) for body in adjustments]
 
 
 async def record_top_up_credit(venue: Path, number: str, amount: str, till: str, count: int) -> RecordedTopUpCredit:

@@ -15,12 +15,14 @@ from mesh.office.payouts.planning import closing_obstacles, entry_reader, event_
 from mesh.office.payouts.selection import Decision, StoredClaim
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
-from mesh.payments.remedies import SettleMissingTaps, advise
+from mesh.payments.remedies import SettleDoubts, SettleMissingTaps, advise
+from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.account import SignedAdjustment
 from mesh.payments.views.wristbands.adjustments import expired_minor
+from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import find_wristband
 from mesh.payments.views.wristbands.replacements import previous_wristbands
@@ -50,6 +52,9 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     claimed = {stored.claim.wristband for stored in claims if stored.decision is not Decision.REJECTED}
     expiry = partial(ManagerAdjustment, reason=Reason.EXPIRY, subject=_SUBJECT, night=views.closes.last_night() or 1)
     unfinished = {top_up.tap.card for top_up in unfinished_top_ups(views)}
+    clones = unreimbursed_clones(HeldCases(holdings))
+    # The guest may have claimed with the other one of two replacements.
+    awaited = {*clones, *(old for card in claimed for old, _ in views.cards.duplicate_reissues(card))}
     drafts = []
     kept_minor = 0
     superseded_minor = 0
@@ -60,7 +65,7 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
         earlier_minor = expired_minor(account)
         previous = previous_wristbands(views.cards, card)
         # A decision on a previous wristband may still credit this one (spec/money.md, "Charges").
-        is_undecided = any(
+        is_undecided = not awaited.isdisjoint((card, *previous)) or any(
             replaced.undecided_netted_minor or old in unfinished for old, (_, replaced) in previous.items()
         )
         if earlier_minor and account.balance_minor < 0:
@@ -79,6 +84,11 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     money = event_config(views).currency.format
     note = f"{money(kept_minor)} stays owed, on wristbands that have a claim, an open case or missing taps."
     notes = [note] if kept_minor else []
+    if clones:
+        disputed = (
+            f"Cloned wristbands do not expire while reimbursements of {money(sum(clones.values()))} are undecided"
+        )
+        notes.append(advise(disputed, ". To decide, ", SettleDoubts(), "."))
     if superseded_minor:
         notes.append(f"These amounts replace earlier expiries of {money(superseded_minor)}.")
     if unfinished:

@@ -20,6 +20,8 @@ class Answers:
     not_stolen: Collection[int] = ()
     """The serials of revoked devices that were in honest hands."""
     reimburses_clones: bool = False
+    refuses_clones: bool = False
+    """With neither of these, the reimbursement stays undecided."""
     changes: Mapping[str, str] = field(default_factory=dict)
     """The chosen option of each changed row, by the row's id."""
 

@@ -16,6 +16,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.messages import join
 from mesh.office.adjustments.plan import CannotAdjust
+from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
 from mesh.office.closing.outcome import OPEN, Answers, Outcome
 from mesh.office.closing.taps import interrupted_tap_outcomes, missing_tap_outcomes
@@ -30,15 +31,22 @@ from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.currency import Currency
 from mesh.payments.remedies import advise
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.tickets.duplicates import holders_of
+from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, explain_losses, suspense_transactions
 
 _Drafter: TypeAlias = Callable[[Holdings, Answers], Iterator[Outcome]]
 
 _STANDARD: Final = Answers()
 _AT_ANY_TIME: Final[Sequence[_Drafter]] = (missing_tap_outcomes,)
-_AFTER_THE_END: Final[Sequence[_Drafter]] = (interrupted_tap_outcomes, reservation_outcomes, ticket_outcomes)
+_AFTER_THE_END: Final[Sequence[_Drafter]] = (
+    interrupted_tap_outcomes,
+    reservation_outcomes,
+    case_outcomes,
+    ticket_outcomes,
+)
 """While a bar is open or has not synced, its entries may still settle these."""
 _ROUNDS_MAX: Final = 4
 """Anything that further rounds would draft appears in the next preview."""
@@ -92,6 +100,7 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     if obstacle := _obstacle(holdings):
         raise CannotAdjust(obstacle)
     awaited = list(closing_obstacles(holdings))
+    reimbursed = unreimbursed_clones(HeldCases(holdings)) if answers.reimburses_clones else {}
     planner = _Planner(holdings, answers)
     planner.add(stale_outcomes)  # Only once: staleness depends on when an adjustment was signed.
     for _ in range(_ROUNDS_MAX):
@@ -103,9 +112,11 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     outcomes = planner.finish()
     suspects = {serial for outcome in outcomes for serial in outcome.suspects}
     early = advise("Cases, interrupted taps and ticket credit are settled later: ", join(". Also, ", awaited), ".")
+    clones = {} if awaited else reimbursed | unreimbursed_clones(HeldCases(holdings))
     return ClosingPlan(
         currency=event_config(views).currency,
         outcomes=outcomes,
+        clones_minor=sum(clones.values()),
         revoked=[device for device in views.devices.all() if device.serial in suspects],
         notes=[early] if awaited else [],
     )

@@ -11,6 +11,7 @@ Taps are named by the hash prefix of the record that they wrote, because a dupli
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
@@ -24,6 +25,9 @@ from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefini
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
+
+DEFERRED: Final = hashlib.sha256(b"reimbursement deferred").digest()[:HASH_PREFIX_BYTES]
+"""In `seen`, this marks a write-off that leaves the reimbursement undecided. It names no tap, so it moves no money."""
 
 
 class BadCaseDecision(PeerError):
@@ -62,6 +66,10 @@ class CaseDecision:
     def disputed(self) -> frozenset[bytes]:
         """The taps that were not the guest's. A write-off that names no branch disputes none."""
         return self.seen - self.own - {self.consumed} if self.kept else frozenset()
+
+    @property
+    def is_deferred(self) -> bool:
+        return DEFERRED in self.seen
 
     @property
     def kind(self) -> Kind:

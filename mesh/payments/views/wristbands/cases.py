@@ -181,6 +181,20 @@ class DoubleSpendCase:
         return sum(credit.amount_minor for credit in credits_for(self.account, self.conflict.consumed))
 
     @property
+    def is_deferred(self) -> bool:
+        """True if the undisputed balance was released, and the reimbursement left undecided."""
+        return self.decision is not None and self.decision.body.is_deferred
+
+    @property
+    def guest_branch(self) -> Branch | None:
+        """The branch that a manager has kept, or else the only copy that the guest has not disputed at a till."""
+        kept = b"" if self.decision is None else self.decision.body.kept
+        copies = (branch for branch in self.branches if not branch.is_reissue)
+        undisputed = [branch for branch in copies if self.account.disputed.isdisjoint(branch.records)]
+        only = undisputed[0] if len(undisputed) == 1 and self.credited_minor else None
+        return next((branch for branch in self.branches if branch.first_record == kept), only)
+
+    @property
     def is_replaced(self) -> bool:
         """True if the account was moved to another wristband."""
         return bool(outgoing_reissues(self.account))

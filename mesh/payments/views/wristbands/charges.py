@@ -24,6 +24,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.reissues import (
     REVIEW_SUBJECT,
+    WAIVER_SUBJECT,
     ChargeReview,
     charge_adjustments,
     latest_review,
@@ -62,7 +63,9 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
     if awaits_unblock(source, replaced):
         raise CannotResolve("this account was reissued twice. First unblock one of the replacements")
     charge_minor = _choose_charge_minor(replaced, amount_minor, config.currency)
-    return _draft(source, replaced, config.currency, charge_minor=charge_minor, netted_minor=replaced.netted_minor)
+    return draft_transfers(
+        source, replaced, config.currency, charge_minor=charge_minor, netted_minor=replaced.netted_minor
+    )
 
 
 def _choose_charge_minor(replaced: ReplacedAccount, stated_minor: int | None, currency: Currency) -> int:
@@ -137,11 +140,11 @@ def follow_decision(
     accepted_minor = None
     if latest_review(draft.account) is not None:
         accepted_minor = replaced.netted_minor - replaced.undecided_netted_minor
-    charge = _draft(source, replaced, config.currency, charge_minor=charge_minor, netted_minor=accepted_minor)
+    charge = draft_transfers(source, replaced, config.currency, charge_minor=charge_minor, netted_minor=accepted_minor)
     return charge if charge.adjustments else None
 
 
-def _draft(
+def draft_transfers(
     source: CaseSource, replaced: ReplacedAccount, currency: Currency, *, charge_minor: int, netted_minor: int | None
 ) -> ChargeDraft:
     """Draft the transfers that change, and a review of what the manager saw (spec/cases.md, "Charges").
@@ -174,11 +177,16 @@ def _draft(
     if netted_minor is not None:
         later_or_disputed_minor = max(0, charge_minor - replaced.own_shortfall_minor)
         review = ChargeReview(
-            accepted_minor=later_or_disputed_minor + netted_minor, shortfall_minor=replaced.shortfall_minor
+            accepted_minor=later_or_disputed_minor + netted_minor,
+            shortfall_minor=replaced.shortfall_minor,
+            waived_minor=max(0, replaced.suggested_minor - charge_minor),
         )
         if review != latest_review(replaced.account):
             subject = REVIEW_SUBJECT.pack(review.accepted_minor, review.shortfall_minor)
             adjustments.append(replace(template, subject=subject, card=replaced.card))
+            if review.waived_minor:
+                subject = WAIVER_SUBJECT.pack(review.waived_minor, replaced.card)
+                adjustments.append(replace(template, subject=subject, card=replaced.card))
 
     charged = _as_if_signed(accounts, adjustments, changes_minor)
     balances = {card: preview_balance(wristbands, card, charged) for card in charged}

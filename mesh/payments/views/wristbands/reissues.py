@@ -25,6 +25,8 @@ from mesh.payments.views.wristbands.decisions import unblocking_decisions
 from mesh.payments.views.wristbands.payouts import paid_out_minor
 
 REVIEW_SUBJECT: Final = Struct(">QQ")
+WAIVER_SUBJECT: Final = Struct(">Q8s")
+"""An amount and the old wristband. Earlier releases take this for a transfer of nothing."""
 
 
 class ChargeReview(NamedTuple):
@@ -34,6 +36,8 @@ class ChargeReview(NamedTuple):
     """The later, disputed or netted spending that the charge accepts as the guest's."""
     shortfall_minor: int
     """The overdraft without charges."""
+    waived_minor: int = 0
+    """The part of the suggested charge that the manager left to the venue."""
 
 
 def record_after_reissue(replaced: bytes) -> bytes:
@@ -118,7 +122,11 @@ def latest_review(account: WristbandAccount) -> ChargeReview | None:
         return None
     latest = max(reviews, key=lambda review: (review.number, review.subject))
     accepted_minor, shortfall_minor = REVIEW_SUBJECT.unpack(latest.subject)
-    return ChargeReview(accepted_minor=accepted_minor, shortfall_minor=shortfall_minor)
+    notes = (body for body in charge_adjustments(account) if body.number == latest.number and not body.wristband_minor)
+    subjects = (WAIVER_SUBJECT.unpack(body.subject) for body in notes)
+    # A withdrawn transfer has a random wristband id in place of the amount.
+    waivers = (minor for minor, card in subjects if card == latest.card and minor <= shortfall_minor)
+    return ChargeReview(accepted_minor, shortfall_minor, waived_minor=max(waivers, default=0))
 
 
 def reviewed_minor(account: WristbandAccount) -> int | None:

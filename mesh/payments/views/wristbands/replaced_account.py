@@ -100,14 +100,38 @@ class ReplacedAccount:
         return min(self.maximum_minor, self.due_minor(with_purchases=True))
 
     @property
+    def standard_minor(self) -> int:
+        """The charge that leaves nothing held back or overcharged, and changes no earlier decision."""
+        settled_minor = max(self.charged_minor - self.overcharged_minor, self.minimum_minor)
+        # A further tap reopens a case, and holds back the purchases that were written off too.
+        decisions = (signed.body for signed in self.account.decisions if latest_review(self.account) is None)
+        written_off = {record for body in decisions if not (body.kept or body.is_deferred) for record in body.seen}
+        own = (purchase for purchase in self.purchases if purchase.is_own)
+        written_off_minor = sum(purchase.amount_minor for purchase in own if purchase.record in written_off)
+        due_minor = max(self.due_minor(with_purchases=False), self.due_minor(with_purchases=True) - written_off_minor)
+        return max(settled_minor, min(settled_minor + self.held_back_minor, due_minor))
+
+    @property
+    def accepted_purchases(self) -> set[bytes]:
+        """The purchases that a charge took for the guest's. It records only their sum, so these are the earliest."""
+        records = set()
+        left_minor = max(self.charged_minor, self._review.accepted_minor) if self._review.accepted_minor else 0
+        for purchase in self.purchases:
+            left_minor -= purchase.amount_minor
+            if left_minor >= 0:
+                records.add(purchase.record)
+        return records
+
+    @property
     def undecided_minor(self) -> int:
         """The amount to hold back, beyond what payouts deduct anyway.
 
         After a charge of any amount, this is at most the growth of the shortfall since its manager saw it. If that was
         90.00 and the charge was 0.00, and another earlier purchase of 7.00 arrives, only 7.00 is undecided. A finder's
-        purchase of 10.00 is growth too, so it reopens up to 10.00 of the guest's uncharged purchases.
+        purchase is growth too, but does not reopen what the manager waived.
         """
         due_minor = self.due_minor(with_purchases=not self._are_purchases_waived)
+        due_minor = min(due_minor, self.due_minor(with_purchases=True) - self._review.waived_minor)
         deducted_minor = max(self.charged_minor, disposed_minor(self.account))
         outstanding_minor = due_minor - deducted_minor
         unreviewed_minor = self.shortfall_minor - self._review.shortfall_minor
@@ -177,6 +201,8 @@ class ReplacedAccount:
         if not self.account.conflicts or not is_decided(self.account):
             return False
         decisions = [signed.body for signed in self.account.decisions]
+        if any(decision.is_deferred for decision in decisions):
+            return False
         left_to_guest = {record for decision in decisions for record in decision.own}
         has_only_credits = all(decision.action is CaseAction.CREDIT for decision in decisions)
         if rules_of(self.account.rules).charges_all_debits and has_only_credits:

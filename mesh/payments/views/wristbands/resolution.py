@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from mesh.limits import AMOUNT_MINOR_MAX, DECISION_TAPS_MAX, ENTRY_SEQ_MAX
-from mesh.payments.entries.case_decision import CaseAction, CaseDecision
+from mesh.payments.entries.case_decision import DEFERRED, CaseAction, CaseDecision
 from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_DECISIONS
 from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction
 from mesh.payments.formats.rules_history import rules_of
@@ -89,13 +89,28 @@ def draft_decision(
         disputes_all_late_use = action is CaseAction.CREDIT and kept.is_reissue and disputed is None
         if disputes_all_late_use:
             decision = _dispute_late_gaps(source, case, decision)
-    if len(decision.seen) > DECISION_TAPS_MAX or decision.number > ENTRY_SEQ_MAX:
-        raise CannotResolve(f"case {case.id} has too many taps or decisions for a further decision")
     above_cap_minor = _above_cap_minor(case, decision)
     if action is CaseAction.UNBLOCK and kept is not None:
         _check_unblock(source, case, kept, decision, above_cap_minor, config)
     if previous is not None and action is not CaseAction.WRITE_OFF:
         _check_superseding(case, previous, decision, has_paid=has_paid)
+    return _make_draft(case, decision, above_cap_minor)
+
+
+def draft_closure(case: DoubleSpendCase, config: VenueConfig, *, is_deferred: bool) -> DecisionDraft:
+    """Return a write-off that credits nothing further, and keeps what a manager or a till has credited."""
+    require_decision_rules(config)
+    decision = _write_off(case, _previous_decision(case), config, has_paid=True)
+    if not decision.kept and (kept := case.guest_branch) is not None:
+        decision = replace(decision, kept=kept.first_record, seen=decision.seen.difference(kept.records))
+    seen = decision.seen | {DEFERRED} if is_deferred else decision.seen - {DEFERRED}
+    return _make_draft(case, replace(decision, seen=seen), above_cap_minor=0)
+
+
+def _make_draft(case: DoubleSpendCase, decision: CaseDecision, above_cap_minor: int) -> DecisionDraft:
+    if len(decision.seen) > DECISION_TAPS_MAX or decision.number > ENTRY_SEQ_MAX:
+        raise CannotResolve(f"case {case.id} has too many taps or decisions for a further decision")
+    previous = _previous_decision(case)
     is_new = previous is None or replace(previous, number=decision.number) != decision
     return DecisionDraft(decision, is_new, above_cap_minor, preview_decision(case.account, decision))
 

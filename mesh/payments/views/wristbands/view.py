@@ -266,6 +266,10 @@ class WristbandsView:
         """Return the ids of the old wristbands that a well-formed reissue, valid or not, moved onto this one."""
         return frozenset(self._state.replaces.get(card) or ())
 
+    def replaced_cards(self) -> set[bytes]:
+        """Return the ids of all wristbands that a well-formed reissue, valid or not, has replaced."""
+        return {old for _, replaced in self._state.replaces.items() for old in replaced}
+
     def log_ids(self) -> dict[int, bytes]:
         """Return the ids of the opened logs, by the local numbers used in `Transaction.log`."""
         return {number: log.log_id for number, log in self._logs.by_number.items()}

@@ -71,6 +71,17 @@ def test_a_late_purchase_reopens_the_case_for_its_own_amount():
     assert (scene.offer(), scene.case().resolution) == ((14300, 700), None)
 
 
+@pytest.mark.parametrize("is_finder_first", [False, True])
+def test_a_finders_purchase_does_not_reopen_what_a_partial_charge_waived(is_finder_first):
+    scene = Scene(sales=1)
+    if is_finder_first:
+        scene.old.sell(scene.bar_b, 300)
+    scene.charge(2000)
+    scene.old.sell(scene.bar_a, 1200)
+    scene.old.sell(scene.bar_b, 800)
+    assert scene.offer() == (11800, 1200)
+
+
 def test_under_rules_5_a_charge_returns_voided_and_untrusted_purchases():
     scene = Scene(rules=RULES_ADJUSTMENTS)
     scene.charge()

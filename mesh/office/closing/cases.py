@@ -1,0 +1,129 @@
+"""The closing's rows for replaced and cloned wristbands (spec/cases.md, "Standard outcomes")."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from dataclasses import replace
+
+from mesh.core.kinds import Kind
+from mesh.office.cases import case_entries
+from mesh.office.closing.outcome import OPEN, Answers, Outcome
+from mesh.office.payouts.planning import event_config
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.wristbands.answers import draft_answer
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
+from mesh.payments.views.wristbands.reissues import outgoing_reissues
+from mesh.payments.views.wristbands.replacements import paid_again, replacements, with_successors
+from mesh.payments.views.wristbands.resolution import CannotResolve
+
+
+def case_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
+    """Yield a row for each open question. The caller folds a row's entries before it takes the next."""
+    cards = holdings.views.cards
+    drafter = _CaseDrafter(holdings, answers)
+    forked = (card for card in cards.conflict_candidates() if cards.account(card).conflicts)
+    # A charge passes along a guest's wristbands, so the oldest comes first.
+    for card in sorted({*forked, *cards.replaced_cards()}, key=lambda card: (len(cards.predecessors(card)), card)):
+        yield from drafter.undo_repeated_reissue(card)
+        yield from drafter.answer_questions(card)
+
+
+class _CaseDrafter:
+    def __init__(self, holdings: Holdings, answers: Answers) -> None:
+        self._source = HeldCases(holdings)
+        self._cards = holdings.views.cards
+        self._config = event_config(holdings.views)
+        self._night = current_night(find_nights(holdings.views)).number
+        self._answers = answers
+
+    def answer_questions(self, card: bytes) -> Iterator[Outcome]:
+        asked: set[str] = set()
+        while question := self._next_question(card, asked):
+            asked.add(question.id)
+            row = self._describe(question)
+            if row.chosen not in question.options:
+                yield row
+                return  # It is left open, and the next answer would include its charge.
+            try:
+                answer = draft_answer(self._source, question, row.chosen, self._config)
+            except CannotResolve as refusal:
+                yield replace(row, chosen=OPEN, detail=f"{row.detail} It stays open: {refusal}.")
+                return
+            entries = case_entries(answer.decision, answer.charge, self._night)
+            yield replace(row, entries=entries, guest_minor=answer.guest_minor)
+
+    def _next_question(self, card: bytes, asked: set[str]) -> Question | None:
+        for question in questions_of(self._source, card):
+            is_decided_now = question.is_deferred and self._choose(question) != Choice.DEFER
+            if question.id not in asked and (question.is_open or is_decided_now):
+                return question
+        return None
+
+    def _choose(self, question: Question) -> str:
+        choice = question.standard
+        if choice == Choice.DEFER and self._answers.reimburses_clones:
+            choice = Choice.REIMBURSE
+        elif choice == Choice.DEFER and self._answers.refuses_clones:
+            choice = Choice.GUEST
+        return self._answers.changes.get(question.id, choice)
+
+    def _describe(self, question: Question) -> Outcome:
+        """Return a question's row, without its effect."""
+        money = self._config.currency.format
+        detail = "Its balance changed after it was replaced."
+        if question.case is not None:
+            branches = (
+                f"{money(branch.spent_minor)} {'moved' if branch.is_reissue else 'spent'} at {branch.taps[0].device}"
+                for branch in question.case.branches
+            )
+            detail = f"{'; '.join(branches)}."
+        return Outcome(
+            id=question.id,
+            topic=question.topic,
+            card=question.card,
+            detail=detail,
+            options=question.options,
+            chosen=self._choose(question),
+            entries=(),
+        )
+
+    def undo_repeated_reissue(self, card: bytes) -> Iterator[Outcome]:
+        """Cover the first replacement's overdraft with the money that an older till moved to a second one."""
+        cards = self._cards
+        repeats = paid_again(cards, card)
+        if not repeats:
+            return
+        row_id = f"{wristband_number(card)}-again"
+        chosen = self._answers.changes.get(row_id, "charge")
+        firsts = set(replacements(cards, card, outgoing_reissues(cards.account(card)))) - repeats.keys()
+        changes = {new: max(0, -cards.account(new).balance_minor) for new in with_successors(cards, firsts, card)}
+        due_minor = max(repeats.values()) if chosen == "charge" else 0
+        charged_minor = 0
+        for new in with_successors(cards, repeats, card):
+            share_minor = max(0, min(due_minor - charged_minor, cards.account(new).balance_minor))
+            changes[new] = changes.get(new, 0) - share_minor
+            charged_minor += share_minor
+        yield Outcome(
+            id=row_id,
+            topic=Topic.DOUBLE_REISSUE,
+            card=card,
+            detail="An older till moved money that the first replacement had already used.",
+            options={"charge": "Charge the second replacement", "venue": "The venue bears it"},
+            chosen=chosen,
+            entries=[self._correct(new, amount_minor) for new, amount_minor in sorted(changes.items()) if amount_minor],
+            guest_minor=-charged_minor,
+        )
+
+    def _correct(self, card: bytes, amount_minor: int) -> tuple[Kind, bytes]:
+        note = "Balance was moved twice"
+        # Two offices arrive at the same subject, and a later correction does not supersede this one.
+        earlier = sum(signed.body.note == note for signed in self._cards.account(card).adjustments)
+        subject = hashlib.sha256(f"{note} {earlier}".encode()).digest()[:HASH_PREFIX_BYTES]
+        body = ManagerAdjustment(reason=Reason.CORRECTION, subject=subject, card=card, night=self._night, note=note)
+        return Kind.MANAGER_ADJUSTMENT, replace(body, wristband_minor=amount_minor).encode()

@@ -1,0 +1,161 @@
+"""Turn the answer to a :class:`Question` into a decision and a charge (spec/cases.md, "Standard outcomes")."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from mesh.core.kinds import Operation
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.wristbands.account import Basis, WristbandAccount
+from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, build_case, select_branch
+from mesh.payments.views.wristbands.charges import ChargeDraft, draft_transfers
+from mesh.payments.views.wristbands.preview import preview_balance
+from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
+from mesh.payments.views.wristbands.reimbursements import net_debit
+from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
+from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_closure, draft_decision
+
+
+@dataclass(frozen=True, slots=True)
+class AnswerDraft:
+    decision: DecisionDraft | None
+    charge: ChargeDraft | None
+    balances: dict[bytes, tuple[int, int]]
+    """The balances of the wristband and its replacements, before and after."""
+
+    @property
+    def guest_minor(self) -> int:
+        """What the guest gains; negative for a charge."""
+        return sum(max(0, after) - max(0, before) for before, after in self.balances.values())
+
+
+def draft_answer(source: CaseSource, question: Question, choice: str, config: VenueConfig) -> AnswerDraft:
+    """Return what to sign for one of the question's options, or raise `CannotResolve`."""
+    if choice not in question.options:
+        raise CannotResolve(f"choose one of the answers for {question.id}: {', '.join(question.options)}")
+    if question.case is None:
+        decision = None
+    elif question.topic is Topic.CLONE:
+        decision = _decide_clone(source, question.case, choice, config)
+    else:
+        decision = _decide_replacement(source, question.case, choice, config)
+    return _add_charge(source, question, choice, decision, config)
+
+
+def unreimbursed_clones(source: CaseSource) -> dict[bytes, int]:
+    """Return what each cloned wristband's guest would gain by a reimbursement that nobody has decided about."""
+    config = source.document()
+    if config is None:
+        return {}
+    forked = (card for card in source.disputed_wristbands() if source.account(card).conflicts)
+    return {card: gain_minor for card in forked if (gain_minor := _reimbursable_minor(source, card, config)) > 0}
+
+
+def _reimbursable_minor(source: CaseSource, card: bytes, config: VenueConfig) -> int:
+    clones = [question for question in questions_of(source, card) if question.standard == Choice.DEFER]
+    credit: DecisionDraft | None = None
+    for listed in (question.case for question in clones if question.case is not None):
+        # A credit may cover the cases within its branches, and uses up the cap.
+        case = listed if credit is None else build_case(source, card, credit.account, listed.conflict)
+        if case.resolution is None or case.is_deferred:
+            with suppress(CannotResolve):
+                credit = _decide_clone(source, case, Choice.REIMBURSE, config)
+    if credit is None:
+        return 0
+    reimbursed = _add_charge(source, clones[0], Choice.REIMBURSE, credit, config)
+    return reimbursed.guest_minor - _add_charge(source, clones[0], Choice.DEFER, None, config).guest_minor
+
+
+def _decide_clone(source: CaseSource, case: DoubleSpendCase, choice: str, config: VenueConfig) -> DecisionDraft:
+    if choice == Choice.GUEST and case.resolution is not None and not case.is_deferred:
+        return draft_decision(source, case, CaseAction.WRITE_OFF, None, config)  # Withdraws the earlier credit.
+    if choice in {Choice.DEFER, Choice.GUEST}:
+        return draft_closure(case, config, is_deferred=choice == Choice.DEFER)
+    if choice == Choice.REIMBURSE:
+        return _reimburse_purchases(source, case, config)
+    kept = select_branch(choice, case)
+    with suppress(CannotResolve):  # If the guest's copy cannot pay again, a till moves the credit to a new one.
+        return draft_decision(source, case, CaseAction.UNBLOCK, kept, config)
+    return draft_decision(source, case, CaseAction.CREDIT, kept, config)
+
+
+def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: VenueConfig) -> DecisionDraft:
+    """Unless the guest's branch is known, take it to be the one that bought least."""
+    if case.guest_branch is None and case.conflict.basis is not Basis.TAPS:
+        return draft_closure(case, config, is_deferred=False)  # The double spend has dissolved.
+    payouts = {tap.written for tap in case.account.history if tap.operation == Operation.PAYOUT}
+    left_out = (payouts - case.account.disputed) | _known_own_taps(case.account)
+
+    def bought_minor(branch: Branch) -> int:
+        return net_debit(tap.transaction for tap in branch.taps if tap.transaction.written not in left_out)
+
+    kept = case.guest_branch or min((branch for branch in case.branches if not branch.is_reissue), key=bought_minor)
+    records = frozenset(record for branch in case.branches for record in branch.records)
+    return draft_decision(source, case, CaseAction.CREDIT, kept, config, records - left_out)
+
+
+def _decide_replacement(
+    source: CaseSource, case: DoubleSpendCase, choice: str, config: VenueConfig
+) -> DecisionDraft | None:
+    """Return None if a charge alone resolves the case."""
+    replaced = assess_replaced(source.wristband_source().cards, case.card)
+    if case.is_double_reissue:
+        disputed = _finders_taps(case, replaced) | {reissue.written for reissue in case.conflict.reissues}
+        return draft_decision(source, case, CaseAction.UNBLOCK, select_branch(choice, case), config, disputed)
+    reissue = next(branch for branch in case.branches if branch.is_reissue)
+    if choice == Choice.FINDER and (replaced is None or replaced.netted_minor):
+        return draft_decision(source, case, CaseAction.CREDIT, reissue, config)
+    if replaced is None or (choice == Choice.GUEST and case.credited_minor):
+        return draft_decision(source, case, CaseAction.WRITE_OFF, None, config)
+    # Without a credit, a finder's purchases come out of a late top-up, or out of another case's reimbursement.
+    may_cost_guest = replaced.undecided_netted_minor > 0 or len(case.account.conflicts) > 1
+    if choice == Choice.BY_TIME and may_cost_guest and (disputed := _finders_taps(case, replaced)):
+        return draft_decision(source, case, CaseAction.CREDIT, reissue, config, disputed)
+    if replaced.rejected and case.resolution is None:
+        return draft_closure(case, config, is_deferred=False)
+    return None
+
+
+def _finders_taps(case: DoubleSpendCase, replaced: ReplacedAccount | None) -> frozenset[bytes]:
+    """Return the taps after the replacement, with top-ups: what those paid for has cost the guest nothing."""
+    if replaced is None:
+        return case.account.disputed
+    taps = (tap for branch in case.branches if not branch.is_reissue for tap in branch.taps)
+    later = (tap.transaction for tap in taps if (tap.time_ms or 0) >= replaced.replaced_ms)
+    records = {tap.written for tap in later if not tap.voided}  # A void follows its sale.
+    return case.account.disputed | (records - _known_own_taps(case.account) - replaced.accepted_purchases)
+
+
+def _known_own_taps(account: WristbandAccount) -> set[bytes]:
+    return {record for signed in account.decisions for record in signed.body.own}
+
+
+def _add_charge(
+    source: CaseSource, question: Question, choice: str, decision: DecisionDraft | None, config: VenueConfig
+) -> AnswerDraft:
+    card = question.card
+    wristbands = source.wristband_source()
+    account = source.account(card) if decision is None else decision.account
+    replaced = assess_replaced(wristbands.cards, card, account)
+    if replaced is None:
+        return AnswerDraft(decision, None, {card: preview_balance(wristbands, card, {card: account})})
+    if choice == Choice.FINDER:
+        if decision is None and replaced.netted_minor:
+            raise CannotResolve("a late credit pays for these purchases. Reimburse them in the old wristband's history")
+        charge_minor = min(replaced.maximum_minor, replaced.due_minor(with_purchases=False))
+    elif choice == Choice.GUEST and question.topic is Topic.REPLACEMENT:
+        charge_minor = replaced.maximum_minor
+    elif question.is_open or question.is_deferred:
+        # Only an earlier decision can have waived purchases. This one must not.
+        as_decided_before = replace(account, decisions=source.account(card).decisions)
+        charge_minor = replace(replaced, account=as_decided_before).standard_minor
+    else:
+        charge_minor = replaced.suggested_minor
+    accepted_minor = replaced.netted_minor
+    if question.topic is not Topic.REPLACEMENT:
+        accepted_minor -= replaced.undecided_netted_minor
+    charge = draft_transfers(source, replaced, config.currency, charge_minor=charge_minor, netted_minor=accepted_minor)
+    return AnswerDraft(decision, charge, charge.balances)

@@ -1,0 +1,115 @@
+"""What a manager can be asked about a wristband, and the standard answers (spec/cases.md, "Standard outcomes")."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, cases_of
+from mesh.payments.views.wristbands.decisions import unblocking_decisions
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.replacements import assess_replaced, replacements, with_successors
+from mesh.payments.views.wristbands.witnesses import Wristbands
+
+
+class Topic(StrEnum):
+    """In the order of asking: each amount depends on the answers before it."""
+
+    DOUBLE_REISSUE = "Wristbands that were replaced twice"
+    REPLACEMENT = "Replaced wristbands"
+    CLONE = "Cloned wristbands"
+
+
+class Choice(StrEnum):
+    """An answer other than the name of the guest's branch."""
+
+    BY_TIME = "by-time"
+    GUEST = "guest"
+    FINDER = "finder"
+    DEFER = "defer"
+    REIMBURSE = "reimburse"
+
+
+_REPLACEMENT_OPTIONS: Final[dict[str, str]] = {
+    Choice.BY_TIME: "The guest's before the replacement, and a finder's after it",
+    Choice.GUEST: "All the guest's: charge the replacement",
+    Choice.FINDER: "All a finder's: the venue bears them",
+}
+_CLONE_OPTIONS: Final[dict[str, str]] = {
+    Choice.DEFER: "Unknown: pay the undisputed balance, and decide the rest later",
+    Choice.REIMBURSE: "Unknown: reimburse the disputed purchases, but no cash payouts",
+    Choice.GUEST: "All the guest's: do not reimburse",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    topic: Topic
+    card: bytes
+    case: DoubleSpendCase | None
+    """None for a replaced wristband's charge that belongs to no case."""
+    options: dict[str, str]
+    """The label of each answer, by its name. The first is the standard one."""
+    is_open: bool
+
+    @property
+    def id(self) -> str:
+        return self.card.hex() if self.case is None else self.case.id
+
+    @property
+    def standard(self) -> str:
+        return next(iter(self.options))
+
+    @property
+    def is_deferred(self) -> bool:
+        return self.case is not None and self.case.is_deferred
+
+
+def questions_of(source: CaseSource, card: bytes) -> list[Question]:
+    """Return a wristband's questions, answered or not. A case comes before those within its branches."""
+    cards = source.wristband_source().cards
+    replaced = assess_replaced(cards, card)
+    needs_charge = replaced is not None and replaced.needs_decision
+    cases = sorted(cases_of(source, card), key=lambda case: -sum(len(branch.records) for branch in case.branches))
+    questions = [_ask_which_replacement(cards, case) for case in cases if case.is_double_reissue]
+    if any(question.is_open for question in questions):
+        return questions  # Nobody can be charged or credited yet.
+    for case in cases:
+        if case.is_use_after_reissue:
+            is_open = case.resolution is None or needs_charge
+            questions.append(Question(Topic.REPLACEMENT, card, case, _REPLACEMENT_OPTIONS, is_open))
+    questions += [_ask_about_clone(case) for case in cases if not (case.is_double_reissue or case.is_use_after_reissue)]
+    is_overdrawn_without_case = replaced is not None and replaced.shortfall_minor > 0 and not cases
+    if (needs_charge or is_overdrawn_without_case) and not any(question.is_open for question in questions):
+        questions.append(Question(Topic.REPLACEMENT, card, None, _REPLACEMENT_OPTIONS, needs_charge))
+    return questions
+
+
+def _ask_which_replacement(cards: Wristbands, case: DoubleSpendCase) -> Question:
+    """Prefer the one that was unblocked before, and then the one that was used last."""
+    unblocked = {signed.body.kept for signed in case.account.decisions if signed.body.action is CaseAction.UNBLOCK}
+    ranked = []
+    for branch in case.branches:
+        for new in replacements(cards, case.card, [branch.taps[0].transaction] if branch.is_reissue else []):
+            successors = with_successors(cards, [new], case.card)
+            used_ms = max(cards.time_ms(card, tap) for card in successors for tap, _ in cards.taps(card))
+            ranked.append((branch.first_record in unblocked, used_ms, branch.name, wristband_number(new)))
+    options = {name: f"Unblock replacement {number}" for *_, name, number in sorted(ranked, reverse=True)}
+    is_open = not unblocking_decisions(case.account, case.conflict)
+    return Question(Topic.DOUBLE_REISSUE, case.card, case, options, is_open)
+
+
+def _ask_about_clone(case: DoubleSpendCase) -> Question:
+    options = _CLONE_OPTIONS | {branch.name: _label_branch(branch) for branch in case.branches if not branch.is_reissue}
+    was_refused = (
+        case.decision is not None and case.decision.body.action is CaseAction.WRITE_OFF and not case.is_deferred
+    )
+    if was_refused:
+        options = {Choice.GUEST: options[Choice.GUEST], **options}
+    return Question(Topic.CLONE, case.card, case, options, is_open=case.resolution is None)
+
+
+def _label_branch(branch: Branch) -> str:
+    return f"Only branch {branch.name} ({branch.taps[0].device}) is the guest's: reimburse the rest"

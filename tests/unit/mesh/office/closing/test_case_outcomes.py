@@ -1,0 +1,233 @@
+"""The standard outcomes of replaced and cloned wristbands."""
+
+import hashlib
+
+import pytest
+
+from mesh.core.kinds import Operation, Role
+from mesh.office.closing.cases import case_outcomes
+from mesh.office.closing.outcome import Answers
+from mesh.payments.entries.case_decision import CaseAction
+from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
+from mesh.payments.views.payable import Hold, assess_payable
+from mesh.payments.views.wristbands import view
+from mesh.payments.views.wristbands.answers import unreimbursed_clones
+from mesh.payments.views.wristbands.reissues import record_after_reissue
+from mesh.payments.views.wristbands.replacements import paid_again
+from tests.support.factory import Wristband
+from tests.support.histories.clone_case import VENUE
+from tests.support.histories.payouts import PaidOutHistory
+from tests.support.histories.replacement import HOUR_MS
+from tests.support.histories.replacement import ReplacementScene as Scene
+
+
+def sign_outcomes(scene, **answers):
+    replica = scene.replica()
+    rows = []
+    for row in case_outcomes(replica, Answers(**answers)):
+        rows.append(row)
+        for kind, body in row.entries:
+            scene.office.append(kind, body)
+            entry_id = hashlib.sha256(body).digest()
+            replica.views.cards.fold_decision(scene.office.log_id, 0, entry_id, {Role.MANAGER}, body, kind)
+    return rows
+
+
+def close(scene, band, **answers):
+    """Return what the wristband is paid, and check that nothing is left to decide."""
+    sign_outcomes(scene, **answers)
+    assert not sign_outcomes(scene)
+    payable = scene.payable(band)
+    assert not payable.holds and not payable.held_back_minor
+    return payable.amount_minor
+
+
+def undecided(scene, band):
+    return unreimbursed_clones(scene.replica().source).get(band.card, 0)
+
+
+@pytest.mark.parametrize("late_minor", [0, 500, 5000, 9000])
+@pytest.mark.parametrize(("choice", "charged_minor"), [(None, 4500), ("guest", 5500), ("finder", 0)])
+def test_the_guest_pays_only_for_purchases_before_the_replacement(late_minor, choice, charged_minor):
+    scene = Scene(sales=1)
+    if late_minor:
+        top_up_offline(scene, late_minor, scene.bar_a.time_ms)
+    scene.old.sell(scene.bar_b, 1000)
+    changes = {scene.case().id: choice} if choice else {}
+    assert close(scene, scene.new, changes=changes) == 15000 + late_minor - charged_minor
+
+
+def top_up_offline(scene, amount_minor, time_ms):
+    scene.till.time_ms = time_ms
+    scene.old.top_up(scene.till, amount_minor)
+
+
+def test_what_the_old_wristband_tops_up_and_spends_later_is_not_reimbursed():
+    scene = Scene(sales=0)
+    top_up_offline(scene, 5000, scene.bar_b.time_ms)
+    scene.old.sell(scene.bar_b, 5000)
+    assert close(scene, scene.new) == 15000
+
+
+@pytest.mark.parametrize("rules", [RULES_ADJUSTMENTS, RULES_LATEST])
+def test_an_overcharge_is_refunded(rules):
+    scene = Scene(rules=rules)
+    scene.charge()
+    scene.old.void(scene.bar_a, scene.sales[0])
+    scene.old.sell(scene.bar_b, 4500)
+    assert close(scene, scene.new) == 6000
+
+
+@pytest.mark.parametrize("earlier", [0, 2000, 4500, CaseAction.WRITE_OFF, CaseAction.CREDIT], ids=repr)
+def test_a_reopened_case_keeps_the_earlier_decision(earlier):
+    scene = Scene(sales=1)
+    if isinstance(earlier, CaseAction):
+        scene.resolve(earlier, scene.reissue)
+    else:
+        scene.charge(earlier)
+    before_minor, _ = scene.offer()
+    assert close(scene, scene.new) == before_minor
+    scene.old.sell(scene.bar_a, 1200)
+    scene.old.sell(scene.bar_b, 800)
+    assert close(scene, scene.new) == before_minor - 1200
+
+
+def test_a_later_purchase_that_was_charged_is_not_credited_with_a_finders():
+    scene = Scene(sales=0)
+    top_up_offline(scene, 5000, scene.bar_a.time_ms)
+    scene.old.sell(scene.bar_b, 2000)
+    scene.charge(2000)
+    scene.old.sell(scene.bar_b, 700)
+    assert close(scene, scene.new) == 18000
+
+
+@pytest.mark.parametrize("knows_sale", [False, True])
+@pytest.mark.parametrize("uses_first", [False, True])
+def test_of_two_replacements_the_one_used_last_is_paid_once(knows_sale, uses_first):
+    scene = Scene(sales=0)
+    unspent = scene.old.clone()
+    scene.old.sell(scene.bar_a, 4500)
+    known = scene.old if knows_sale else unspent
+    scene.other.reissue(scene.till, known, known.balance)
+    spare, used = (scene.other, scene.new) if uses_first else (scene.new, scene.other)
+    spare.sell(scene.bar_b, 300)
+    scene.bar_b.time_ms += HOUR_MS
+    used.sell(scene.bar_b, 200)
+    assert close(scene, used) == 10000
+    assert scene.payable(spare).amount_minor == 0
+
+
+def test_money_that_an_older_till_moved_again_is_paid_once():
+    scene = Scene(sales=0)
+    top_up_offline(scene, 5000, scene.bar_a.time_ms)
+    scene.release(scene.pay(scene.new))
+    scene.other.tap(scene.till, Operation.REISSUE, 5000, about=record_after_reissue(scene.reissue.about))
+    scene.other.top_up(scene.till, 700)
+    assert close(scene, scene.other) == 700
+    assert scene.balances() == [0, 0, 700] and not paid_again(scene.replica().views.cards, scene.old.card)
+
+
+def test_a_clone_is_reimbursed_only_by_a_decision_which_can_follow_the_payout():
+    scene = Scene()
+    assert close(scene, scene.band) == 1000
+    scene.release(scene.pay(scene.band))
+    assert undecided(scene, scene.band) == 3000
+    assert close(scene, scene.band, reimburses_clones=True) == 3000
+    assert not undecided(scene, scene.band)
+
+
+@pytest.mark.parametrize("is_from_closing", [False, True])
+def test_a_refusal_to_reimburse_stands(is_from_closing):
+    scene = Scene()
+    if is_from_closing:
+        close(scene, scene.band)
+        close(scene, scene.band, refuses_clones=True)
+    else:
+        scene.decide(CaseAction.WRITE_OFF, scene.own)
+    scene.copy.sell(scene.bar_b, 100)
+    assert not undecided(scene, scene.band)
+    assert close(scene, scene.band, reimburses_clones=True) == 900
+
+
+def test_reimbursing_clones_leaves_out_cash_payouts():
+    scene = Scene()
+    scene.copy.tap(scene.till, Operation.PAYOUT, 2000)
+    assert undecided(scene, scene.band) == 2000
+    assert close(scene, scene.band, reimburses_clones=True) == 2000
+
+
+@pytest.mark.parametrize(("cap_minor", "due_minor"), [(15000, 3300), (3100, 3100)])
+def test_a_case_within_a_case_is_reimbursed_once_and_within_the_cap(cap_minor, due_minor):
+    scene = Scene(cap_minor=cap_minor)
+    scene.band.clone().sell(scene.bar_c, 300)
+    scene.band.sell(scene.bar_a, 100)
+    assert (close(scene, scene.band), undecided(scene, scene.band)) == (600, due_minor)
+    assert close(scene, scene.band, reimburses_clones=True) == 600 + due_minor
+
+
+@pytest.mark.parametrize("is_by_till", [False, True])
+def test_a_clone_that_spends_again_keeps_the_earlier_branch_and_credit(is_by_till):
+    scene = Scene()
+    if is_by_till:
+        scene.reimburse(scene.own, 1000)
+    else:
+        scene.decide(CaseAction.UNBLOCK, scene.stolen)
+    scene.band.sell(scene.bar_a, 500)
+    assert (close(scene, scene.band), undecided(scene, scene.band)) == (1500, 500)
+    assert close(scene, scene.band, reimburses_clones=True) == 2000
+
+
+@pytest.mark.parametrize("moved_minor", [1000, 4000])
+@pytest.mark.parametrize("has_finder", [False, True])
+def test_replacing_a_cloned_wristband_gains_nothing(moved_minor, has_finder):
+    scene = Scene()
+    scene.other.reissue(scene.till, scene.band, moved_minor)
+    if has_finder:
+        scene.band.sell(scene.bar_b, 400)
+    assert (close(scene, scene.other), undecided(scene, scene.band)) == (1000, 3000)
+    assert close(scene, scene.other, reimburses_clones=True) == 4000
+
+
+@pytest.mark.parametrize(
+    "seeds", [pytest.param(range(4), marks=pytest.mark.full), pytest.param(range(4, 150), marks=pytest.mark.soak)]
+)
+def test_no_history_leaves_a_case_open(seeds):
+    for seed in seeds:
+        scene = PaidOutHistory(seed)
+        for reimburses in (False, True):
+            rounds = [sign_outcomes(scene, reimburses_clones=reimburses) for _ in range(3)]
+            assert not rounds[-1], seed
+        replica = scene.replica()
+        assert all(case.resolution for case in replica.cases()) and not unreimbursed_clones(replica.source), seed
+        for card in replica.views.cards.cards():
+            payable = assess_payable(replica.views, card, scene.read_entry)
+            assert Hold.BLOCKED not in payable.holds, seed
+
+
+def crowd(replaced, cloned, others):
+    scene = Scene()
+    bands = [Wristband(VENUE, 1000 + number) for number in range(replaced + cloned + others)]
+    for band in bands:
+        band.issue(scene.till, 5000)
+    for number, band in enumerate(bands[:replaced]):
+        Wristband(VENUE, 1_000_000 + number).reissue(scene.till, band, 5000)
+        band.sell(scene.bar_a, 2000)
+    for band in bands[replaced : replaced + cloned]:
+        band.clone().sell(scene.bar_b, 2400)
+        band.sell(scene.bar_a, 400)
+    return scene
+
+
+@pytest.mark.parametrize("scale", [pytest.param(2, marks=pytest.mark.full), pytest.param(20, marks=pytest.mark.soak)])
+def test_a_crowd_needs_no_further_decision_and_work_follows_its_cases(monkeypatch, scale):
+    computed = []
+    apply_rules = view.apply_rules
+    monkeypatch.setattr(view, "apply_rules", lambda *args, **named: computed.append(1) or apply_rules(*args, **named))
+    work = []
+    for scene in (crowd(40, 1, 0), crowd(40 * scale, scale, 200 * scale**2)):
+        computed.clear()
+        rows = sign_outcomes(scene)
+        work.append(len(computed) / len(rows))
+    assert work[1] < 1.1 * work[0]
+    assert sum(row.guest_minor for row in rows) == -(40 * scale * 2000 + 13500)
+    assert not sign_outcomes(scene)
