@@ -53,6 +53,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.ListAdjustments: Button("Open the adjustments", "/adjustments"),
     remedies.CancelAdjustment: Button("Open the adjustments", "/adjustments"),
     remedies.CorrectAmount: Button("Correct an amount", "/adjustments#correct"),
+    remedies.EnterTotals: Button("Enter the totals", "/summary#totals"),
     remedies.EndEvent: Button("End the event", "/closing"),
     remedies.SetGuestPage: Button("Open the settings", "/settings#venue"),
     remedies.WriteGuestPageSettings: Button("Open the settings", "/settings#guest-page"),

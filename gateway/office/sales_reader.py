@@ -87,7 +87,7 @@ class SalesReader:
         registers = read_registers(holdings, unposted, night_index).values()
         shifts = [shift for logs in registers for shift in drawer_shifts(holdings, logs, night_index)]
         in_effect = night_adjustments(views, nights)
-        shifts = adjust_drawers(shifts, in_effect, nights, views.money_rules())
+        shifts = adjust_drawers(shifts, in_effect, nights, views)
         periods = {"": Period(WHOLE_EVENT, find_finality(holdings), [shift.drawer for shift in shifts])}
         for night in nights:
             scope, finality = Scope(scope_kind(night), night.number), find_finality(holdings, night.number)

@@ -177,6 +177,10 @@ class SettleMissingTaps(Remedy):
     words, action = "adjust missing-taps", "post the missing taps"
 
 
+class EnterTotals(Remedy):
+    words, action = "adjust totals", "enter the cash and card totals"
+
+
 class ListAdjustments(Remedy):
     words, action = "adjust list", "see the adjustments"
 

@@ -11,7 +11,7 @@ from gateway.settlement.accounting.takings import compute_takings, place_adjustm
 from gateway.settlement.audit import audit as verify_ledger
 from gateway.settlement.cases import open_ledger_cases
 from gateway.settlement.journal.accounts import Account
-from gateway.settlement.journal.command import read_journal
+from gateway.settlement.journal.reading import read_journal
 from gateway.settlement.reports.report import ledger_report
 from gateway.settlement.reports.summary import closing_summary, replica_summary
 from gateway.settlement.reports.takings_report import stored_balances, wristband_rows

@@ -12,6 +12,7 @@ import click
 from gateway.office.commands.claims import page_options
 from gateway.office.commands.publish import decide_and_publish, network_options
 from gateway.office.text.adjustments import manual_adjustments, plan_document, plan_lines, signed_text
+from gateway.office.totals import CARD_HINT, CASH_HINT, TotalsPreview, record_totals, recorded_text
 from mesh.commands.inspection import print_json
 from mesh.commands.options import json_option, option_group, venue_option
 from mesh.commands.output import echo, echo_lines, is_declined
@@ -174,6 +175,37 @@ def restore(wristband: str | None, **options: Any) -> None:
 def cancel(wanted_id: str, **options: Any) -> None:
     """Cancel a payment by hand, a correction or a posted gap."""
     sign_plan(partial(plan_cancellation, wanted_id=wanted_id), **options)
+
+
+@adjust_command.command()
+@click.option("--cash", metavar="AMOUNT", required=True, help=CASH_HINT)
+@click.option("--card", metavar="AMOUNT", required=True, help=CARD_HINT)
+@venue_option
+@preview_options
+@network_options
+def totals(cash: str, card: str, venue: Path, *, dry_run: bool, yes: bool, **network: Any) -> None:
+    """Record the cash and card totals that really arrived.
+
+    They cover the whole event, and replace any earlier ones. Leave out traders' tills, and what traders have paid you.
+    """
+
+    def review(preview: TotalsPreview) -> None:
+        currency = preview.journal.summary.currency
+        rows = [(label, *map(currency.format_plain, amounts)) for label, *amounts in preview.rows()]
+        echo_lines(format_table([(currency.code, "Expected", "Received", "Difference"), *rows], "<>>>"))
+        echo_lines(preview.notes())
+        if dry_run:
+            echo("Preview: nothing was signed.")
+            raise click.exceptions.Exit
+        if not yes and is_declined("Sign this?"):
+            raise CannotAdjust("nothing was signed")
+
+    def decide() -> bool:
+        is_new = record_totals(venue, cash, card, review)
+        echo(recorded_text(is_new=is_new))
+        return is_new
+
+    decide_and_publish(venue, network, decide)
 
 
 @adjust_command.command("list")

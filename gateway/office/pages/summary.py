@@ -10,6 +10,7 @@ from gateway.office.handlers import Done, Download, Page, Routes, Submission, Vi
 from gateway.office.pages.sales import csv_download
 from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
+from gateway.office.totals import CARD_HINT, CASH_HINT, TotalsPreview, record_totals, recorded_text
 from gateway.settlement.journal import text
 from gateway.settlement.journal.accounts import (
     NUMBER_COLUMNS,
@@ -20,6 +21,7 @@ from gateway.settlement.journal.accounts import (
     read_numbers,
 )
 from gateway.settlement.journal.entries import EventJournal, build_journal
+from gateway.settlement.journal.reading import read_unpaid_claims
 from mesh.office.payouts.directory import prepare_directory
 from mesh.payments.formats.csv_export import escape_formula
 from mesh.shell.system.files import explain_write_errors, replace_file
@@ -30,24 +32,49 @@ _NUMBERS_FILE: Final = Path(EXPORTS_DIRECTORY, "account-numbers")
 routes = Routes()
 
 
-def _read(visit: Visit) -> tuple[EventJournal, AccountNumbers]:
+def office_journal(visit: Visit) -> EventJournal:
     with visit.replica() as replica:
         if isinstance(sales := replica.sales, Progress):
             raise StillLoading(sales)
         _, takings = sales.select("")
-        journal = build_journal(replica.holdings, replica.reporter.money, replica.report, takings, sales.sellers)
+        report = replica.report
+        claims = None
+        # Until then thousands may be unpaid, and paying the guests is a remaining step anyway.
+        if report.adjusted.expired_minor or not report.owed_to_guests_minor:
+            claims = read_unpaid_claims(visit.venue, replica.holdings.views, visit.office.claim_index)
+        return build_journal(replica.holdings, replica.reporter.money, report, takings, sales.sellers, claims)
+
+
+def _read(visit: Visit) -> tuple[EventJournal, AccountNumbers]:
     path = visit.venue / _NUMBERS_FILE
-    return journal, read_numbers(path.read_bytes()) if path.exists() else {}
+    return office_journal(visit), read_numbers(path.read_bytes()) if path.exists() else {}
 
 
 @routes.page("/summary")
 def summary_page(visit: Visit) -> Page:
     journal, numbers = _read(visit)
-    verdict, warnings = text.journal_verdict(journal), text.number_warnings(journal, numbers)
-    status = {"is_finished": verdict.startswith(text.FINISHED), "finality": journal.summary.finality}
+    verdict = text.journal_verdict(journal)
     return Page(
-        "summary.html", verdict=verdict, tables=text.balance_tables(journal), number_warnings=warnings, **status
+        "summary.html",
+        journal=journal,
+        verdict=verdict,
+        is_finished=verdict.startswith(text.FINISHED),
+        result_minor=text.result_minor(journal),
+        tables=text.balance_tables(journal),
+        lost_devices=list(text.lost_device_lines(journal)),
+        number_warnings=text.number_warnings(journal, numbers),
+        cash_hint=CASH_HINT,
+        card_hint=CARD_HINT,
     )
+
+
+@routes.action("/summary/totals", "Comparing the totals")
+def enter_totals(form: Submission) -> Done:
+    def review(preview: TotalsPreview) -> None:
+        form.confirm("totals_preview.html", button="Record", preview=preview)
+
+    is_new = record_totals(form.venue, form.text("cash"), form.text("card"), review)
+    return Done(recorded_text(is_new=is_new))
 
 
 @routes.page("/summary/csv")

@@ -3,39 +3,26 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
 import click
 
-from gateway.settlement.checkpoint import ServiceHoldings
 from gateway.settlement.journal import text
 from gateway.settlement.journal.accounts import NUMBERS_CSV_BYTES_MAX, AccountNumbers, read_numbers
-from gateway.settlement.journal.entries import EventJournal, build_journal
-from gateway.settlement.reports.sellers import Sellers
-from gateway.settlement.reports.takings_command import stored_takings
+from gateway.settlement.journal.entries import EventJournal
+from gateway.settlement.journal.reading import read_journal, read_unpaid_claims
 from mesh.commands.list_import import read_list_file
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.report_source import ReportRequest, open_source, source_options
 from mesh.payments.formats.csv_export import encode_csv
 from mesh.payments.formatting.table import format_section, format_table, join_sections
-from mesh.payments.views.night.assemble import NightReporter
-from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.scope import WHOLE_EVENT, find_scope, with_nights
+from mesh.payments.views.night.scope import find_scope
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
-from mesh.shell.system.runtime import unix_ms
-
-
-def read_journal(holdings: Holdings) -> EventJournal:
-    """Read every sale. The ledger does that faster, because it has validated them already."""
-    scope = with_nights(WHOLE_EVENT, holdings.views)
-    takings = (
-        holdings.takings(scope=scope) if isinstance(holdings, ServiceHoldings) else stored_takings(holdings, scope)
-    )
-    reporter = NightReporter(holdings, unix_ms(), None, None)
-    return build_journal(holdings, reporter.money, reporter.report(), takings, Sellers(holdings))
 
 
 @click.command("journal")
@@ -49,8 +36,8 @@ def show_journal(
 ) -> None:
     """Show what the organiser earned, lost, holds and owes, and export the journal. Works while the service runs.
 
-    SOURCE is the directory of the ledger or of a device, or the archive of a night. The balances are always those of
-    the whole event: --night selects the rows of the CSV file.
+    SOURCE is the directory of the office, the ledger or a device, or the archive of a night. Only the office knows
+    the guests' claims. The balances are always those of the whole event: --night selects the rows of the CSV file.
     """
     check_csv_outputs(to_csv, decimal_comma=decimal_comma)
     if to_csv is None and (accounts or request.night):
@@ -60,26 +47,55 @@ def show_journal(
     if accounts is not None:
         data = read_list_file(accounts, csv_bytes_max=NUMBERS_CSV_BYTES_MAX, meaning="the list of accounts")
         numbers = read_numbers(data, note)
+    venue = request.path if (request.path / MANAGER_DIRECTORY).is_dir() else None
+    if venue is not None:
+        request = request._replace(path=venue / MANAGER_DIRECTORY)
     with open_source(request) as holdings:
         freeze_loaded_objects()
-        night, journal = find_scope(holdings.views, request.night).night, read_journal(holdings)
-    currency, finality, verdict = journal.summary.currency, journal.summary.finality, text.journal_verdict(journal)
+        night = find_scope(holdings.views, request.night).night
+        claims = None if venue is None else read_unpaid_claims(venue, holdings.views, {})
+        journal = read_journal(holdings, claims)
     if to_csv is not None:
-        rows = finality.mark_rows(text.journal_rows(journal, numbers, night))
+        rows = journal.summary.finality.mark_rows(text.journal_rows(journal, numbers, night))
         write_new_file(to_csv, encode_csv(rows, decimal_comma=decimal_comma))
     for warning in text.number_warnings(journal, numbers):
         note(warning)
     if as_json:
-        fields = {
-            "balances_minor": journal.balances(),
-            "finished": verdict.startswith(text.FINISHED),
-            "verdict": verdict,
-        }
-        echo(json.dumps({"currency": currency.code, "exponent": currency.exponent, **fields, **finality.fields()}))
-        return
+        echo(json.dumps(_journal_fields(journal)))
+    else:
+        echo_lines(_journal_lines(journal))
+
+
+def _journal_fields(journal: EventJournal) -> dict[str, object]:
+    verdict = text.journal_verdict(journal)
+    return {
+        "currency": journal.summary.currency.code,
+        "exponent": journal.summary.currency.exponent,
+        "balances_minor": journal.balances(),
+        "finished": verdict.startswith(text.FINISHED),
+        "verdict": verdict,
+        "result_minor": text.result_minor(journal),
+        "risks_minor": journal.risks,
+        "needs_totals": journal.totals.is_needed,
+        "unanswered_claims": journal.unanswered_claims,
+        "lost_devices": [
+            {"device": device.name, "serial": str(device.serial), "since_ms": since_ms}
+            for device, since_ms in journal.lost_devices
+        ],
+        **journal.summary.finality.fields(),
+    }
+
+
+def _journal_lines(journal: EventJournal) -> Iterator[str]:
+    currency = journal.summary.currency
     sections = (
         format_section(title, format_table(((label, currency.format_plain(table[label])) for label in table), "<>"))
         for title, table in text.balance_tables(journal).items()
     )
-    title = f"Balances for {journal.summary.venue}, whole event, amounts in {currency.code}"
-    echo_lines(join_sections([title], *sections, [verdict], finality.lines()))
+    return join_sections(
+        [f"Balances for {journal.summary.venue}, whole event, amounts in {currency.code}"],
+        *sections,
+        format_section("Lost devices", list(text.lost_device_lines(journal))),
+        [f"Result, earned less lost: {currency.format(text.result_minor(journal))}", text.journal_verdict(journal)],
+        journal.summary.finality.lines(),
+    )

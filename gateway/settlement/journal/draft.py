@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from gateway.settlement.journal.accounts import Account
@@ -55,6 +55,14 @@ class JournalEntry(NamedTuple):
     credit: str
     amount_minor: int
     """Always positive."""
+
+
+def sum_balances(entries: Iterable[JournalEntry]) -> Counter[str]:
+    """Return the debits less the credits of each account."""
+    balances = Counter[str]()
+    for _, debit, credit, amount_minor in entries:
+        balances.update({debit: amount_minor, credit: -amount_minor})
+    return balances
 
 
 def due_to(trader: str) -> str:

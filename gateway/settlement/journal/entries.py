@@ -6,32 +6,38 @@ No entry is a remainder. What the entries leave owed to guests can therefore be 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
 from typing import Final
 
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, local_date
 from gateway.settlement.journal.accounts import Account
-from gateway.settlement.journal.draft import Heading, JournalDraft, JournalEntry, due_to, is_item
+from gateway.settlement.journal.draft import Heading, JournalDraft, JournalEntry, due_to, is_item, sum_balances
+from gateway.settlement.journal.open_items import Risk, count_unanswered, find_risks
+from gateway.settlement.journal.totals import TotalsCheck, cash_and_card, post_totals
 from gateway.settlement.journal.traders import TraderEntries
 from gateway.settlement.reports.sellers import Sellers, adjusted_sale
 from gateway.settlement.reports.summary import ClosingSummary, is_plain_load, replica_summary
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.messages import capitalise
+from mesh.office.closing.plan import has_unsigned_outcomes
 from mesh.office.payouts.planning import event_config
+from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.fields import SEQ, TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.takings import CashAndCard
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.night.drawers import DrawerShift
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.lost_devices import LostDevice, lost_devices
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.report import NightReport
-from mesh.payments.views.sales.postings import Posting, SalesAccount
+from mesh.payments.views.sales.postings import Posting
 from mesh.payments.views.sales.totals import merge_postings
-from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, LossReason, WristbandLoss
+from mesh.payments.views.wristbands.losses import LossAccount, LossReason, WristbandLoss
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
 _DISPOSALS: Final = {Reason.PAID_BY_HAND: Account.BY_HAND, Reason.EXPIRY: Account.EXPIRED}
@@ -45,31 +51,49 @@ class EventJournal:
     """None until the event has ended."""
     withdrawn_minor: int
     """The ticket credit that imports have cancelled. Only the shop knows whether it has been refunded."""
+    totals: TotalsCheck
+    lost_devices: Sequence[LostDevice]
+    risks: Mapping[Risk, int]
+    has_unsigned_outcomes: bool
+    unanswered_claims: int | None
+    """None if the claims were not read. Only the office has them."""
 
     def balances(self) -> Counter[str]:
-        """Return the debits less the credits of each account."""
-        balances = Counter[str]()
-        for _, debit, credit, amount_minor in self.entries:
-            balances.update({debit: amount_minor, credit: -amount_minor})
-        return balances
+        return sum_balances(self.entries)
 
 
 def build_journal(
-    holdings: Holdings, money: EventMoney, report: NightReport, takings: TakingsReport, sellers: Sellers
+    holdings: Holdings,
+    money: EventMoney,
+    report: NightReport,
+    takings: TakingsReport,
+    sellers: Sellers,
+    claims: Sequence[StoredClaim] | None = None,
 ) -> EventJournal:
     """Build the journal from the whole event's reports on one snapshot."""
     summary = replica_summary(holdings, event_config(holdings.views), report, money.wristbands, takings)
     draft = _start_draft(holdings, takings)
     builder = _Builder(draft, holdings, money, takings, sellers)
     builder.post_registers()
-    builder.post_drawers()
+    recorded = cash_and_card(draft)
     builder.post_adjustments()
     builder.post_corrections()
     TraderEntries(draft, holdings, money, takings, sellers).post()
     builder.post_payouts()
     builder.post_closing(summary)
-    withdrawn_minor = sum(imported.withdrawn_minor for imported in holdings.views.tickets.imported())
-    return EventJournal(draft.entries(), summary, holdings.views.closes.last_night(), withdrawn_minor)
+    lost = lost_devices(holdings)
+    totals = builder.post_cash_received(recorded, has_lost_device=bool(lost))
+    return EventJournal(
+        entries=draft.entries(),
+        summary=summary,
+        last_night=holdings.views.closes.last_night(),
+        withdrawn_minor=sum(imported.withdrawn_minor for imported in holdings.views.tickets.imported()),
+        totals=totals,
+        lost_devices=lost,
+        risks=find_risks(holdings, takings.placed, sellers),
+        has_unsigned_outcomes=has_unsigned_outcomes(holdings),
+        unanswered_claims=None if claims is None else count_unanswered(holdings, claims),
+    )
 
 
 def _start_draft(holdings: Holdings, takings: TakingsReport) -> JournalDraft:
@@ -80,8 +104,10 @@ def _start_draft(holdings: Holdings, takings: TakingsReport) -> JournalDraft:
 
 
 def _loss_account(loss: WristbandLoss) -> Account:
-    if loss.reason in TOP_UP_REASONS:
-        return Account.CASH  # Credited and rejected top-ups count as cash (spec/journal.md, "Accounts").
+    if loss.reason is LossReason.MISSING_TOP_UP:
+        return Account.UNVERIFIED
+    if loss.reason is LossReason.REJECTED_TOP_UP:
+        return Account.CASH  # This reverses the register's posting.
     if loss.account is LossAccount.SUSPENSE:
         return Account.SUSPENSE
     return Account.LOSSES
@@ -108,15 +134,35 @@ class _Builder:
             for item in merge_postings(items):
                 self._draft.post_item(heading, item, holder)
 
-    def post_drawers(self) -> None:
-        """Post surpluses and shortages. Each belongs to the drawer's last seller (spec/journal.md, "Sellers")."""
-        for drawer, nights, bar in self._money.shifts:
-            if not drawer.difference_minor:
-                continue
-            last_night = max(nights)
-            if self._sellers.holder(int(drawer.serial), last_night, bar) == ORGANISER:
-                heading = self._draft.at_end(f"Count of {drawer.device}, Z {drawer.z}", last_night)
-                self._draft.post(heading, drawer.difference_minor, debit=Account.CASH, credit=Account.DRAWERS)
+    def post_cash_received(self, recorded: CashAndCard, *, has_lost_device: bool) -> TotalsCheck:
+        """Post the treasurer's totals, or until there are any, the drawers' counts. This must come last."""
+        shifts = list(filter(self._is_organisers, self._money.shifts))
+        unverified_minor = sum_balances(self._draft.entries())[Account.UNVERIFIED]
+        is_all_counted = unverified_minor == sum(shift.late_minor for shift in shifts)
+        is_even = all(shift.drawer.difference_minor == 0 for shift in shifts)
+        check = TotalsCheck(
+            stated=self._views.takings.latest(),
+            recorded=recorded,
+            expected=cash_and_card(self._draft),
+            unverified_minor=unverified_minor,
+            is_proven_by_counts=is_all_counted and is_even and not has_lost_device,
+        )
+        if check.stated is None:
+            for shift in shifts:
+                self._post_count(shift)
+        else:
+            post_totals(self._draft, check, check.stated.received)
+        return check
+
+    def _is_organisers(self, shift: DrawerShift) -> bool:
+        """A drawer belongs to its last seller (spec/journal.md, "Sellers")."""
+        return self._sellers.holder(int(shift.drawer.serial), max(shift.nights), shift.bar) == ORGANISER
+
+    def _post_count(self, shift: DrawerShift) -> None:
+        drawer = shift.drawer
+        heading = self._draft.at_end(f"Count of {drawer.device}, Z {drawer.z}", max(shift.nights))
+        self._draft.post(heading, shift.late_minor, debit=Account.CASH, credit=Account.UNVERIFIED)
+        self._draft.post(heading, drawer.difference_minor or 0, debit=Account.CASH, credit=Account.DRAWERS)
 
     def post_adjustments(self) -> None:
         """Post each party's amount against the guests. What that costs the organiser is among the losses."""
@@ -143,19 +189,18 @@ class _Builder:
         body = placed.body
         heading = self._draft.at_end(f"Adjustment: {body.reason.name.lower().replace('_', ' ')}", placed.night)
         holder = self._sellers.holder(body.serial, placed.night, placed.bar)
-        top_ups = Posting(SalesAccount.TOP_UPS, -body.top_ups_minor, self._top_up_method(body))
         self._draft.post_item(heading, adjusted_sale(body), holder)
-        self._draft.post_item(heading, top_ups, holder)
+        self._draft.post(heading, body.top_ups_minor, debit=self._top_up_account(body, holder), credit=Account.GUESTS)
 
-    def _top_up_method(self, adjustment: ManagerAdjustment) -> PaymentMethod:
-        """Return how an adjustment's top-ups were paid. Except for ticket credit, that is cash, as on statements."""
+    def _top_up_account(self, adjustment: ManagerAdjustment, holder: str) -> str:
+        """Return where the money for an adjustment's top-ups should be. No register has said how it was paid."""
         if adjustment.reason is Reason.DUPLICATE_CREDIT:
-            return PaymentMethod.TICKET
+            return Account.SHOP
         # The office posts missing ticket credit without a till (spec/adjustments.md, "What the office drafts").
         is_credit_without_till = adjustment.serial is None and adjustment.top_ups_minor > 0
         if adjustment.posts_taps and is_credit_without_till and self._views.tickets.is_used:
-            return PaymentMethod.TICKET
-        return PaymentMethod.CASH
+            return Account.SHOP
+        return Account.UNVERIFIED if holder == ORGANISER else due_to(holder)
 
     def post_corrections(self) -> None:
         """Post what each one costs or earns. One between two wristbands has two entries, which cancel out."""

@@ -16,16 +16,27 @@ from gateway.settlement.journal.accounts import (
     unused_subaccounts,
 )
 from gateway.settlement.journal.entries import EventJournal
+from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.reports.sellers import rate_cell, seller_label
 from gateway.settlement.reports.summary_text import information_rows, open_problem
 from mesh.core.text import format_list
+from mesh.messages import join
 from mesh.payments.formats.csv_export import NameCell, escape_formula
+from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.remedies import EnterTotals, ListClaims, Remedy, SettleDoubts, advise
 from mesh.payments.views.night.scope import CORRECTIONS
 from mesh.payments.views.register.sales import format_plain_amount
 
 FINISHED: Final = "Finished"
 _COLUMNS: Final = ("date", "night", "seller", "description", "debit", "credit", "amount", "currency", "VAT rate")
 _NAMES_MAX: Final = 8
+_EARNED: Final = SECTIONS[Account.SALES][0]
+_LOST: Final = SECTIONS[Account.LOSSES][0]
+_RISK_LABELS: Final = {
+    Risk.CLONES: "Cloned wristbands, not reimbursed",
+    Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
+    Risk.REJECTED: "Taps rejected because of a stolen key, if they were real",
+}
 
 
 def journal_rows(
@@ -54,38 +65,82 @@ def number_warnings(journal: EventJournal, numbers: AccountNumbers) -> Iterator[
 
 def balance_tables(journal: EventJournal) -> dict[str, dict[str, int]]:
     """Return the balances by section and label. Earned less lost equals held less owed."""
-    balances, tables = journal.balances(), dict[str, dict[str, int]]()
+    balances = journal.balances()
+    tables: dict[str, dict[str, int]] = {title: {} for title, _ in SECTIONS.values()}
     title, sign = SECTIONS[Account.SALES]
     for account in Account:
         title, sign = SECTIONS.get(account, (title, sign))
-        names = sorted(one for one, minor in balances.items() if minor and parent_of(one) == account)
+        names = sorted(name for name, minor in balances.items() if minor and parent_of(name) == account)
         for name in names or [account] * (account in SECTIONS):
-            tables.setdefault(title, {})[name.replace(":", ": ", 1)] = sign * balances[name]
+            if title == _LOST and balances[name] < 0:
+                tables[_EARNED][f"{name}: surplus"] = -balances[name]
+            else:
+                tables[title][name.replace(":", ": ", 1)] = sign * balances[name]
     tables = {title: rows | {"Total": sum(rows.values())} for title, rows in tables.items()}
     without_accounts = replace(journal.summary, pending_minor=0, unloaded_credit_minor=0)
-    return tables | {"For information": information_rows(without_accounts)}
+    return tables | {
+        "May still cost you, at most": {_RISK_LABELS[risk]: minor for risk, minor in journal.risks.items() if minor},
+        "For information": information_rows(without_accounts),
+    }
+
+
+def result_minor(journal: EventJournal) -> int:
+    """Return what the organiser earned, less what it lost and gave away."""
+    tables = balance_tables(journal)
+    return tables[_EARNED]["Total"] - tables[_LOST]["Total"]
+
+
+def lost_device_lines(journal: EventJournal) -> Iterator[str]:
+    for device, since_ms in journal.lost_devices:
+        if since_ms is None:
+            yield f"{device.name}: it never synced a payment, so all that it took may be missing."
+        else:
+            yield f"{device.name}: what it took after {format_local_minute(since_ms)} may be missing."
 
 
 def journal_verdict(journal: EventJournal) -> str:
     """Return a sentence that begins with `FINISHED`, or what stands in the way."""
-    summary, balances = journal.summary, journal.balances()
-    if difference_minor := balances[Account.GUESTS] + summary.owed_to_guests_minor:
+    summary = journal.summary
+    if difference_minor := journal.balances()[Account.GUESTS] + summary.owed_to_guests_minor:
         difference = summary.currency.format(abs(difference_minor))
         return f"THE JOURNAL AND THE WRISTBANDS DIFFER BY {difference}: run 'tapmesh settlement verify'."
     if problem := open_problem(summary):
         return problem
-    open_debts = {parent_of(account) for account, minor in balances.items() if minor}
+    if remaining := _remaining_steps(journal):
+        return advise("Still to do: ", join("; ", remaining), ".")
+    verdict = f"{FINISHED}: no guest, trader or shop is owed anything."
+    if journal.withdrawn_minor:
+        amount = summary.currency.format(journal.withdrawn_minor)
+        verdict = (
+            f"{FINISHED}, if the shop owes none of the {amount} of cancelled ticket credit. Check its refunds there."
+        )
+    if summary.expired_minor:
+        unknown = "that only the office has" if journal.unanswered_claims is None else "that you have not collected"
+        verdict += f" This leaves out any claim for an expired balance {unknown}."
+    return verdict
+
+
+def _remaining_steps(journal: EventJournal) -> list[str]:
+    summary = journal.summary
+    open_debts = {parent_of(account) for account, minor in journal.balances().items() if minor}
+    totals = "enter the cash and card totals"
+    if journal.totals.is_outdated:
+        totals += " again, because the registers' takings have changed since"
+    claims = f"pay or reject the unanswered claims: {journal.unanswered_claims}"
     steps = {
         "end the event": journal.last_night is None,
         "wait until the ledger has every bar's close and every decision": summary.finality.is_provisional,
+        _step("settle the open items", SettleDoubts()): journal.has_unsigned_outcomes,
+        _step("decide whether to reimburse cloned wristbands", SettleDoubts()): journal.risks[Risk.CLONES],
         "export the signed payouts": summary.pending_minor,
-        "resolve the open cases": summary.at_risk_minor,
+        "resolve the open cases": summary.at_risk_minor and not journal.has_unsigned_outcomes,
         "decide the payouts in doubt": summary.in_doubt_minor,
+        _step(claims, ListClaims()): journal.unanswered_claims,
         **{step: account in open_debts for account, step in DEBTS.items()},
+        _step(totals, EnterTotals()): journal.totals.is_needed and journal.last_night is not None,
     }
-    if remaining := "; ".join(step for step, is_open in steps.items() if is_open):
-        return f"Still to do: {remaining}."
-    if journal.withdrawn_minor:
-        amount = summary.currency.format(journal.withdrawn_minor)
-        return f"{FINISHED}, if the shop owes none of the {amount} of cancelled ticket credit. Check its refunds there."
-    return f"{FINISHED}: no guest, trader or shop is owed anything."
+    return [step for step, is_open in steps.items() if is_open]
+
+
+def _step(text: str, remedy: Remedy) -> str:
+    return advise(text, remedy.phrase(" ('{}')", ""))

@@ -103,7 +103,7 @@ class TraderEntries:
         self._draft.post(heading, excess_due_minor - cash_part_minor, debit=due_to(trader), credit=Account.EXCLUDED)
 
     def _post_credited_top_ups(self) -> None:
-        """Debit traders with the top-up credits of their tills, which the closing entries count as organiser's cash."""
+        """Debit traders with the top-up credits of their tills, which the closing entries count as unverified."""
         views = self._holdings.views
         credited = credit_adjustments(views, self._sellers.last_night)
         adjustments = (replace(credit.body, night=credit.night) for credit in credited)
@@ -111,7 +111,7 @@ class TraderEntries:
             holder = self._sellers.holder(body.serial, night, bar)
             if holder != ORGANISER:
                 heading = self._draft.at_end("Credited top-ups that the trader collected", night)
-                self._draft.post(heading, body.top_ups_minor, debit=due_to(holder), credit=Account.CASH)
+                self._draft.post(heading, body.top_ups_minor, debit=due_to(holder), credit=Account.UNVERIFIED)
 
     def _post_commission(self) -> None:
         """Post each trader's commission, which is rounded once per night (spec/statement.md, "Amounts")."""

@@ -8,7 +8,7 @@ from functools import partial
 from gateway.settlement.reports.summary import ClosingSummary
 from mesh.messages import join
 from mesh.payments.formatting.table import format_section, format_table, join_sections
-from mesh.payments.remedies import ChargeDuplicates, SettleMissingTaps, advise
+from mesh.payments.remedies import SettleDoubts, advise
 from mesh.payments.views.night.remedies import at_office
 from mesh.payments.views.register.sales import format_plain_amount
 
@@ -80,15 +80,15 @@ def open_problem(summary: ClosingSummary) -> str:
         return f"THE TOTALS DIFFER BY {difference}: run 'tapmesh settlement verify'."
     if summary.has_unattributed:
         advice = "Some money is not attributed: taps are missing or in suspense. If no device can still sync them, "
-        return advise(advice, at_office(SettleMissingTaps()))
+        return advise(advice, at_office(SettleDoubts()))
     if summary.stale_adjustments:
         return join(" ", (part for one in summary.stale_adjustments for part in (one.text, one.remedy)))
     if summary.uncharged_credit_minor:
-        return advise("Nobody has paid for some of the ticket credit. To settle it, ", at_office(ChargeDuplicates()))
+        return advise("Nobody has paid for some of the ticket credit. To charge it, ", at_office(SettleDoubts()))
     if summary.has_obsolete_charge:
-        return advise("Some ticket credit was charged, but is valid. To refund it, ", at_office(ChargeDuplicates()))
+        return advise("Some ticket credit was charged, but is valid. To refund it, ", at_office(SettleDoubts()))
     if summary.netted_minor or summary.interrupted_minor:
-        return "Guests may be owed more than this. The night's warnings say what to decide."
+        return advise("Guests may be owed more than this. To credit them, ", at_office(SettleDoubts()))
     return ""
 
 

@@ -8,8 +8,9 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Lane
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import NightAdjustment
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
@@ -32,6 +33,15 @@ class DrawerShift(NamedTuple):
     nights: AbstractSet[int]
     bar: str = ""
     """Where it was last used."""
+    late_minor: int = 0
+    """For a counted shift, the part of the expected cash that managers have added."""
+
+
+class _CorrectedShift(NamedTuple):
+    growth_minor: int
+    """Of the absolute difference."""
+    age: int
+    shift: DrawerShift
 
 
 def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightIndex) -> Iterator[DrawerShift]:
@@ -65,47 +75,55 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
                     yield DrawerShift(drawer, used_in or nights, bar)
             expected_minor, used_in = found_minor, set() if z else used_in | nights
     if used_in:
-        yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in)
+        yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in, bar)
 
 
 def adjust_drawers(
-    shifts: Sequence[DrawerShift], adjustments: Iterable[NightAdjustment], nights: Sequence[Night], rules: int
+    shifts: Sequence[DrawerShift], adjustments: Iterable[NightAdjustment], nights: Sequence[Night], views: DeviceViews
 ) -> list[DrawerShift]:
     """Add adjusted top-ups to the open shifts, as cash. A register that closed the night itself has none.
 
     A correction goes to the counted shift whose difference it explains best, if there is one or no shift is open.
+    So does an interrupted top-up that explains a surplus. One that explains none may have been paid by card.
     """
     adjusted = list(shifts)
     open_at = {one.drawer.serial: at for at, one in enumerate(shifts) if one.drawer.z is None}
     for night, *_, body in adjustments:
         part = nights[night - 1].part_of(body.serial) if body.serial and body.top_ups_minor else None
         is_closed = part is None or (part.close is not None and not part.close.by_manager)
-        if body.reason is Reason.CORRECTION and body.top_ups_minor and rules_of(rules).corrects_drawers:
+        if body.reason is Reason.CORRECTION and body.top_ups_minor and rules_of(views.money_rules()).corrects_drawers:
             growth_minor, age, corrected = min(_correct_counts(adjusted, body, night), default=(0, 0, None))
             if corrected is not None and (growth_minor < 0 or is_closed):
                 adjusted[-age] = corrected
+                continue
+        if body.gap == UNFINISHED_TOP_UP and views.closes.counts_late_top_ups:
+            in_night = (fit for fit in _correct_counts(adjusted, body, night) if night in fit.shift.nights)
+            best = min(in_night, default=None)
+            if best is not None and best.growth_minor < 0:
+                adjusted[-best.age] = best.shift
                 continue
         if part is None or is_closed:
             continue
         if (at := open_at.setdefault(serial := str(body.serial), len(adjusted))) == len(adjusted):
             counts = [one.drawer.counted_minor or 0 for one in shifts if one.drawer.serial == serial]
             adjusted.append(DrawerShift(Drawer(part.device.name, serial, [0, *counts][-1], None, None, None), set()))
-        drawer, used_in, _ = adjusted[at]
+        drawer, used_in, bar, _ = adjusted[at]
         expected_minor = drawer.expected_minor + body.top_ups_minor
-        adjusted[at] = DrawerShift(replace(drawer, expected_minor=expected_minor), used_in | {night})
+        adjusted[at] = DrawerShift(replace(drawer, expected_minor=expected_minor), used_in | {night}, bar or body.bar)
     return adjusted
 
 
 def _correct_counts(
     shifts: Sequence[DrawerShift], correction: ManagerAdjustment, night: int
-) -> Iterator[tuple[int, int, DrawerShift]]:
-    """Yield each of the till's counted shifts so far, corrected, after the growth of its difference and its age."""
-    for age, (drawer, used_in, bar) in enumerate(reversed(shifts), 1):
+) -> Iterator[_CorrectedShift]:
+    """Yield each of the till's counted shifts so far, as it would be with the correction."""
+    for age, (drawer, used_in, bar, late_minor) in enumerate(reversed(shifts), 1):
         if drawer.serial == str(correction.serial) and drawer.difference_minor is not None and min(used_in) <= night:
             expected_minor = drawer.expected_minor + correction.top_ups_minor
             difference_minor = drawer.difference_minor - correction.top_ups_minor
             corrected = replace(drawer, expected_minor=expected_minor, difference_minor=difference_minor)
-            yield abs(difference_minor) - abs(drawer.difference_minor), age, DrawerShift(corrected, used_in, bar)
+            shift = DrawerShift(corrected, used_in, bar, late_minor + correction.top_ups_minor)
+            yield _CorrectedShift(abs(difference_minor) - abs(drawer.difference_minor), age, shift)
 
 
 def _has_earlier_logs(holdings: Holdings, log: MoneyLog) -> bool:
@@ -119,7 +137,7 @@ def _has_earlier_logs(holdings: Holdings, log: MoneyLog) -> bool:
 
 def drawers_of_night(shifts: Iterable[DrawerShift], night: int) -> list[Drawer]:
     """Select the shifts that were in use during a night, and the earlier ones that are still not counted."""
-    return [one for one, nights, _ in shifts if min(nights) <= night and (one.z is None or night <= max(nights))]
+    return [one for one, nights, *_ in shifts if min(nights) <= night and (one.z is None or night <= max(nights))]
 
 
 def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: Wording) -> Iterator[Problem]:

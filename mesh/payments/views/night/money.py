@@ -100,7 +100,7 @@ class EventMoney:
         stored += adjusted_takings(holdings, self.adjustments)
         self._amounts = _Amounts(stored, missing, _unsettled_missing_sales(holdings, missing))
         shifts = [shift for register in registers.values() for shift in drawer_shifts(holdings, register, index)]
-        self.shifts = adjust_drawers(shifts, self.adjustments, nights, holdings.views.money_rules())
+        self.shifts = adjust_drawers(shifts, self.adjustments, nights, holdings.views)
         self._losses = list_losses(holdings, self.wristbands.losses)
         self._other_unposted_minor = self._untrusted_top_ups_minor = 0
         if rules_of(holdings.views.money_rules()).reports_all_missing_taps:

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from gateway.settlement.journal.accounts import Account, number_of, read_numbers
-from gateway.settlement.journal.command import read_journal
+from gateway.settlement.journal.reading import read_journal
 from gateway.settlement.journal.text import balance_tables, journal_verdict, number_warnings
 from mesh.core.kinds import Kind, Operation
 from mesh.office.adjustments.missing_taps import plan_missing_taps
@@ -16,6 +16,7 @@ from mesh.office.spreadsheets.grid import BadSheet
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.night_mark import NightEvent
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
+from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
 from mesh.payments.entries.ticket import TicketList
 from mesh.payments.entries.till import TillAction
 from mesh.payments.service.night import open_holdings
@@ -110,7 +111,7 @@ def end(event):
 
 def test_journal_has_only_the_organisers_sales_vat_and_cash(busy):
     assert balances_of(busy) == BOOKS
-    earned, lost, held, owed, _ = (table.get("Total") for table in balance_tables(journal_of(busy)).values())
+    earned, lost, held, owed, *_ = (table.get("Total") for table in balance_tables(journal_of(busy)).values())
     assert (earned, lost, held - owed) == (17_98, 36_35, 17_98 - 36_35)
 
 
@@ -303,6 +304,8 @@ def test_event_is_finished_only_when_nobody_is_owed_anything(tmp_path, rules):
     assert verdict().startswith("Still to do: settle with the traders")
     event.run("pay", "Ben", "6.50", "--received")
     assert balances_of(event) == {"Cash": 200_00, "Expired": -200_00}
+    assert verdict().startswith("Still to do: enter the cash and card totals")  # The till's drawer was never counted.
+    event.office.append(Kind.TAKINGS, ReceivedTakings(None, 1, CashAndCard(200_00), CashAndCard(200_00)).encode())
     assert verdict().startswith("Finished, if the shop owes none of the EUR 25.00")
     assert json.loads(tapmesh("settlement", "journal", event.ledger, "--json"))["finished"]
 

@@ -1,0 +1,40 @@
+"""Read the journal's inputs from stored logs and the office's claims."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from gateway.settlement.checkpoint import ServiceHoldings
+from gateway.settlement.journal.entries import EventJournal, build_journal
+from gateway.settlement.reports.sellers import Sellers
+from gateway.settlement.reports.takings_command import stored_takings
+from mesh.office.payouts.claim_store import CLAIMS_FILE
+from mesh.office.payouts.claims import open_claims
+from mesh.office.payouts.selection import StoredClaim
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.assemble import NightReporter
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.scope import WHOLE_EVENT, with_nights
+from mesh.shell.system.runtime import unix_ms
+
+
+def read_journal(holdings: Holdings, claims: Sequence[StoredClaim] | None = None) -> EventJournal:
+    """Read every sale. The ledger does that faster, because it has validated them already."""
+    scope = with_nights(WHOLE_EVENT, holdings.views)
+    takings = (
+        holdings.takings(scope=scope) if isinstance(holdings, ServiceHoldings) else stored_takings(holdings, scope)
+    )
+    reporter = NightReporter(holdings, unix_ms(), None, None)
+    return build_journal(holdings, reporter.money, reporter.report(), takings, Sellers(holdings), claims)
+
+
+def read_unpaid_claims(venue: Path, views: DeviceViews, index: dict[bytes, bytes]) -> list[StoredClaim]:
+    """Return all claims of the wristbands that have an unpaid one. `index` caches each claim's wristband."""
+    if not (venue / CLAIMS_FILE).exists():
+        return []
+    paid = {payout.body.claim for payout in views.cards.payouts.all() if payout.debit_minor}
+    with open_claims(venue) as claims:
+        unpaid = claims.store.unrejected_ids() - paid
+        claims.store.load_of((), index)
+        return claims.store.load_of({index[claim] for claim in unpaid & index.keys()}, index)
