@@ -306,9 +306,12 @@ class Checkout:
         read, self._last_read = self._last_read, None
         if read is None or self._sightings_logged >= SIGHTINGS_LOGGED_MAX:
             return
-        terms, event = self._venue.terms(), record_of(read[1][0]).event
-        is_of_event = terms is not None and terms.event == event
-        records = self._venue.unexplained_records(*read, self._identity.roles) if is_of_event else ()
+        card, on_chip = read
+        terms = self._venue.terms()
+        if terms is None or terms.event != record_of(on_chip[0]).event:
+            return
+        torn_top_ups = {intent.card for intent in self.machine.torn_intents if intent.operation is Operation.TOP_UP}
+        records = self._venue.unexplained_records(card, on_chip, self._identity.roles, is_torn=card in torn_top_ups)
         if records and not self._storage_obstacle():
             self._sightings_logged += len(records)
             self.pending.append(events.LogSightings(tuple(records)))

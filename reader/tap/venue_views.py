@@ -113,9 +113,16 @@ class VenueViews:
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         return is_unposted_write(self._views.cards, card, record_hash)
 
-    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role]) -> Sequence[bytes]:
-        cards, own_logs = self._views.cards, self._views.own_logs
-        return unexplained_records(cards, card, on_chip, own_logs) if logs_sightings(roles, cards.rules()) else ()
+    def unexplained_records(
+        self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role], *, is_torn: bool
+    ) -> Sequence[bytes]:
+        cards = self._views.cards
+        if not logs_sightings(roles, cards.rules()):
+            return ()
+        records = unexplained_records(cards, card, on_chip, self._views.own_logs)
+        if is_torn and not records:
+            return on_chip[:1]  # The office needs a torn top-up's place, to tell whether another till entered it again.
+        return records
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._views.vouchers.uses(number)

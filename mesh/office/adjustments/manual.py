@@ -27,6 +27,7 @@ from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.workplaces import adjusted_bar, bars_in_night, bars_with_sales, with_bar
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
+from mesh.payments.views.wristbands.payouts import PayoutState, paid_out_minor
 
 _REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
 _NO_BAR: Final = "no bar"
@@ -197,6 +198,10 @@ def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[s
     if payable.is_replaced:
         remarks.append(f"the wristband was replaced by {newest}")
     if payable.amount_minor + change_minor < 0:
+        if any(payout.state is PayoutState.PENDING for payout in payable.payouts):
+            remarks.append("a signed payout run pays its balance, so first cancel that run")
+        elif paid_minor := paid_out_minor(payable.payouts):
+            remarks.append(f"a payout run has paid {money(paid_minor)}")
         raise CannotAdjust("; ".join([f"wristband {number} has only {balance}", *remarks]), ". Nothing was changed")
     return [f"Before this, wristband {number} has {balance}.", *(Caution(f"Warning: {remark}.") for remark in remarks)]
 

@@ -35,11 +35,8 @@ from mesh.payments.views.wristbands.number import find_wristband, wristband_numb
 from mesh.payments.views.wristbands.replacements import previous_wristbands
 
 _NAMED_MAX: Final = 20
-_MAY_BE_REPLACEMENTS: Final = advise(
-    "A new wristband's first top-up may really be a replacement. Ask the till's staff. To move its amount from the old "
-    "wristband to that till, and any remainder to the new wristband, ",
-    CorrectAmount(),
-    ".",
+_MAY_BE_REPLACEMENTS: Final = (
+    "A new wristband's first top-up may really be a replacement, so the old wristband could be paid that amount too."
 )
 _ONLY_UNPOSTED: Final = (
     "Taps that are already posted stay where they are. To move one, give its wristband and a decision."
@@ -50,12 +47,7 @@ _NO_DEVICE: Final = advise(
     "name its device",
     option(" with --bar.", " under 'The taps in doubt were made at'."),
 )
-_INCLUDES_DEPOSITS: Final = advise(
-    "Wristbands show no products, so these sales include any deposits that were charged. Count the bar's cups. To move "
-    "their deposits from the bar to the venue, ",
-    CorrectAmount(),
-    ".",
-)
+_INCLUDES_DEPOSITS: Final = "Wristbands show no products, so these sales include any deposits that were charged."
 _BAR_IS_PROVEN: Final = advise(
     "Taps whose device is proven stay with that device. To pay another bar, ", CorrectAmount(), "."
 )
@@ -193,13 +185,8 @@ def _guess_note(cards: Collection[bytes]) -> str:
     numbers = format_list([*map(wristband_number, sorted(cards))], _NAMED_MAX)
     return advise(
         f"Sales and top-ups are a guess for {numbers}: a void looks like a top-up or a returned deposit, and a sale "
-        "of the whole balance like a cash payout. This decides what traders are due, so check the cash drawers. "
-        "To choose, ",
-        option(
-            "run 'tapmesh adjust missing-taps' with --count-as sales, cash or deposits, and --wristband NUMBER for one "
-            "guest.",
-            "set 'Count ambiguous amounts as' under Adjustments, for all guests or for one.",
-        ),
+        "of the whole balance like a cash payout. This decides what traders are due.",
+        option(" To choose, give --count-as sales, cash or deposits, and --wristband NUMBER for one guest."),
     )
 
 

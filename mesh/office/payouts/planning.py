@@ -21,7 +21,7 @@ from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.entries.rules import RULES_BANK_PAYOUTS
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.remedies import EndEvent, Enrol, Publish, SettleMissingTaps, ShowNight, UseNewestRules, advise
+from mesh.payments.remedies import EndEvent, Enrol, Publish, SettleDoubts, ShowNight, UseNewestRules, advise
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt
 from mesh.payments.views.config.document import VenueConfig
@@ -119,7 +119,7 @@ def _replacement_obstacles(holdings: Holdings) -> Iterator[str]:
     numbers = sorted({wristband_number(draft.card) for draft in _estimates(holdings) if draft.may_be_replacement})
     if numbers:
         cause = f"a lost till may have issued {format_list(numbers, _NAMES_SHOWN_MAX)} as a replacement"
-        yield advise(cause, ", so the old wristband could be paid too. First ", SettleMissingTaps())
+        yield advise(cause, ", so the old wristband could be paid too. First ", SettleDoubts())
 
 
 def assume_posted(holdings: Holdings, cards: Iterable[bytes]) -> list[tuple[Kind, bytes]]:

@@ -1,0 +1,122 @@
+"""What the closing drafts for each doubt about taps and held balances, and what the guest is then paid."""
+
+import pytest
+
+from mesh.office.adjustments.plan import CannotAdjust
+from mesh.office.closing.outcome import OPEN, Answers
+from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from mesh.office.payouts.planning import plan_run
+from tests.sim.test_late_entries import TICKET, after, play
+from tests.simulators.people.money import closing
+
+pytestmark = pytest.mark.full
+DEAD_READER = "top_up=50 partition@C buy@C lose@C buy write_off"
+STOLEN_READER = "top_up=50 partition@C buy@C lose@C buy revoke"
+STOLEN_TILL = "top_up=10 partition@B top_up@B=50 lose@B buy=30 revoke"
+LOST_REPLACEMENT = "top_up=70 partition@B lose_wristband ask_at_till@B lose@B buy@C write_off"
+
+
+def close(story, answer=lambda event: Answers()):
+    """Return the plan, and what a run then pays for the guest's claim."""
+    with after(story) as event:
+        closing.gather(event)
+        play(event, "claim")
+        plan = plan_closing(event.office, answer(event))
+        if all(row.chosen != OPEN for row in plan.outcomes):
+            assert not has_unsigned_outcomes(event.office)
+        run = plan_run(event.office, event.claims)
+        return plan, sum(payment.payable.amount_minor for payment in run.payments)
+
+
+def close_with(story, option):
+    [row] = close(story)[0].outcomes
+    return close(story, lambda event: Answers(changes={row.id: option}))
+
+
+@pytest.mark.parametrize(
+    ("story", "euros"),
+    [
+        pytest.param("top_up=50 top_up@B=20!bc", 70, id="kept"),
+        pytest.param("top_up=50 top_up@B=20!ac", 70, id="written"),
+        pytest.param("top_up=50 top_up=20 top_up@B=20!bc", 90, id="equal top-up before"),
+        pytest.param("top_up=50 top_up@B=20!bc top_up=30", 100, id="other top-up after"),
+        pytest.param("top_up=50 top_up@B=20!bc top_up@B=20", 70, id="again at that till"),
+        pytest.param("top_up=50 top_up@B=20!bc buy top_up=20", 60, id="again at another till"),
+        pytest.param("top_up=50 top_up@B=20!bc top_up=20!bc", 70, id="torn twice"),
+        pytest.param("top_up=50 top_up@B=20!bc give_to_guest=20", 70, id="corrected by the office"),
+    ],
+)
+def test_a_torn_top_up_counts_once(story, euros):
+    assert close(story)[1] == 100 * euros
+
+
+def test_taps_of_a_revoked_device_count_only_if_it_was_not_stolen():
+    stolen, paid_minor = close(STOLEN_READER)
+    assert (paid_minor, stolen.risk_minor) == (4000, 1000)
+    [reader] = stolen.revoked
+    honest, paid_minor = close(STOLEN_READER, lambda event: Answers(not_stolen={reader.serial}))
+    assert (paid_minor, honest.risk_minor, honest.revoked) == (3000, 0, [reader])
+
+
+def test_what_was_spent_of_a_rejected_top_up_is_the_organisers_cost():
+    plan, paid_minor = close(STOLEN_TILL)
+    assert (paid_minor, plan.cost_minor) == (0, 2000)
+
+
+def test_a_dead_readers_record_does_not_vouch_for_a_stolen_tills_credit():
+    story = "top_up=20 partition@B top_up@B=50 lose@B partition@C buy@C buy@C revoke lose@C buy write_off#1"
+    plan, paid_minor = close(story)
+    assert paid_minor <= 1000 and "Till B" in [device.name for device in plan.revoked]
+
+
+def test_the_preview_states_what_a_lost_replacement_may_pay_twice():
+    plan, _ = close(LOST_REPLACEMENT)
+    assert plan.risk_minor == 7000 and "EUR 70.00 may be paid twice" in plan.outcomes[0].detail
+
+
+def test_nothing_is_drafted_that_a_device_in_service_may_deliver():
+    with after("top_up=50 top_up@B=20!bc next_night partition@C buy@C buy") as event:
+        assert not has_unsigned_outcomes(event.office)
+        plan = plan_closing(event.office)
+        assert [row.chosen for row in plan.outcomes] == [OPEN] and not plan.entries
+        assert "has not ended" in plan.notes[0]
+
+
+@pytest.mark.parametrize(
+    ("story", "option", "euros", "cost_minor"),
+    [
+        (STOLEN_READER, "accept", 30, 0),
+        (STOLEN_READER, OPEN, 0, 0),
+        ("top_up=50 top_up@B=20!bc", "reject", 50, 0),
+        ("top_up=50 top_up@B=20!bc", OPEN, 50, 0),
+        (f"{TICKET} load cancel_credit import_list", "charge", 0, 0),
+        (f"{TICKET} load cancel_credit import_list", "waive", 30, 3000),
+        (f"{TICKET} partition@B load@B lose@B buy write_off", "ticket", 20, 0),
+    ],
+)
+def test_a_row_can_be_changed(story, option, euros, cost_minor):
+    plan, paid_minor = close_with(story, option)
+    assert (paid_minor, plan.cost_minor) == (100 * euros, cost_minor)
+
+
+def test_an_unknown_row_or_option_is_refused():
+    with pytest.raises(CannotAdjust, match="Choose one of: reject, accept"):
+        close_with(STOLEN_READER, "acept")
+    with pytest.raises(CannotAdjust, match="no open row has the id 'abc'"):
+        close(DEAD_READER, lambda event: Answers(changes={"abc": "accept"}))
+
+
+def test_a_lost_tills_reservation_is_released_and_named():
+    plan, paid_minor = close("top_up=300 pay_out@B!x lose@B write_off")
+    assert (paid_minor, plan.risk_minor) == (30000, 30000)
+
+
+def test_a_correction_for_a_tap_that_has_arrived_since_is_cancelled():
+    assert close("top_up=50 partition@B top_up@B=20 lose@B write_off give_to_guest=20 find")[1] == 7000
+
+
+def test_a_torn_ticket_load_that_another_till_repeated_counts_once():
+    with after(f"top_up Bob.top_up {TICKET} partition@B load@B!bc load") as event:
+        closing.gather(event)
+        plan_closing(event.office)
+        assert sum(event.payable(band).amount_minor for _, band in event.wristbands()) == 5000
