@@ -196,8 +196,10 @@ class MonitoredVenue:
     def is_unposted_write(self, card: bytes, record_hash: bytes) -> bool:
         return self._inner.is_unposted_write(card, record_hash)
 
-    def unexplained_records(self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role]) -> Sequence[bytes]:
-        return self._inner.unexplained_records(card, on_chip, roles)
+    def unexplained_records(
+        self, card: bytes, on_chip: Sequence[bytes], roles: frozenset[Role], *, is_torn: bool
+    ) -> Sequence[bytes]:
+        return self._inner.unexplained_records(card, on_chip, roles, is_torn=is_torn)
 
     def voucher_uses(self, number: bytes) -> Sequence[Redemption]:
         return self._inner.voucher_uses(number)
