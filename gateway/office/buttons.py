@@ -64,6 +64,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.CancelRun: Button("Go to the runs", "/payouts#runs"),
     remedies.RetryBackend: Button("Open the backends", "/backends"),
     remedies.RemoveBackend: Button("Open the backends", "/backends"),
+    remedies.RecordTaken: Button("Open the lost tills", "/traders#lost-tills"),
     remedies.AssignBars: Button("Assign bars", "/traders#assign"),
     remedies.ChargeDuplicates: Button("Open the ticket credit", "/tickets#duplicates"),
 }

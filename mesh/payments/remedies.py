@@ -229,6 +229,10 @@ class CancelRun(Remedy):
     words, action = "payouts cancel", "cancel the run"
 
 
+class RecordTaken(Remedy):
+    words, action = "traders taken", "record what the lost till took"
+
+
 class AssignBars(Remedy):
     words, action = "traders assign", "assign bars"
 

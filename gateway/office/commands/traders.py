@@ -171,6 +171,20 @@ def pay(name: str, amount: str, when: datetime | None, *, received: bool, again:
     _at_office(lambda office: actions.pay(office, name, amount, day, received=received, again=again), **options)
 
 
+@traders.command()
+@click.argument("till")
+@click.argument("amount")
+@click.option("--night", type=_NIGHT, help="The night, if the till has withheld credits in several.")
+@_office_options
+def taken(till: str, amount: str, night: int | None, **options: Any) -> None:
+    """Record what a trader's lost till took for top-ups that it never synced.
+
+    AMOUNT is cash and card together, without sales and synced top-ups. It replaces the credits that the statement
+    withholds. Repeat the command to correct it.
+    """
+    _at_office(lambda office: actions.record_taken(office, till, amount, night), **options)
+
+
 @traders.command("cancel-payment")
 @click.argument("identifier", metavar="ID")
 @_office_options

@@ -19,6 +19,7 @@ from mesh.errors import LocalError
 from mesh.office.traders import actions, drafts, text
 from mesh.office.traders.book import TraderBook, payment_id
 from mesh.office.traders.figures import amount_due
+from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.office.traders.office import Presentation, TraderOffice, at_office
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.bars import bar_serial
@@ -42,6 +43,7 @@ def traders(visit: Visit) -> Page:
         book, nights = TraderBook.read(replica.holdings), replica.report.nights
         registers = [device for device in replica.holdings.views.devices.all() if device.roles & SELLING]
         alone = [device for device in registers if drafts.is_outlet(replica.holdings.views, book.bars, device)]
+        lost = find_lost_tills(replica.holdings.views, book).values()
     labels, bars = register_labels(registers), defaultdict[str | None, list[str]](list)
     choices = {bar.name: bar.name for bar in book.bars.records} | {
         device.fingerprint: labels[device.serial] for device in alone
@@ -56,7 +58,9 @@ def traders(visit: Visit) -> Page:
     for path, address in list_exports(visit.venue, f"{_STATEMENTS}-*").items():
         files[path.stem.removeprefix("statement-").partition("-")[0]].append((path, address))
     helpers = {"commission_text": text.commission_text, "payment_id": payment_id, "amount_due": amount_due}
-    return Page("traders.html", book=book, bars=bars, registers=choices, nights=nights, files=files, **helpers)
+    return Page(
+        "traders.html", book=book, bars=bars, registers=choices, nights=nights, files=files, lost=lost, **helpers
+    )
 
 
 @routes.action("/traders/due", "Computing the amounts due")
@@ -89,6 +93,12 @@ def pay(form: Submission) -> Done:
     name, amount, day = form.text("trader"), form.text("amount"), parse_day(form.text("day"))
     flags = {"received": form.flag("received"), "again": form.flag("again")}
     return Done(*_at_office(form, lambda office: actions.pay(office, name, amount, day, **flags)))
+
+
+@routes.action("/traders/taken", "Recording what the till took")
+def record_taken(form: Submission) -> Done:
+    work = partial(actions.record_taken, name=form.text("till"), amount=form.text("amount"), night=chosen_night(form))
+    return Done(*_at_office(form, work))
 
 
 @routes.action("/traders/cancel-payment", "Cancelling the payment")

@@ -17,6 +17,7 @@ from gateway.settlement.reports.sellers import Sellers, adjusted_sale
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import payment_id
 from mesh.office.traders.figures import Figures, amount_due, group_postings, night_amounts, without_adjustments
+from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.office.traders.top_up_credits import credit_adjustments
 from mesh.payments.entries.trader import ORGANISER, Commission
 from mesh.payments.views.night.holdings import Holdings
@@ -48,6 +49,7 @@ class TraderEntries:
             for serial in self._takings.days:
                 self._reconcile_register(serial)
         self._post_credited_top_ups()
+        self._post_lost_tills()
         self._post_commission()
         self._post_payments()
 
@@ -112,6 +114,14 @@ class TraderEntries:
             if holder != ORGANISER:
                 heading = self._draft.at_end("Credited top-ups that the trader collected", night)
                 self._draft.post(heading, body.top_ups_minor, debit=due_to(holder), credit=Account.UNVERIFIED)
+
+    def _post_lost_tills(self) -> None:
+        """The adjustments debit a trader with all reconstructed credits. Give back what its till did not take."""
+        for till in find_lost_tills(self._holdings.views, self._sellers.book).values():
+            if till.credits.taken_minor is not None:
+                heading = self._draft.at_end("Difference at a lost till", till.night)._replace(seller=till.trader)
+                shortfall_minor = till.credits.reconstructed_minor - till.credits.taken_minor
+                self._draft.post(heading, shortfall_minor, debit=Account.DRAWERS, credit=due_to(till.trader))
 
     def _post_commission(self) -> None:
         """Post each trader's commission, which is rounded once per night (spec/statement.md, "Amounts")."""

@@ -20,6 +20,7 @@ from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
 from mesh.office.closing.outcome import OPEN, Answers, Outcome
 from mesh.office.closing.taps import interrupted_tap_outcomes, missing_tap_outcomes
+from mesh.office.closing.untrusted_sales import untrusted_sales_outcomes
 from mesh.office.manager import append_groups, as_manager, manager_holdings
 from mesh.office.payouts.planning import (
     assume_signed,
@@ -46,6 +47,7 @@ _AFTER_THE_END: Final[Sequence[_Drafter]] = (
     reservation_outcomes,
     case_outcomes,
     ticket_outcomes,
+    untrusted_sales_outcomes,
 )
 """While a bar is open or has not synced, its entries may still settle these."""
 _ROUNDS_MAX: Final = 4

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import NamedTuple
 
@@ -13,10 +13,14 @@ from mesh.core.device_name import same_device_name
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Trader, TraderBook
 from mesh.office.traders.figures import AppliedAdjustment, amount_due, apply_payments
+from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.office.traders.statement import WHOLE_EVENT, AppliedPayment, BarNight, Contents, amounts_by_night
+from mesh.office.traders.statement_json import contents_digest
+from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import Payment
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.nights import current_night
+from mesh.payments.views.night.sign_off import lost_serials
 
 
 class UnassignedNamesake(NamedTuple):
@@ -42,6 +46,8 @@ class Accounts:
         self._reader = reader
         self._book = book
         self._last_night = current_night(reader.nights).number
+        self._lost_serials = lost_serials(reader.holdings.views, reader.nights)
+        self._lost_tills = find_lost_tills(reader.holdings.views, book)
         self.own_bars: list[BarNight] = []
         """The organiser's. Incomplete if only some traders were read."""
         self.namesakes: list[UnassignedNamesake] = []
@@ -68,7 +74,8 @@ class Accounts:
         )
         newest_night = max([night, *(bar.night for bar in bars), *(correction.night for correction in corrections)])
         extends_past_event = newest_night > self._last_night
-        return Contents(
+        lost = (bar.bar for bar in bars if int(bar.serial) in self._lost_serials or bar.untrusted_minor)
+        contents = Contents(
             event=config.name,
             seller_name=config.seller_name,
             seller_address=config.seller_address,
@@ -82,7 +89,20 @@ class Accounts:
             bars=bars,
             payments=_payments_for(account, night),
             corrections=corrections,
+            lost_devices=tuple(dict.fromkeys(lost)),
         )
+        return self._keep_final(account.trader, contents)
+
+    def _keep_final(self, trader: Trader, contents: Contents) -> Contents:
+        """A final statement of a release that withheld nothing stands, until more than its payments change."""
+        issued = self._book.statements(trader, contents.night)
+        bars = tuple(replace(bar, lost_credits=None) if bar.withheld_minor else bar for bar in contents.bars)
+        earlier = replace(contents, bars=bars, lost_devices=())
+        if not issued or earlier.is_provisional:
+            return contents
+        payments = earlier.payments
+        digests = (contents_digest(replace(earlier, payments=payments[:count])) for count in range(len(payments) + 1))
+        return earlier if issued[-1].digest in digests else contents
 
     def _may_belong_to(self, register: DeviceCertificate, traders: Collection[str]) -> bool:
         bars = ("", *self._book.bars.history(register.name))  # The empty name is for sales at no bar.
@@ -94,7 +114,9 @@ class Accounts:
         for bar, bar_night in self._reader.read(register, partial(self._holder, register)):
             holder = self._holder(register, bar_night.night, bar)
             if holder:
-                self._bars_by_trader[holder].append(bar_night)
+                till = self._lost_tills.get(TillNight(register.serial, bar_night.night))
+                lost_credits = till.credits if till is not None and till.bar == bar else None
+                self._bars_by_trader[holder].append(replace(bar_night, lost_credits=lost_credits))
                 continue
             self.own_bars.append(bar_night)
             has_unassigned_takings = holder is None and bool(bar_night.figures.lines)

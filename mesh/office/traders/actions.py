@@ -10,17 +10,21 @@ from typing import Any, Final
 
 import trio
 
+from mesh.limits import TOTAL_MINOR_MAX
 from mesh.office.manager import append_edit
 from mesh.office.seller import ONE_COMPANY, changed_details, vat_number_warning
 from mesh.office.traders import drafts, text
 from mesh.office.traders.book import Trader, payment_id
+from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.office.traders.office import Issue, Presentation, TraderOffice, today
+from mesh.payments.entries.takings import CashAndCard
 from mesh.payments.entries.trader import Assignment
 from mesh.payments.remedies import AssignBars, advise, option
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import Bars, bar_serial
 from mesh.payments.views.config.seller import trader_lines
 from mesh.payments.views.night.scope import NightChoice
+from mesh.shell.system.runtime import unix_ms
 
 _PAYMENT_MINOR_MAX: Final = 10**12
 
@@ -125,6 +129,30 @@ async def cancel_payment(
     review(described := text.payment_text(cancellation, office.config.currency))
     await office.sign([cancellation] if is_new else [])
     return [f"{'Cancelled' if is_new else 'Already cancelled:'} {described}."]
+
+
+async def record_taken(office: TraderOffice, name: str, amount: str, night: int | None) -> list[str]:
+    """Record the money that a trader's lost till took for its reconstructed credits, and describe the result."""
+    office.require_adjustments()
+    views = office.sales.views
+    currency = office.config.currency
+    serials = {register.serial for register in drafts.find_registers(office.registers, [name])}
+    tills = find_lost_tills(views, office.book)
+    keys = [key for key in tills if key.serial in serials and night in {None, key.night}]
+    if not keys:
+        raise drafts.Refused(f"{name} has no reconstructed credits for a trader in this period. Nothing was changed")
+    if len(keys) > 1:
+        choices = ", ".join(f"'{tills[key].device.fingerprint}' --night {key.night}" for key in keys)
+        raise drafts.Refused(f"{name} is ambiguous, so nothing was changed. Give one of: {choices}")
+    till = tills[keys[0]]
+    taken_minor = currency.parse(amount, maximum_minor=TOTAL_MINOR_MAX)
+    credit_minor = till.credits.reconstructed_minor
+    takings = views.takings.draft(keys[0], CashAndCard(taken_minor), CashAndCard(credit_minor), unix_ms())
+    await office.sign(filter(None, [takings]))
+    lines = [f"{till.trader} is charged {currency.format(taken_minor)} for credits of {currency.format(credit_minor)}."]
+    if taken_minor < credit_minor:
+        lines.append(f"The organiser bears the other {currency.format(credit_minor - taken_minor)}.")
+    return [*lines, "Issue a new statement. To correct the amount, record it again."]
 
 
 async def issue_statements(

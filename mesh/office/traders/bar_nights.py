@@ -13,7 +13,7 @@ from typing import NamedTuple
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import Fields
 from mesh.core.kinds import SELLING, Kind
-from mesh.office.traders.cutoff import unfounded_entries
+from mesh.office.traders.cutoff import unaccepted_entries, unfounded_entries
 from mesh.office.traders.excerpts import Excerpt, count_missing
 from mesh.office.traders.figures import AppliedAdjustment, Figures, Item, amount_due, compute_figures, night_amounts
 from mesh.office.traders.late_refunds import cancelled_receipts, inherited_refunds_minor, receipt_nonce
@@ -120,6 +120,19 @@ class BarNightReader:
             parts = list(self._read_nights(register, holder, excluded_nonces=cancelled))
         for part in parts:
             yield part.bar, part.bar_night
+
+    def accepted_figures(self, bar_night: BarNight) -> Figures:
+        """Post a bar night without the entries after a cutoff or a fork, except those that a manager has accepted."""
+        root = self.holdings.views.root
+        entries: list[Fields] = []
+        for part in bar_night.logs:
+            log_id = bytes.fromhex(part.log)
+            batches = list(self.holdings.batches(log_id, part.first_seq, part.last_seq))
+            excluded = frozenset(map(bytes.fromhex, part.excluded))
+            excerpt = Excerpt(log_id, self.holdings.geneses[log_id], batches, excluded)
+            untrusted = excerpt.without(self._trusted_part(excerpt).posted(root)).posted(root)
+            entries += excerpt.without(unaccepted_entries(untrusted, self._accepted)).posted(root)
+        return compute_figures(entries, bar_night.adjustments)
 
     def _read_nights(
         self,
@@ -274,13 +287,13 @@ class BarNightReader:
         log_ids = (excerpt.log_id for excerpt in excerpts)
         if not any(trust.is_revoked(log_id) or trust.contested_from(log_id) is not None for log_id in log_ids):
             return 0
+        return self._due(excerpts) - self._due(map(self._trusted_part, excerpts))
 
-        def trusted_part(excerpt: Excerpt) -> Excerpt:
-            return excerpt.without(
-                fields for entry_id, fields in excerpt.rows() if not trust.counts(excerpt.log_id, fields[SEQ], entry_id)
-            )
-
-        return self._due(excerpts) - self._due(map(trusted_part, excerpts))
+    def _trusted_part(self, excerpt: Excerpt) -> Excerpt:
+        trust = self.holdings.views.trust
+        return excerpt.without(
+            fields for entry_id, fields in excerpt.rows() if not trust.counts(excerpt.log_id, fields[SEQ], entry_id)
+        )
 
     def _due(self, excerpts: Iterable[Excerpt]) -> int:
         return amount_due(night_amounts([self._figures(excerpts)], Commission()))

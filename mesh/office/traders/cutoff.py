@@ -49,3 +49,19 @@ def unfounded_entries(after_cutoff: Iterable[Fields], accepted: Container[bytes]
                 counts = counts and excluded_taps.isdisjoint(one.reference for one in tenders)
             if not counts:
                 yield fields
+
+
+def unaccepted_entries(untrusted: Iterable[Fields], accepted: Container[bytes]) -> Iterator[Fields]:
+    """Yield the taps of one log that no manager has accepted, and the receipts that no accepted tap paid for."""
+    accepted_taps: set[bytes] = set()
+    for fields in untrusted:
+        if fields[KIND] == Kind.TAP:
+            tap = decode_tap(fields[BODY])
+            if record_hash(tap.written[:RECORD_BYTES])[:HASH_PREFIX_BYTES] in accepted:
+                accepted_taps.add(tap.tap_id)
+            else:
+                yield fields
+        elif fields[KIND] == Kind.SALE:
+            tenders = decode_sale(fields[BODY]).tenders
+            if accepted_taps.isdisjoint(tender.reference for tender in tenders):
+                yield fields

@@ -30,6 +30,7 @@ _ITEM_TITLES: Final = {
     Item.ADJUSTED_SALES: _("Sales posted by the organiser"),
     Item.ADJUSTED_TOP_UPS: _("Top-ups posted by the organiser"),
     Item.ADJUSTED_PAYOUTS: _("Payouts posted by the organiser"),
+    Item.WITHHELD: _("Withheld: credits at a lost till"),
 }
 _TERM_TITLES: Final = {
     "sales": _("Sales less refunds"),
@@ -39,6 +40,7 @@ _TERM_TITLES: Final = {
     "deposits_charged": _("Deposits charged, passed on to the organiser"),
     "deposits_returned": _("Deposits returned, reimbursed by the organiser"),
     "top_ups": _("Top-ups taken for the organiser"),
+    "withheld_credits": _ITEM_TITLES[Item.WITHHELD],
     "payouts": _("Payouts made for the organiser"),
     "commission": _("Commission"),
     "commission_vat": _("VAT on commission"),
@@ -88,42 +90,61 @@ def provisional_reasons(contents: Contents) -> list[str]:
 def unposted_notes(contents: Contents) -> list[str]:
     unposted = {bar.bar: contents.currency.format(bar.unposted_minor) for bar in contents.bars if bar.unposted_minor}
     message = _("{bar}: wristbands show at least {amount} in taps that are not posted yet.")
-    return [message.format(bar=bar, amount=amount) for bar, amount in unposted.items()]
+    notes = [message.format(bar=bar, amount=amount) for bar, amount in unposted.items()]
+    withheld = _("{bar}: {amount} is withheld until the organiser records what this lost till took.")
+    money = contents.currency.format
+    return [
+        *notes,
+        *(
+            withheld.format(bar=bar.bar, amount=money(bar.withheld_minor))
+            for bar in contents.bars
+            if bar.withheld_minor
+        ),
+    ]
 
 
 def bar_notes(contents: Contents) -> Iterator[str]:
     """Yield a sentence for each register whose entries are incomplete, in doubt or not its trader's."""
+    for device in contents.lost_devices:
+        yield _("{bar} was lost, revoked or copied. Its sales may be incomplete, or include deposits.").format(
+            bar=device
+        )
+    money = contents.currency.format
     for bar in contents.bars:
         subject = join(", ", (bar.bar, period_title(contents, bar.night)))
         if bar.close is not None and bar.close.missing:
             message = _("{bar}: entries that its close names and that have not arrived: {count}.")
             yield message.format(bar=subject, count=bar.close.missing)
+        if (lost := bar.lost_credits) is not None and lost.taken_minor is not None:
+            message = _("{bar}: the organiser recorded {taken} as taken for credits of {amount}.")
+            yield message.format(bar=subject, taken=money(lost.taken_minor), amount=money(lost.reconstructed_minor))
         if bar.is_given_up and bar.adjustments:
             message = _(
                 "{bar}: the device was written off or revoked. "
                 "{amount} in sales was posted for it; others may be missing."
             )
             posted_minor = sum(one.sales_minor for one in bar.adjustments)
-            yield message.format(bar=subject, amount=contents.currency.format(posted_minor))
+            yield message.format(bar=subject, amount=money(posted_minor))
         elif bar.is_given_up:
             message = _("{bar}: the device was written off or revoked. Any sales that it never synced are missing.")
             yield message.format(bar=subject)
         if bar.inherited_refunds_minor:
             message = _("{bar}: {amount} of the refunds are for sales from before the bar changed hands.")
-            yield message.format(bar=subject, amount=contents.currency.format(bar.inherited_refunds_minor))
+            yield message.format(bar=subject, amount=money(bar.inherited_refunds_minor))
         if bar.cut_off_entries:
             message = _("{bar}: entries that are left out because the device was revoked: {count}.")
             yield message.format(bar=subject, count=bar.cut_off_entries)
         if bar.untrusted_minor:
             message = _("{bar}: {amount} of the amount due, before commission, is from a revoked or copied device.")
-            yield message.format(bar=subject, amount=contents.currency.format(bar.untrusted_minor))
+            yield message.format(bar=subject, amount=money(bar.untrusted_minor))
 
 
 def settlement_table(statement: Statement) -> Table:
     """Return the calculation of the amount due, beside that of the statement which this one replaces."""
     contents, previous = statement.contents, statement.previous
     money = partial(format_plain_amount, currency=contents.currency)
-    header, columns = ["", contents.currency.code], [_settlement_column(contents.amounts)]
+    header = ["", contents.currency.code]
+    columns = [_settlement_column(contents.amounts, contents.withheld_minor)]
     if previous is not None:
         earlier = _settlement_column(previous.amounts)
         columns = [earlier, {key: columns[0][key] - earlier[key] for key in earlier}, columns[0]]
@@ -138,9 +159,9 @@ def settlement_table(statement: Statement) -> Table:
     return Table(_("Amount due"), header, rows, note=_commission_note(contents))
 
 
-def _settlement_column(amounts: Amounts) -> dict[str, int]:
+def _settlement_column(amounts: Amounts, withheld_minor: int = 0) -> dict[str, int]:
     column = {}
-    for key, amount_minor in settlement(amounts).items():
+    for key, amount_minor in settlement(amounts, withheld_minor).items():
         column[key] = amount_minor
         if key == "cash_and_card":
             column["owed"] = amounts.owed
@@ -209,7 +230,7 @@ def adjustments_table(contents: Contents) -> Table:
 def _tables(statement: Statement) -> Iterator[Table]:
     contents = statement.contents
     money = partial(format_plain_amount, currency=contents.currency)
-    lines = [line for bar in contents.bars for line in bar.figures.lines]
+    lines = [line for bar in contents.bars for line in bar.takings.lines]
     yield settlement_table(statement)
     sales, others = ([line for line in lines if (line.item in SALES_ITEMS) is wanted] for wanted in (True, False))
     yield _lines_table(_("Sales by VAT rate and payment method"), sales, money, with_total=True)

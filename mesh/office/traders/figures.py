@@ -37,6 +37,7 @@ class Item(StrEnum):
     PAYOUTS = "payouts"
     ADJUSTED_TOP_UPS = "adjusted_top_ups"
     ADJUSTED_PAYOUTS = "adjusted_payouts"
+    WITHHELD = "withheld_credits"
 
 
 SALES_ITEMS: Final = frozenset({Item.SALES, Item.REFUNDS, Item.CREDITS, Item.UNPOSTED, Item.ADJUSTED_SALES})
@@ -109,6 +110,28 @@ class AppliedAdjustment:
         if self.top_ups_minor:
             item = Item.ADJUSTED_TOP_UPS if self.top_ups_minor > 0 else Item.ADJUSTED_PAYOUTS
             yield item, PaymentMethod.CASH, self.top_ups_minor
+
+
+@dataclass(frozen=True, slots=True)
+class LostCredits:
+    """A lost till's credits that only wristbands show, and the money that it took, once the treasurer has said so."""
+
+    reconstructed_minor: int
+    taken_minor: int | None
+
+    @property
+    def withheld_minor(self) -> int:
+        return self.reconstructed_minor if self.taken_minor is None else 0
+
+    def apply_to(self, figures: Figures) -> Figures:
+        """Move the credits from the adjusted top-ups to a line of their own, or replace them by what was taken."""
+        lines = [line for line in figures.lines if line.item is not Item.ADJUSTED_TOP_UPS]
+        top_ups_minor = sum(line.gross_minor for line in figures.lines if line.item is Item.ADJUSTED_TOP_UPS)
+        top_ups_minor += (self.taken_minor or 0) - self.reconstructed_minor
+        for item, amount_minor in (Item.ADJUSTED_TOP_UPS, top_ups_minor), (Item.WITHHELD, self.withheld_minor):
+            if amount_minor:
+                lines.append(Line(item, None, PaymentMethod.CASH, amount_minor, vat_minor=0))
+        return Figures(sort_lines(lines), figures.owed_minor)
 
 
 def compute_figures(entries: Iterable[Fields], adjustments: Sequence[AppliedAdjustment] = ()) -> Figures:
@@ -187,7 +210,7 @@ def night_amounts(bars: Sequence[Figures], commission: Commission) -> Amounts:
         deposits_charged=gross(Item.DEPOSITS_CHARGED),
         deposits_returned=-gross(Item.DEPOSITS_RETURNED),
         owed=sum(bar.owed_minor for bar in bars),
-        top_ups=gross(Item.TOP_UPS, Item.ADJUSTED_TOP_UPS),
+        top_ups=gross(Item.TOP_UPS, Item.ADJUSTED_TOP_UPS, Item.WITHHELD),
         payouts=-gross(Item.PAYOUTS, Item.ADJUSTED_PAYOUTS),
         commission=fee,
         commission_vat=percentage(fee, commission.vat_rate),
@@ -208,11 +231,12 @@ def sum_amounts(parts: Iterable[Amounts]) -> Amounts:
     return Amounts(*map(sum, zip(*parts, strict=True)))
 
 
-def settlement(amounts: Amounts) -> dict[str, int]:
+def settlement(amounts: Amounts, withheld_minor: int = 0) -> dict[str, int]:
     """Return the signed terms of the amount due. The keys appear in CSV and JSON.
 
     Deposits and top-ups belong to the organiser however the guest paid, and the organiser bears returned deposits and
     payouts however the guest received them. The trader has the cash and card payments of its registers.
+    `withheld_minor` is the part of the top-ups to show on a line of its own.
 
     A bar sold goods for 100.00 and charged deposits of 10.00. Wristbands paid 80.00, so the trader already has 30.00:
 
@@ -231,7 +255,8 @@ def settlement(amounts: Amounts) -> dict[str, int]:
         "cash_and_card": -collected_by_trader,
         "deposits_charged": -amounts.deposits_charged,
         "deposits_returned": amounts.deposits_returned,
-        "top_ups": -amounts.top_ups,
+        "top_ups": withheld_minor - amounts.top_ups,
+        "withheld_credits": -withheld_minor,
         "payouts": amounts.payouts,
         "commission": -amounts.commission,
         "commission_vat": -amounts.commission_vat,

@@ -27,6 +27,7 @@ from mesh.office.traders.evidence import Documents, write_evidence
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatement, Statement
 from mesh.office.traders.statement_json import contents_digest
+from mesh.payments.entries.takings import ReceivedTakings
 from mesh.payments.entries.trader import Assignment, IssuedStatement, Payment
 from mesh.payments.formats.rules_history import INTRODUCED_IN, rules_of
 from mesh.payments.formatting.labels import format_time
@@ -39,7 +40,7 @@ from mesh.payments.views.night.scope import NightChoice, select_night
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.system.files import AlreadyExists, rename_into_place, write_new_file
 
-_KINDS: Final = {Assignment: Kind.TRADER, Payment: Kind.TRADER_PAYMENT}
+_KINDS: Final = {Assignment: Kind.TRADER, Payment: Kind.TRADER_PAYMENT, ReceivedTakings: Kind.TAKINGS}
 _WRITE_AGAIN: Final = "Repeat the command with another directory to get the same statements"
 _Result = TypeVar("_Result")
 
@@ -86,7 +87,7 @@ class TraderOffice:
         known = {one.serial: one for one in (*self.manager.devices.all(), *self.sales.views.devices.all())}
         return [device for device in known.values() if device.roles & SELLING]
 
-    async def sign(self, records: Iterable[Record]) -> None:
+    async def sign(self, records: Iterable[Record | ReceivedTakings]) -> None:
         """Append the records in one transaction."""
         if drafts := [EntryDraft(Lane.CONTROL, _kind(record), record.encode()) for record in records]:
             require_edit_quota(self.manager.usage(Lane.CONTROL))
@@ -97,7 +98,7 @@ class TraderOffice:
         self, traders: Sequence[Trader], night: NightChoice | None, on_progress: Callable[[int, int], None]
     ) -> list[Issue]:
         """Record a statement for each of these traders, or by default for all, whose contents have changed."""
-        self._require_adjustments()
+        self.require_adjustments()
         reader = BarNightReader(self.sales, local_day, on_progress)
         number = WHOLE_EVENT if night is None else select_night(reader.nights, night).number
         accounts = Accounts(reader, self.book, {trader.name for trader in traders or self.book.traders()})
@@ -114,15 +115,16 @@ class TraderOffice:
         await self.sign(records)
         return issues
 
-    def _require_adjustments(self) -> None:
+    def require_adjustments(self) -> None:
         """A source that is older than the office's adjustments would silently undo them."""
         cards = self.manager.views.cards
         log_ids, positions = cards.log_ids(), [(one.log, one.seq) for one in cards.adjustments()]
         if rules_of(cards.rules()).reports_all_missing_taps:
             positions += [(one.log, one.seq) for one, _ in cards.top_up_credits()]
-        if any(self.sales.held_seq(log_ids[log]) < seq for log, seq in positions):
+        lacks_takings = not set(self.manager.views.takings.trusted()) <= set(self.sales.views.takings.trusted())
+        if lacks_takings or any(self.sales.held_seq(log_ids[log]) < seq for log, seq in positions):
             raise Refused(
-                f"{self.sales.certificate.name} lacks adjustments that this office has, so no statement was issued. "
+                f"{self.sales.certificate.name} lacks adjustments that this office has, so nothing was signed. "
                 "Sync first, or use a newer source"
             )
 
@@ -173,7 +175,7 @@ class TraderOffice:
             raise StorageError(advise(problem, retry)) from error
 
 
-def _kind(record: Record) -> Kind:
+def _kind(record: Record | ReceivedTakings) -> Kind:
     return record.kind if isinstance(record, IssuedStatement) else _KINDS[type(record)]
 
 

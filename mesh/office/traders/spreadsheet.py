@@ -33,7 +33,7 @@ def _csv_rows(statement: Statement) -> Iterable[dict[str, object]]:
     money = partial(format_plain_amount, currency=contents.currency)
     for bar in contents.bars:
         night = "corrections" if bar.night == contents.corrections_night else bar.night
-        for line in bar.figures.lines:
+        for line in bar.takings.lines:
             yield {
                 "section": "takings",
                 "day": bar.day,
@@ -49,10 +49,16 @@ def _csv_rows(statement: Statement) -> Iterable[dict[str, object]]:
     for one in contents.corrections:
         night = "corrections" if one.night == contents.corrections_night else one.night
         yield {"section": "corrections", "night": night, "item": NameCell(one.note), "gross": money(one.trader_minor)}
+    for device in contents.lost_devices:
+        yield {
+            "section": "lost_devices",
+            "bar": NameCell(device),
+            "item": "sales_may_be_incomplete_or_include_deposits",
+        }
     for payment in contents.payments:
         yield {"section": "payments", "day": payment.day, "item": "payment", "gross": money(payment.applied_minor)}
-    for key, amount_minor in settlement(contents.amounts).items():
-        if amount_minor or key != "corrections":
+    for key, amount_minor in settlement(contents.amounts, contents.withheld_minor).items():
+        if amount_minor or key not in {"corrections", "withheld_credits"}:
             yield {"section": "settlement", "item": key, "gross": money(amount_minor)}
     due = amount_due(contents.amounts)
     yield {"section": "total", "day": statement.day, "item": "amount_due", "gross": money(due)}

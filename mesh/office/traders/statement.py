@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesh.errors import PeerError
-from mesh.office.traders.figures import AppliedAdjustment, Figures, night_amounts, sum_amounts
+from mesh.office.traders.figures import AppliedAdjustment, Figures, LostCredits, night_amounts, sum_amounts
 from mesh.payments.entries.trader import Amounts, Commission
 from mesh.payments.formats.currency import Currency
 
@@ -72,6 +72,16 @@ class BarNight:
     """The register's taps that only wristbands show. Each night in which it may have made them has the whole amount."""
     obsolete_corrections: tuple[str, ...] = ()
     """The ids of its corrections that count a second time."""
+    lost_credits: LostCredits | None = None
+
+    @property
+    def takings(self) -> Figures:
+        """What the statement shows. `figures` has only what follows from the entries in the evidence."""
+        return self.figures if self.lost_credits is None else self.lost_credits.apply_to(self.figures)
+
+    @property
+    def withheld_minor(self) -> int:
+        return 0 if self.lost_credits is None else self.lost_credits.withheld_minor
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +112,12 @@ class Contents:
     payments: tuple[AppliedPayment, ...]
     corrections: tuple[AppliedAdjustment, ...] = ()
     """The adjustments that name the trader. Only their `trader_minor` counts here."""
+    lost_devices: tuple[str, ...] = ()
+    """The names of those that are lost, revoked or copied."""
+
+    @property
+    def withheld_minor(self) -> int:
+        return sum(bar.withheld_minor for bar in self.bars)
 
     @property
     def adjustments(self) -> set[AppliedAdjustment]:
@@ -110,7 +126,8 @@ class Contents:
     @property
     def is_provisional(self) -> bool:
         return self.is_event_open or any(
-            not bar.is_complete or bar.unposted_minor or bar.obsolete_corrections for bar in self.bars
+            not bar.is_complete or bar.unposted_minor or bar.obsolete_corrections or bar.withheld_minor
+            for bar in self.bars
         )
 
     @property
@@ -147,7 +164,7 @@ def amounts_by_night(
 ) -> dict[int, Amounts]:
     nights, corrected = defaultdict[int, list[Figures]](list), Counter[int]()
     for bar in bars:
-        nights[bar.night].append(bar.figures)
+        nights[bar.night].append(bar.takings)
     for correction in corrections:
         corrected[correction.night] += correction.trader_minor
     return {

@@ -11,7 +11,7 @@ from enum import Enum
 from types import NoneType, UnionType
 from typing import Any, Final, get_args, get_origin
 
-from mesh.office.traders.figures import AppliedAdjustment, Figures, Item, Line
+from mesh.office.traders.figures import AppliedAdjustment, Figures, Item, Line, LostCredits
 from mesh.office.traders.statement import (
     AppliedPayment,
     BadStatement,
@@ -43,6 +43,7 @@ _SCHEMA: Final[dict[type, dict[str, Any]]] = {
         "bars": tuple[BarNight, ...],
         "payments": tuple[AppliedPayment, ...],
         "corrections": tuple[AppliedAdjustment, ...],
+        "lost_devices": tuple[str, ...],
     },
     Currency: {"code": str, "exponent": int},
     Commission: {"rate": int, "vat_rate": int, "is_on_net": bool},
@@ -63,7 +64,9 @@ _SCHEMA: Final[dict[type, dict[str, Any]]] = {
         "adjustments": tuple[AppliedAdjustment, ...],
         "unposted_minor": int,
         "obsolete_corrections": tuple[str, ...],
+        "lost_credits": LostCredits | None,
     },
+    LostCredits: {"reconstructed_minor": int, "taken_minor": int | None},
     LogRange: {"log": str, "first_seq": int, "last_seq": int, "digest": str, "excluded": tuple[str, ...]},
     CloseReference: {"log": str, "seq": int, "id": str, "missing": int},
     Figures: {"lines": tuple[Line, ...], "owed_minor": int},
@@ -81,7 +84,9 @@ _SCHEMA: Final[dict[type, dict[str, Any]]] = {
     AppliedPayment: {"day": str, "amount_minor": int, "applied_minor": int},
 }
 """The keys of each JSON object in order, with their types. A key is also the name of its attribute."""
-_OPTIONAL_KEYS: Final = frozenset({"adjustments", "unposted_minor", "corrections", "obsolete_corrections"})
+_OPTIONAL_KEYS: Final = frozenset(
+    {"adjustments", "unposted_minor", "corrections", "obsolete_corrections", "lost_credits", "lost_devices"}
+)
 """These are left out while empty, so that such a statement has the same bytes and digest in every release."""
 
 

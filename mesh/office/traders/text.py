@@ -29,7 +29,7 @@ from mesh.payments.entries.trader import Amounts, Assignment, Commission, Paymen
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.table import format_section, format_table, join_sections
-from mesh.payments.remedies import Caution, SettleMissingTaps, advise
+from mesh.payments.remedies import Caution, RecordTaken, SettleDoubts, advise
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.workplaces import bars_with_sales
@@ -76,6 +76,14 @@ def payment_warnings(book: TraderBook, payment: Payment, currency: Currency) -> 
 
 def amount_fields(amounts: Amounts) -> dict[str, Json]:
     return {**amounts.json_fields(), "due_minor": amount_due(amounts)}
+
+
+def _status_fields(contents: Contents) -> dict[str, Json]:
+    return {
+        "provisional": contents.is_provisional,
+        "withheld_minor": contents.withheld_minor,
+        "lost_devices": list(contents.lost_devices),
+    }
 
 
 class Overview:
@@ -130,7 +138,7 @@ class Overview:
         return {
             "name": trader.name,
             **amount_fields(contents.amounts),
-            "provisional": contents.is_provisional,
+            **_status_fields(contents),
             "bars": [
                 {"device": label, "serial": str(serial), "first_night": nights[0], "last_night": nights[-1]}
                 for label, serial, nights in self._bars(trader)
@@ -206,6 +214,7 @@ class Overview:
             )
         for _, contents in self._rows:
             yield from (f"Warning: {note}" for note in (*unposted_notes(contents), *bar_notes(contents)))
+        yield from _remedies([contents for _, contents in self._rows])
         numbers = Counter(one.number for account, _ in self._rows for one in self._book.statements(account.trader))
         for number in sorted(number for number, uses in numbers.items() if uses > 1):
             yield f"Warning: statement number {number} was used twice, by offices that had not synced. Use one office."
@@ -230,7 +239,7 @@ def statement_fields(statement: Statement) -> dict[str, Json]:
         "trader": contents.trader,
         "night": None if contents.night == WHOLE_EVENT else contents.night,
         "replaces": statement.previous.number if statement.previous else None,
-        "provisional": contents.is_provisional,
+        **_status_fields(contents),
         "currency": contents.currency.code,
         **amount_fields(contents.amounts),
     }
@@ -252,14 +261,22 @@ def issue_lines(issues: Sequence[Issue]) -> Iterator[str]:
 
 
 def issue_warnings(issues: Sequence[Issue]) -> list[str]:
-    warnings: list[str] = [
-        Caution(f"Warning: {note}") for issue in issues for note in bar_notes(issue.statement.contents)
-    ]
-    if any(bar.is_given_up and bar.unposted_minor for issue in issues for bar in issue.statement.contents.bars):
-        warnings.append(
-            advise(Caution("Warning: wristbands show taps of a lost device. To include them, "), SettleMissingTaps())
-        )
-    return warnings
+    statements = [issue.statement.contents for issue in issues]
+    warnings = [Caution(f"Warning: {note}") for contents in statements for note in bar_notes(contents)]
+    return [*warnings, *_remedies(statements)]
+
+
+def _remedies(statements: Sequence[Contents]) -> Iterator[str]:
+    """Tell the organiser how to make the statements final."""
+    bars = [bar for contents in statements for bar in contents.bars]
+    if any(bar.is_given_up and bar.unposted_minor for bar in bars):
+        yield advise(Caution("Warning: wristbands show taps of a lost device. To include them, "), SettleDoubts())
+    if any(bar.obsolete_corrections for bar in bars):
+        yield advise(Caution("Warning: a correction counts twice. To cancel it, "), SettleDoubts())
+    if any(bar.untrusted_minor > 0 for bar in bars):
+        yield advise("Before you pay for a revoked or copied device, ", SettleDoubts(), ", unless you already have.")
+    if any(bar.withheld_minor for bar in bars):
+        yield advise(Caution("Warning: a lost till's credits are withheld. To settle them, "), RecordTaken())
 
 
 def verification_fields(verified: VerifiedStatement, files: Sequence[str]) -> dict[str, Json]:
@@ -304,6 +321,8 @@ def verification_lines(verified: VerifiedStatement, files: Sequence[str]) -> Ite
     if adjustments := len(contents.adjustments):
         proven.append(f"A manager signed {format_count(adjustments, 'adjustment')} for you or your bars.")
         stated.append("That these adjustments are right and still in effect, and that there are no others.")
+    if any(bar.lost_credits for bar in contents.bars):
+        stated.append("Which credits are withheld for a lost till, and what it took for them.")
     if unclosed:
         stated.append(f"That no entry is missing for these bars, which have no valid close: {', '.join(unclosed)}.")
     if verified.unexplained:

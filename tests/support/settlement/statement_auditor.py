@@ -17,6 +17,7 @@ from tests.support.settlement.auditor import AUDITOR
 CONTROL, MONEY = 0, 1
 TAP, SALE, NIGHT_MARK, TRADER, TRADER_PAYMENT = 16, 23, 42, 50, 51
 VENUE_CHANGE, DEVICE, UNTRUSTED_TAP, CLOSED = 3, 4, 1, 2
+TAKINGS, MISSING_TAPS, CORRECTION = 73, 0, 4
 GOODS, TIP = 0, 3
 WRISTBAND, CARD, CASH, VOUCHER = 0, 1, 2, 3
 WRISTBAND_ID = slice(1, 9)
@@ -76,6 +77,7 @@ def audit_traders(root_pem, entries, withheld=(), rules=AUDITOR.LATEST_RULES):
         )
         if one.due and one.trader.casefold() in names:
             takings[names[one.trader.casefold()], min(one.night, newest)]["corrections"] += one.due
+    parts += _lost_tills(records(TAKINGS), adjustments, newest)
     registers, placements = _register_names(logs, root_key), _placements(logs, trusted)
     for serial, night, tag, sums in parts:
         outlets = _outlets(serial, tag, registers, placements)
@@ -98,6 +100,17 @@ def audit_traders(root_pem, entries, withheld=(), rules=AUDITOR.LATEST_RULES):
         if (name, day, amount, repeat, True) not in payments:
             results[name].update({"due": -amount, "paid": amount})
     return dict(results)
+
+
+def _lost_tills(records, adjustments, newest):
+    """Yield how far the money that each lost till took differs from its reconstructed credits."""
+    latest = {(int.from_bytes(till[0]), till[1]): amounts for till, _, *amounts in sorted(records) if till}
+    for (serial, night), (taken, recorded) in latest.items():
+        own = [entry for entry in adjustments if (entry.serial, min(entry.night, newest)) == (serial, night)]
+        gaps = [entry for entry in own if entry.reason == MISSING_TAPS and entry.top_ups > 0 and entry.gap[1]]
+        repaid = [entry for entry in own if entry.reason == CORRECTION and entry.top_ups < 0]
+        if gaps and sum(entry.top_ups for entry in gaps + repaid) == recorded[0]:
+            yield serial, night, _bar_serial(gaps[-1].trader.casefold())[:3], {"held": sum(taken) - recorded[0]}
 
 
 def _register_names(logs, root_key):

@@ -7,7 +7,11 @@ from zipfile import ZipFile
 
 import pytest
 
+from gateway.settlement.journal.draft import due_to
+from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind, Lane, Operation
+from mesh.office.closing.outcome import Answers
+from mesh.office.closing.plan import plan_closing
 from mesh.office.traders.evidence import EVIDENCE
 from mesh.office.traders.figures import compute_figures
 from mesh.office.traders.spreadsheet import render_csv
@@ -25,7 +29,8 @@ from mesh.payments.views.wristbands.gap_search import find_gaps
 from tests.support.devices.replicas import store_logs
 from tests.support.histories.adjustments import settle
 from tests.support.night.closing import tapmesh
-from tests.support.settlement.trader_event import BEER, FRIES, Stall, TraderEvent
+from tests.support.office import running_office
+from tests.support.settlement.trader_event import BEER, FRIES, VOUCHER, Stall, TraderEvent
 
 
 def event_with_dead_bar(directory, **options):
@@ -82,10 +87,11 @@ def test_dead_bars_taps_are_paid_once_even_if_it_returns(event):
     assert early["provisional"] and "at least EUR 8.50 in taps that are not posted" in document(early, ".html")
     fill_gaps(event)
     assert event.due() == {"Anna": 650 - 65 - 200}
+    event.run("taken", "Bar A", "2.00")
     final = event.issue()["Anna"]
     assert (final["provisional"], final["due_minor"]) == (False, 385)
     rows = csv.DictReader(document(final, ".csv").splitlines())
-    takings = [(row["item"], row["vat_rate"], row["method"], row["gross"]) for row in rows if row["bar"]]
+    takings = [(row["item"], row["vat_rate"], row["method"], row["gross"]) for row in rows if row["method"]]
     assert takings == [("adjusted_sales", "", "wristband", "6.50"), ("adjusted_top_ups", "", "cash", "2.00")]
     assert "A manager signed 2 adjustments" in event.verify(final["evidence"])
 
@@ -96,6 +102,92 @@ def test_dead_bars_taps_are_paid_once_even_if_it_returns(event):
     page = document(event.issue()["Anna"], ".html")
     assert "Corrected statement 3" in page and "posted by the organiser" not in page
     assert report_of(event).nights[0].sales_minor == 650 + 870
+
+
+def journal_due(event):
+    with open_holdings(event.ledger) as holdings:
+        return -read_journal(holdings).balances()[due_to("Anna")]
+
+
+@pytest.mark.full
+def test_lost_tills_credits_are_withheld_until_the_treasurer_records_what_it_took(event):
+    assert "no reconstructed credits" in event.run("taken", "Bar A", "0", code=2)
+    fill_gaps(event)
+    issued = event.issue()["Anna"]
+    assert (issued["provisional"], issued["withheld_minor"], issued["lost_devices"]) == (True, 200, ["Bar A"])
+    assert ",withheld_credits,,,-2.00" in document(issued, ".csv") and "lost_devices" in document(issued, ".csv")
+    for text in document(issued, ".html"), event.verify(issued["evidence"]):
+        assert "Withheld: credits at a lost till" in text and "or include deposits" in text
+    for amount, due_minor in ("3.00", 285), ("0", 585):
+        event.run("taken", "Bar A", amount)
+        assert event.due()["Anna"] == journal_due(event) == due_minor
+    assert "whole event, final" in event.verify(event.issue()["Anna"]["evidence"])
+
+    event.guest.top_up(event.dead.log, 100)
+    event.till.order(event.guest, FRIES)
+    settle_all(event)
+    assert event.overview()["traders"][0]["withheld_minor"] == 300, "the record does not cover a further credit"
+    event.late.clear()
+    assert event.due()["Anna"] == journal_due(event) == 285
+
+
+@pytest.mark.full
+def test_what_a_lost_till_took_is_recorded_on_the_page(event):
+    event.office = event.open(event.office.device, Lane.CONTROL, [])
+    fill_gaps(event)
+    store_logs(event.home / "manager", event.office, *event.till.logs)
+    with running_office(event.home) as browser:
+        page = browser.get("/traders")
+        assert "EUR 2.00 is withheld" in browser.submit(page, "/traders/due").text
+        assert "You recorded" not in browser.submit(page, "/traders/taken").text
+        page = browser.submit(page, "/traders/taken", amount="0,50")
+        assert "bears the other EUR 1.50" in page.text and "You recorded EUR 0.50" in page.text
+    assert event.due() == {"Anna": 535}
+
+
+@pytest.mark.full
+def test_final_statement_of_an_earlier_release_stands(event, monkeypatch):
+    fill_gaps(event)
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr("mesh.office.traders.accounts.find_lost_tills", lambda *_: {})
+        earlier_release.setattr("mesh.office.traders.accounts.lost_serials", lambda *_: ())
+        first = event.issue()["Anna"]
+    assert event.issue()["Anna"] == first | {"is_new": False}
+    event.run("pay", "Anna", "3.85")
+    assert not event.issue()["Anna"]["provisional"]
+    event.run("taken", "Bar A", "0")
+    assert event.issue()["Anna"]["due_minor"] == 200
+
+
+def settle_all(event, **answers):
+    event.upload()
+    with open_holdings(event.ledger) as holdings:
+        holdings.certificate = event.office.device.certificate
+        plan = plan_closing(holdings, Answers(**answers))
+    for kind, body in plan.entries:
+        event.office.append(kind, body)
+    return plan
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_stolen", [True, False])
+def test_sales_with_a_revoked_key_earn_nothing_until_they_are_accepted(tmp_path, is_stolen):
+    event = TraderEvent(tmp_path, "A")
+    (bar,) = event.bars
+    event.run("assign", "Anna", "Bar A", "--commission", "10")
+    tap = event.guest.sell(bar.log, 1000)
+    bar.order(VOUCHER, BEER)
+    event.office.append(Kind.REVOCATION, event.venue.revocation(bar.device))
+    event.till.close()
+    event.mark(NightEvent.EVENT_ENDED, 1)
+    settle_all(event, not_stolen=[] if is_stolen else [bar.serial])
+    assert event.due()["Anna"] == journal_due(event) == (0 if is_stolen else 900 + 585)
+    event.verify(event.issue()["Anna"]["evidence"])
+    assert not settle_all(event).entries
+    if is_stolen:
+        settle(event.office, tap, wristband_minor=-1000, number=2)
+        settle_all(event)
+        assert event.due() == {"Anna": 900}
 
 
 def test_earlier_rules_have_no_remedy_to_wait_for(tmp_path):
@@ -128,7 +220,7 @@ def test_night_report_and_archive_include_every_kind_of_adjustment(event, tmp_pa
     with ZipFile(archive) as members:
         assert b"Top-ups less payouts, as cash" in members.read("report.txt")
     listed = " ".join(tapmesh("traders", "list", archive, "--root", event.root).split())
-    assert "Anna 6.50 0.00 -2.00 -0.65 3.00 0.00 6.85 final" in listed
+    assert "Anna 6.50 0.00 -2.00 -0.65 3.00 0.00 6.85 provisional" in listed
 
 
 def test_source_without_the_offices_adjustment_is_refused(event):
