@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +23,7 @@ from gateway.settlement.journal.accounts import (
 )
 from gateway.settlement.journal.entries import EventJournal, build_journal
 from gateway.settlement.journal.reading import read_unpaid_claims
+from mesh.errors import StorageError
 from mesh.office.payouts.directory import prepare_directory
 from mesh.payments.formats.csv_export import escape_formula
 from mesh.shell.system.files import explain_write_errors, replace_file
@@ -41,7 +43,8 @@ def office_journal(visit: Visit) -> EventJournal:
         claims = None
         # Until then thousands may be unpaid, and paying the guests is a remaining step anyway.
         if report.adjusted.expired_minor or not report.owed_to_guests_minor:
-            claims = read_unpaid_claims(visit.venue, replica.holdings.views, visit.office.claim_index)
+            with suppress(StorageError):  # The books need no claims, and the verdict says that it lacks them.
+                claims = read_unpaid_claims(visit.venue, replica.holdings.views, visit.office.claim_index)
         return build_journal(replica.holdings, replica.reporter.money, report, takings, sales.sellers, claims)
 
 

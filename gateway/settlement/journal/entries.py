@@ -90,7 +90,7 @@ def build_journal(
         withdrawn_minor=sum(imported.withdrawn_minor for imported in holdings.views.tickets.imported()),
         totals=totals,
         lost_devices=lost,
-        risks=find_risks(holdings, takings.placed, sellers),
+        risks=find_risks(holdings, takings.placed, sellers, lost),
         has_unsigned_outcomes=has_unsigned_outcomes(holdings),
         unanswered_claims=None if claims is None else count_unanswered(holdings, claims),
     )

@@ -12,23 +12,31 @@ from mesh.office.payouts.planning import entry_reader, plan_run
 from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import ORGANISER
+from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.adjusting.search import TapSearch
-from mesh.payments.views.adjusting.unposted import Doubt
+from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.lost_devices import LostDevice
+from mesh.payments.views.wristbands.answers import unreimbursed_clones
 
 
 class Risk(StrEnum):
     CLONES = "clones"
     REPLACEMENTS = "replacements"
     REJECTED = "rejected"
+    RESERVATIONS = "reservations"
 
 
-def find_risks(holdings: Holdings, placed: Iterable[PlacedAdjustment], sellers: Sellers) -> dict[Risk, int]:
+def find_risks(
+    holdings: Holdings, placed: Iterable[PlacedAdjustment], sellers: Sellers, lost: Iterable[LostDevice]
+) -> dict[Risk, int]:
     """Return what the organiser may yet bear, beyond the losses."""
+    released = holdings.views.approvals.released_unused({key_id(device.log_key) for device, _ in lost})
     return {
-        Risk.CLONES: 0,
+        Risk.CLONES: sum(unreimbursed_clones(HeldCases(holdings)).values()),
         Risk.REPLACEMENTS: _possible_replacements_minor(holdings, placed, sellers),
         Risk.REJECTED: _rejected_minor(holdings),
+        Risk.RESERVATIONS: sum(approval.amount_minor for approval in released),
     }
 
 
@@ -56,7 +64,7 @@ def _rejected_minor(holdings: Holdings) -> int:
     for taps in search.find((card for card, _ in decided), with_posted=True):
         draft = taps.draft
         posted = decided.get((draft.card, draft.subject))
-        if posted is None or taps.doubt not in {Doubt.STOLEN_KEY, Doubt.UNTRUSTED}:
+        if posted is None:
             continue
         if draft.gap is None:
             total_minor += max(0, draft.wristband_minor - posted.wristband_minor)  # A rejected debit is a loss already.

@@ -8,7 +8,7 @@ from pathlib import Path
 from gateway.settlement.checkpoint import ServiceHoldings
 from gateway.settlement.journal.entries import EventJournal, build_journal
 from gateway.settlement.reports.sellers import Sellers
-from gateway.settlement.reports.takings_command import stored_takings
+from gateway.settlement.reports.takings_report import stored_takings
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.selection import StoredClaim

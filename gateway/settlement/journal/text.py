@@ -35,7 +35,8 @@ _LOST: Final = SECTIONS[Account.LOSSES][0]
 _RISK_LABELS: Final = {
     Risk.CLONES: "Cloned wristbands, not reimbursed",
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
-    Risk.REJECTED: "Taps rejected because of a stolen key, if they were real",
+    Risk.REJECTED: "Rejected taps, such as a stolen device's, if they were real",
+    Risk.RESERVATIONS: "Released reservations, if a lost device used them",
 }
 
 
@@ -79,7 +80,7 @@ def balance_tables(journal: EventJournal) -> dict[str, dict[str, int]]:
     tables = {title: rows | {"Total": sum(rows.values())} for title, rows in tables.items()}
     without_accounts = replace(journal.summary, pending_minor=0, unloaded_credit_minor=0)
     return tables | {
-        "May still cost you, at most": {_RISK_LABELS[risk]: minor for risk, minor in journal.risks.items() if minor},
+        "May still cost you": {_RISK_LABELS[risk]: minor for risk, minor in journal.risks.items() if minor},
         "For information": information_rows(without_accounts),
     }
 
@@ -115,7 +116,7 @@ def journal_verdict(journal: EventJournal) -> str:
             f"{FINISHED}, if the shop owes none of the {amount} of cancelled ticket credit. Check its refunds there."
         )
     if summary.expired_minor:
-        unknown = "that only the office has" if journal.unanswered_claims is None else "that you have not collected"
+        unknown = "that the office has" if journal.unanswered_claims is None else "that you have not collected"
         verdict += f" This leaves out any claim for an expired balance {unknown}."
     return verdict
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import click
 
-from gateway.settlement.accounting.takings import TakingsReport, compute_takings, place_adjustments
+from gateway.settlement.accounting.takings import TakingsReport
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.checkpoint import ServiceHoldings
 from gateway.settlement.opening import locate_ledger
@@ -33,8 +33,7 @@ from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.provisional import find_finality
 from mesh.payments.views.night.scope import Scope, find_scope, with_nights
-from mesh.payments.views.night.shifts import stored_shifts
-from mesh.payments.views.register.sales import format_plain_amount, product_names
+from mesh.payments.views.register.sales import format_plain_amount
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
@@ -60,16 +59,9 @@ class _Source:
 
     @classmethod
     def of_holdings(cls, holdings: Holdings) -> _Source:
-        views, takings = holdings.views, partial(stored_takings, holdings)
+        views, takings = holdings.views, partial(takings_report.stored_takings, holdings)
         balances = partial(takings_report.stored_balances, holdings)
         return cls(holdings, views.venue.document(), cashier_names(views.staff.known()), takings, balances)
-
-
-def stored_takings(holdings: Holdings, scope: Scope) -> TakingsReport:
-    views, name_of = holdings.views, product_names(holdings.views.catalogue.known())
-    report = compute_takings(stored_shifts(holdings, scope), takings_report.start_of_hour, name_of, views.venue.bars())
-    report.add_adjustments(place_adjustments((one.body for one in views.cards.adjustments()), views), scope.night)
-    return report
 
 
 @click.command("takings")

@@ -8,7 +8,13 @@ from datetime import datetime
 from functools import cache, partial
 from typing import Final
 
-from gateway.settlement.accounting.takings import BarHour, ProductTotals, TakingsReport
+from gateway.settlement.accounting.takings import (
+    BarHour,
+    ProductTotals,
+    TakingsReport,
+    compute_takings,
+    place_adjustments,
+)
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
 from mesh.payments.formats.csv_export import NameCell
@@ -20,9 +26,11 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.lists.staff import cashier_label
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.missing_money import unposted_changes
+from mesh.payments.views.night.scope import Scope
+from mesh.payments.views.night.shifts import stored_shifts
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.register.day import AdjustmentGroup, CashierTotal
-from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount
+from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount, product_names
 from mesh.payments.views.register.z_report import CREDIT_LABELS
 from mesh.payments.views.reports.labels import product_title, rate_title, register_labels
 from mesh.payments.views.sales.takings import Takings, sum_takings
@@ -342,6 +350,13 @@ def _format_all(amounts: Iterable[int], currency: Currency) -> list[str]:
 
 
 @cache
+def stored_takings(holdings: Holdings, scope: Scope) -> TakingsReport:
+    views, name_of = holdings.views, product_names(holdings.views.catalogue.known())
+    report = compute_takings(stored_shifts(holdings, scope), start_of_hour, name_of, views.venue.bars())
+    report.add_adjustments(place_adjustments((one.body for one in views.cards.adjustments()), views), scope.night)
+    return report
+
+
 def start_of_hour(time_ms: int) -> int:
     """Round down to the local hour. The UTC offset may not be a whole number of hours."""
     try:

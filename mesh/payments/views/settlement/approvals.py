@@ -89,17 +89,25 @@ class ApprovalsView:
         """Return the open approvals of all wristbands, ordered by wristband id."""
         return [approval for card in sorted(self._is_released) for approval in self.open(card)]
 
+    def released_unused(self, devices: AbstractSet[bytes]) -> list[Approval]:
+        """Return the approvals that were granted to these key ids, and released without a known tap."""
+        if not devices:
+            return []
+        known = (approval for card in sorted(self._is_released) for approval in self.known(card))
+        released = (approval for approval in known if approval.device in devices and self.is_released(approval))
+        return [approval for approval in released if self._is_granted(approval) and not self._is_used(approval)]
+
     def own_outstanding(self) -> tuple[Approval, ...]:
         """Return this device's outstanding approvals, granted or not."""
         parsed = (parse_approval(key[:CARD_BYTES], key[CARD_BYTES:]) for key in sorted(self._requested))
         return tuple(self._outstanding(approval for approval in parsed if approval is not None))
 
     def _outstanding(self, approvals: Iterable[Approval]) -> Iterator[Approval]:
-        for approval in approvals:
-            if not self.is_released(approval):
-                account = self._cards.account(approval.card)
-                if not is_used(approval, (*account.counted, *account.uncounted)):
-                    yield approval
+        return (approval for approval in approvals if not self.is_released(approval) and not self._is_used(approval))
+
+    def _is_used(self, approval: Approval) -> bool:
+        account = self._cards.account(approval.card)
+        return is_used(approval, (*account.counted, *account.uncounted))
 
     def _is_granted(self, approval: Approval) -> bool:
         response = self._checks.answer(approval.card, approval.subject)

@@ -1,0 +1,233 @@
+"""The journal's cash is the cash that arrived. In each event, the till has first taken 200.00 in cash."""
+
+import json
+from functools import partial
+
+import pytest
+
+from gateway.settlement.journal.accounts import Account
+from gateway.settlement.journal.open_items import Risk
+from gateway.settlement.journal.reading import read_journal
+from gateway.settlement.journal.text import balance_tables, journal_verdict, result_minor
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.payments.archive import archive
+from mesh.payments.archive.manifest import Manifest
+from mesh.payments.entries.end import EndBody, UnfinishedTap
+from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.night_mark import NightEvent
+from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
+from mesh.payments.entries.till import TillAction
+from mesh.payments.service.night import open_holdings
+from mesh.payments.views.adjusting.unposted import Verdict
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.shell.storage.store import REPLICA_FILE
+from tests.support.devices.replicas import store_logs
+from tests.support.factory import Wristband
+from tests.support.histories.adjustments import adjust
+from tests.support.night.closing import tapmesh
+from tests.support.office import running_office
+from tests.support.register.money_log import RegisterLog
+from tests.support.settlement.hledger import hledger_balances
+from tests.support.settlement.trader_event import BEER, CASH, TraderEvent
+
+
+class CashEvent(TraderEvent):
+    def __init__(self, directory):
+        super().__init__(directory)
+        self.drawer = RegisterLog(self.venue)
+        self.drawer.log = self.till.log
+
+    def holdings(self):
+        self.upload()
+        return open_holdings(self.ledger)
+
+    def journal(self):
+        with self.holdings() as holdings:
+            return read_journal(holdings)
+
+    def money(self):
+        """Return the cash, the card payments, the unverified money and the shortage."""
+        balances = self.journal().balances()
+        return tuple(balances[name] for name in (Account.CASH, Account.CARDS, Account.UNVERIFIED, Account.DRAWERS))
+
+    def enter(self, cash, card=0, now_ms=1000):
+        with self.holdings() as holdings:
+            recorded = read_journal(holdings).totals.recorded
+            takings = holdings.views.takings.draft(None, CashAndCard(cash, card), recorded, now_ms)
+        self.office.append(Kind.TAKINGS, takings.encode())
+
+    def decide(self, verdict=Verdict.ACCEPT):
+        with self.holdings() as holdings:
+            for entry in plan_missing_taps(holdings, verdict=verdict).entries:
+                self.office.append(*entry)
+
+    def end(self):
+        for bar in (self.till, *self.bars):
+            if bar not in self.late:
+                bar.close()
+        self.mark(NightEvent.EVENT_ENDED, 1)
+
+    def end_with_torn_top_up(self, counted):
+        self.drawer.count(counted)
+        torn = UnfinishedTap(bytes(16), Operation.TOP_UP, 20_00, self.guest.card)
+        self.till.open_log(Lane.CONTROL).append(Kind.END, EndBody(None, (torn,)).encode())
+        self.end()
+        self.decide()
+
+    def lose_replacement(self):
+        dead, bar = self.bars
+        new = Wristband(self.venue, 2)
+        new.reissue(dead.log, self.guest, 200_00)
+        new.sell(bar.log, 6_00)
+        self.late.add(dead)
+        self.write_off(dead, without=dead.logs)
+
+    def sync_office(self):
+        (self.home / "manager" / REPLICA_FILE).unlink()
+        lost = [log for bar in self.late for log in bar.logs]
+        store_logs(self.home / "manager", *(log for log in self.logs if log not in lost))
+
+
+@pytest.fixture
+def event(tmp_path):
+    return CashEvent(tmp_path)
+
+
+@pytest.mark.parametrize("short", [0, 1_50])
+def test_torn_top_up_belongs_to_the_shift_whose_drawer_has_it(event, short):
+    event.end_with_torn_top_up(counted=220_00 - short)
+    assert event.money() == (220_00 - short, 0, 0, short)
+    assert event.journal().totals.is_needed == bool(short)
+
+
+def test_torn_top_up_by_card_is_never_cash(event):
+    event.end_with_torn_top_up(counted=200_00)
+    assert event.money() == (200_00, 0, 20_00, 0)
+    assert event.journal().totals.is_needed
+    event.enter(200_00, 20_00)
+    assert event.money() == (200_00, 20_00, 0, 0)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("is_current", "surplus"), [(True, 0), (False, 20_00)])
+def test_archive_keeps_its_drawers(event, tmp_path, monkeypatch, is_current, surplus):
+    event.end_with_torn_top_up(counted=220_00)
+    event.upload()
+    monkeypatch.setattr(archive, "Manifest", partial(Manifest, counts_late_top_ups=is_current))
+    tapmesh("night", "close", event.ledger, "--out", tmp_path / "night.zip")
+    (drawer,) = archive.verify_archive(tmp_path / "night.zip", event.venue.root).report.drawers
+    assert drawer.difference_minor == surplus
+
+
+def test_staffs_mistakes_are_no_loss_once_the_totals_are_in(event):
+    event.drawer.till(TillAction.FLOAT, 100_00)  # After the first top-up.
+    event.guest.top_up(event.till.log, 80_00)  # Really paid by card.
+    event.drawer.till(TillAction.TAKE_OUT, 50_00, note="safe")
+    event.drawer.count(250_00)
+    event.guest.top_up(event.till.log, 10_00)  # The drawer was emptied, and nobody entered the new float.
+    event.drawer.count(110_00)
+    assert event.journal().totals.is_needed
+    event.enter(210_00, 80_00)
+    assert +event.journal().balances() == {Account.CASH: 210_00, Account.CARDS: 80_00}
+    assert result_minor(event.journal()) == 0
+
+
+def test_lost_replacement_is_a_risk_then_a_loss_and_nothing_once_its_till_turns_up(event):
+    event.lose_replacement()
+    assert event.journal().has_unsigned_outcomes
+    event.decide()
+    journal = event.journal()
+    assert event.money() == (200_00, 0, 200_00, 0)
+    assert journal.risks[Risk.REPLACEMENTS] == 200_00
+    assert [(device.name, since_ms) for device, since_ms in journal.lost_devices] == [("Bar A", None)]
+    event.enter(200_00)
+    assert event.money() == (200_00, 0, 0, 200_00)
+    assert not any(event.journal().risks.values())
+    event.late.clear()
+    assert event.money() == (200_00, 0, 0, 0)
+
+
+@pytest.mark.parametrize("has_entry", [True, False])
+def test_rejected_top_up_is_a_risk(event, has_entry):
+    stolen, bar = event.bars
+    event.guest.top_up(stolen.log, 30_00)
+    event.guest.sell(bar.log, 5_00)
+    event.office.append(Kind.REVOCATION, event.venue.revocation(stolen.device))
+    if not has_entry:
+        event.late.add(stolen)
+    event.decide(Verdict.REJECT)
+    assert event.journal().risks[Risk.REJECTED] == 30_00
+    assert event.money() == (200_00, 0, 0, 0)
+
+
+def test_surplus_is_earned_and_a_later_sale_needs_new_totals(event):
+    event.end()
+    event.enter(203_00)
+    earned, lost, *_ = balance_tables(event.journal()).values()
+    assert (earned["Drawer differences: surplus"], lost["Total"]) == (3_00, 0)
+    assert "totals" not in journal_verdict(event.journal())
+    event.till.order(CASH, BEER)
+    assert "enter the cash and card totals again" in journal_verdict(event.journal())
+
+
+def test_latest_totals_of_a_trusted_manager_count(event):
+    def state(role, cash, time_ms):
+        device = event.venue.device(f"Other {role.value}", role)
+        body = ReceivedTakings(None, time_ms, CashAndCard(cash), CashAndCard(200_00)).encode()
+        event.open(device, Lane.CONTROL, []).append(Kind.TAKINGS, body)
+        return device
+
+    event.enter(1_00, now_ms=5000)
+    event.enter(2_00, now_ms=10)  # The clock was set back.
+    state(Role.GATEWAY, 3_00, 9000)
+    assert event.money()[0] == 2_00
+    restored = state(Role.MANAGER, 4_00, 6000)
+    assert event.money()[0] == 4_00
+    event.office.append(Kind.REVOCATION, event.venue.revocation(restored))
+    assert event.money()[0] == 2_00
+
+
+@pytest.mark.full
+def test_command_enters_and_page_corrects_the_totals(event, tmp_path):
+    totals = partial(tapmesh, "adjust", "totals", "--venue", event.home, "--no-mdns", "--card", "80", "--cash")
+    assert "cover the whole event" in totals("1", code=2)
+    event.lose_replacement()
+    event.end()
+    event.decide()
+    event.sync_office()
+    assert "ambiguous" in totals("1,200", code=2)
+    assert "a loss of EUR 325.00" in totals("-5", "--dry-run")
+    assert "Recorded the totals" in totals("-5")
+    assert "already recorded" in totals("-5")
+    with running_office(event.home) as browser:
+        page = browser.get("/summary")
+        assert "Bar A: it never synced" in page.text
+        preview = browser.submit(page, "/summary/totals", cash="120", card="80")
+        assert "a loss of EUR 200.00" in preview.text
+        browser.confirm(preview)
+        assert "Result so far EUR -194.00" in browser.get("/summary").text
+    tapmesh("settlement", "journal", event.home, "--csv", tmp_path / "journal.csv")
+    assert hledger_balances(tmp_path / "journal.csv") == {
+        "Cash": 120_00,
+        "Card payments": 80_00,
+        "Drawer differences": 200_00,
+        "Owed to guests": -394_00,
+        "Own sales:no VAT stated": -6_00,
+    }
+
+
+@pytest.mark.full
+def test_claim_after_expiry_is_unanswered(event, tmp_path):
+    event.drawer.count(200_00)
+    event.end()
+    adjust(event.office, Reason.EXPIRY, bytes(16), card=event.guest.card, wristband_minor=-200_00)
+    event.sync_office()
+    assert "This leaves out any claim" in journal_verdict(event.journal())
+    claims = tmp_path / "claims.csv"
+    claims.write_text(f"wristband,account holder,iban\n{wristband_number(event.guest.card)},A B,BE68539007547034\n")
+    tapmesh("payouts", "import", claims, "--venue", event.home)
+    books = json.loads(tapmesh("settlement", "journal", event.home, "--json"))
+    assert (books["finished"], books["unanswered_claims"]) == (False, 1)
+    with running_office(event.home) as browser:
+        assert "pay or reject the unanswered claims: 1" in browser.get("/summary").text
