@@ -9,7 +9,7 @@ from gateway.guest_page.claims import WristbandClaims
 from gateway.guest_page.holds import find_holds
 from gateway.guest_page.statement import GuestLedger
 from gateway.settlement.journal.accounts import Account
-from gateway.settlement.journal.command import read_journal
+from gateway.settlement.journal.reading import read_journal
 from gateway.settlement.reports.summary import closing_summary
 from gateway.settlement.reports.summary_text import verdict
 from mesh.core.kinds import Kind

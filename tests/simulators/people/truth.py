@@ -65,6 +65,7 @@ class Wristband:
     """False if its records have only a MAC, which every reader can compute."""
     is_copied: bool = False
     replaced_by: Wristband | None = None
+    replaced_at: int | None = None
     is_disputed: bool = False
     """True once a till or manager has been asked to reimburse purchases made with it."""
 
@@ -126,6 +127,15 @@ class Deal:
     def taken_in_cash(self) -> int:
         paid = self.cents if self.flow is Flow.MONEY else self.cash
         return paid - self.taken_by_card - self.shortage
+
+    @property
+    def is_after_replacement(self) -> bool:
+        replaced_at = None if self.wristband is None else self.wristband.replaced_at
+        return replaced_at is not None and self.begun > replaced_at
+
+    def follows(self, other: Deal) -> bool:
+        """Return True if its chip, or the one that this was copied from, had the other write before."""
+        return self.previous is not None and (self.previous is other or self.previous.follows(other))
 
     @property
     def size(self) -> int:
@@ -209,6 +219,15 @@ class Guest:
         """Return the thefts that no manager was told of, or that exceed the cap."""
         disputed = (-total(deal for deal in self.thefts(band) if deal.is_disputed) for band in self.wristbands)
         return -total(deal for deal in self.deals if not deal.by_owner) - sum(min(cap, one) for one in disputed)
+
+    def spent_by_finders(self) -> int:
+        """Return what others spent with wristbands after those had been replaced."""
+        return -total(deal for deal in self.deals if deal.is_after_replacement and deal.cents < 0)
+
+    def overdrawn_by_friends(self, deals: Iterable[Deal]) -> int:
+        """Return by how much these deals may have overdrawn one wristband, while another still has a balance."""
+        has_several = sum(not band.is_replaced for band in self.wristbands) > 1
+        return self.unforeseeable(deals) if has_several else 0
 
     def unforeseeable(self, deals: Iterable[Deal], among: Iterable[Deal] | None = None) -> int:
         """Return the most that these deals can cost because their devices had not heard of earlier ones.

@@ -34,12 +34,11 @@ from tests.simulators.people.money import shop
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
-from tests.simulators.people.truth import SELLERS, Deal, Flow, Guest, euros, total
+from tests.simulators.people.truth import SELLERS, Bounds, Deal, Flow, Guest, euros, margin, total
 from tests.simulators.people.venue import PER_TAP_CAP, Layout
 
 _BLOCKED: Final = {DeclineReason.HELD, DeclineReason.COPY, DeclineReason.OLDER_STATE}
 _MUST_BE_ZERO: Final = (
-    "owed_minor",
     "uncharged_credit_minor",
     "overcharged_credit_minor",
     "stale_adjustments",
@@ -168,18 +167,22 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
     reimbursements = venue.ledger.reports.borne_by_venue(limit=1000)
     for name in _MUST_BE_ZERO:
         festival.require(not getattr(summary, name), Assertion.BOOKS_CLOSED, f"{name} is {getattr(summary, name)}")
+    waiting = sum(map(tolerance.unexpired, festival.truth.guests))
+    festival.require(summary.owed_minor == waiting, Assertion.BOOKS_CLOSED, f"owed_minor is {summary.owed_minor}")
     festival.require(not summary.finality.is_provisional, Assertion.BOOKS_CLOSED, "the summary is provisional")
     is_explained = all(one.reason is not LossReason.UNEXPLAINED for one in losses)
     festival.require(is_explained, Assertion.BOOKS_CLOSED, "a loss is unexplained")
     _expect_finders_to_be_noticed(festival)
     all_expired, all_lost = 0, festival.truth.promised_to_traders.total()
+    # The closing withholds what a trader's stolen key may have invented. That has no wristband.
+    all_lost += sum(min(0, signed.body.trader_minor) for signed in venue.office.cards.adjustments())
     for guest in festival.truth.guests:
         cards = {festival.counters.cards[band] for band in guest.wristbands}
         adjusted = [one.body for one in venue.office.cards.adjustments() if one.body.card in cards]
         expired = -sum(one.wristband_minor for one in adjusted if one.reason is Reason.EXPIRY)
         lost = sum(one.amount_minor for one in losses if one.card in cards and one.reason not in TOP_UP_REASONS)
         lost += guest.borne_for_tills + sum(one.amount_minor for one in reimbursements if one.card in cards)
-        _check_guest(festival, tolerance, guest, books, expired, lost)
+        _check_guest(festival, tolerance, guest, books, expired + tolerance.unexpired(guest), lost)
         charged = (one.venue_cost_minor for one in adjusted if one.reason is Reason.DUPLICATE_CREDIT)
         _check_loss(festival, tolerance, guest, forgiven=guest.borne_for_tills + sum(charged))
         all_expired, all_lost = all_expired + expired, all_lost + lost
@@ -212,7 +215,8 @@ def _check_guest(
     unloaded = shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=False) - guest.recovered
     kept, named = total(guest.deals), f"{euros(expired)} expired, {euros(unloaded)} not loaded and {euros(lost)} lost"
     message = f"the venue kept {euros(kept)} of {guest.name}'s money, and the summary has {named}; {doubt}"
-    festival.require(expired + unloaded - lost - kept in doubt, Assertion.DIFFERENCE_NAMED, message)
+    forged = margin(tolerance.forgeries(guest.deals))
+    festival.require(expired + unloaded - lost - kept in doubt + forged, Assertion.DIFFERENCE_NAMED, message)
     excused = tolerance.for_thefts(guest) - doubt.low
     excused += expired * (not guest.claims) + unloaded * any(one.is_till for one in festival.missing)
     message = f"{guest.name} is still owed {euros(guest.owed)}, of which {euros(excused)} is excused; {named}"
@@ -222,6 +226,7 @@ def _check_guest(
 def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven: int) -> None:
     """Each loss has a cause, and stays within the printed exposure. A manager has written off `forgiven`."""
     layout, doubt = festival.venue.layout, tolerance.for_guest(guest).high
+    doubt += tolerance.for_ticked_box(guest)
     loss, retracted = -total(guest.deals), guest.of(Flow.RETRACTION)
     # The cap does not apply to a thief's taps at a device that is lost or revoked.
     thefts = (one for one in guest.deals if not one.by_owner)
@@ -259,7 +264,7 @@ def _due(guest: Guest, transfer: Deal, forgiven: int) -> int:
     unnoticed = sum(one.risk for one in guest.of(Flow.RETRACTION) if one.moment not in transfer.knew)
     loaded = sum(one.amount for one in known if one.flow is Flow.TICKET)
     # A payout does not make up for a loss that was written off, or for the overdraft of a friend's wristband.
-    forgiven += guest.unforeseeable(own) * (sum(not band.is_replaced for band in guest.wristbands) > 1)
+    forgiven += guest.overdrawn_by_friends(own)
     spent = sum(-one.cents for one in guest.of(Flow.GOODS, Flow.MONEY, Flow.BY_HAND) if one.cents < 0)
     return due + min(loaded, guest.imported + unnoticed) + unnoticed + min(forgiven, spent)
 
@@ -269,20 +274,17 @@ def _check_trader(festival: Festival, tolerance: Tolerance, statement: Contents)
     truth = festival.truth
     trader = statement.trader
     deals = truth.deals_of(trader)
-    commission = statement.amounts.commission
+    percent = festival.venue.layout.commission
+    sold = sum(deal.cash + deal.deposit - deal.cents for deal in deals if deal.flow is Flow.GOODS)
     due = truth.promised_to_traders[trader] - truth.paid_to_traders[trader] - total(deals)
-    due += sum(deal.deposit for deal in deals) - commission
+    due += sum(deal.deposit for deal in deals) - sold * percent // 100
     stated = amount_due(statement.amounts)
-    doubt = tolerance.for_trader(trader)
+    rounding = len({deal.night for deal in deals}) if percent else 0  # Commission is rounded each night.
+    on_commission = tolerance.for_sales(trader) * percent // 100 + rounding
+    doubt = tolerance.for_trader(trader) + Bounds(-on_commission, on_commission)
     message = f"{trader} is due {euros(due)}, and its statement has {euros(stated)}; {doubt}"
     festival.require(due - stated in doubt, Assertion.TRADER_PAID, message)
     festival.require(not statement.is_provisional, Assertion.BOOKS_CLOSED, f"{trader} is provisional")
-
-    sold = sum(deal.cash + deal.deposit - deal.cents for deal in deals if deal.flow is Flow.GOODS)
-    percent = festival.venue.layout.commission
-    rounding = 50 * len({deal.night for deal in deals})  # Half a cent a night.
-    is_right = abs(100 * commission - percent * sold) <= percent * tolerance.for_sales(trader) + rounding
-    festival.require(is_right, Assertion.TRADER_PAID, f"{trader} pays {euros(commission)} on sales of {euros(sold)}")
 
 
 def _check_drawers(festival: Festival) -> None:

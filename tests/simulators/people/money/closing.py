@@ -19,7 +19,7 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.statement import Contents
 from mesh.payments.views.night.stale_adjustments import repeats_recovered_tap
 from mesh.payments.views.wristbands.number import wristband_number
-from tests.simulators.people.money import adjustments, cases, devices, hurried, payouts, shop
+from tests.simulators.people.money import adjustments, cases, devices, hurried, payouts, shop, treasurer
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.desk import Desk
 from tests.simulators.people.money.festival import Festival
@@ -51,7 +51,9 @@ def settle(festival: Festival) -> None:
     """Decide what is open, pay the guests, refund the tickets, and let the rest expire."""
     venue, desk = festival.venue, Desk(festival.venue.office, festival.venue)
     venue.stations[:] = [venue.office]  # The readers are packed.
+    festival.closing_began = venue.knowledge.now
     festival.bank.rejects_next = ""
+    adjustments.assign_traders(festival)
     adjustments.notice_mistakes(festival, _NO_STEP)
     payouts.reconcile(festival, desk)
     if festival.is_hurried:
@@ -78,6 +80,7 @@ def settle(festival: Festival) -> None:
     for guest in festival.truth.guests:
         guest.refunded_as_safe += (cents := shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=True))
         shop.refund(festival, guest, cents)
+    treasurer.enter_takings(festival)
 
 
 def _overlook_mistyped_top_ups(festival: Festival) -> None:
@@ -129,6 +132,7 @@ def _follow_up_claims(festival: Festival) -> None:
     for held in plan_run(festival.office, festival.claims).held:
         if ClaimHold.UNKNOWN_WRISTBAND in held.reasons:
             _claim_previous_numbers(festival, held.wristband)
+            payouts.dismiss_claims(festival, held.wristband)
     for held in plan_run(festival.office, festival.claims).held:
         if ClaimHold.EXPIRED in held.reasons:
             festival.adjust("adjust restore", partial(plan_restoration, wristband=wristband_number(held.wristband)))

@@ -108,6 +108,8 @@ class Festival:
         self.open_drawers: set[Bar] = set()
         self.is_hurried = False
         self.reimburses_clones = False
+        self.closing_began = 0
+        """The moment at which all logs had met."""
         self._located_until = 0
         self._note_positions()
 

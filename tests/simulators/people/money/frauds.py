@@ -10,9 +10,11 @@ from dataclasses import replace
 
 from mesh.core.kinds import Operation
 from reader.tap.commands import NewOrder
-from tests.simulators.people.money.festival import Festival, action
+from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
 from tests.simulators.people.money.steps import Mishap, Step, pick
+from tests.simulators.people.money.tolerance import Tolerance
+from tests.simulators.people.truth import Flow, euros, total
 
 
 @action
@@ -40,3 +42,20 @@ def pay_once(festival: Festival, step: Step) -> None:
 def claim_every_number(festival: Festival, step: Step) -> None:
     """At the closing, the guest also claims with the wristbands that were replaced."""
     festival.person(step).guest.claims_replaced = True
+
+
+def check_rewards(festival: Festival, tolerance: Tolerance) -> None:
+    """Suppose that each thief is the guest. The closing must pay no more than what is left after both have spent."""
+    if not festival.is_hurried:
+        return
+    for guest in festival.truth.guests:
+        transfers = [deal for deal in guest.of(Flow.BANK) if deal.begun > festival.closing_began]
+        left = guest.promised + guest.borne_for_tills + total(deal for deal in guest.deals if deal not in transfers)
+        # These were a person's decisions, and no defaults.
+        allowed = guest.reimbursable(festival.venue.layout.copy_cap) + tolerance.for_ticked_box(guest)
+        # A replacement is not charged for a finder's purchases, nor one friend for another's overdraft.
+        allowed += guest.spent_by_finders() + guest.overdrawn_by_friends(guest.deals)
+        allowed += tolerance.for_guest(guest).high
+        received = -total(transfers)
+        message = f"the closing paid {euros(received)} to {guest.name}, of {euros(left)}; {euros(allowed)} is excused"
+        festival.require(received <= max(0, left + allowed), Assertion.FRAUD_UNREWARDED, message)

@@ -198,6 +198,7 @@ def _reissue(festival: Festival, step: Step, band: Wristband, suffix: str = "") 
         chip, before = festival.counters.new_chip(person), len(person.guest.deals)
         festival.counters.order(till, person, chip, order, step.mishap)
         if any(not deal.is_cancelled for deal in person.guest.deals[before:]):
+            band.replaced_at = band.replaced_at or festival.venue.knowledge.now
             band.replaced_by = chip.wristband
             person.chips[:] = [*(other for other in person.chips if other.wristband is not band), chip]
         else:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.entries import EventJournal
+from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.text import FINISHED, journal_verdict
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.statement import Contents
@@ -32,7 +33,8 @@ def check_journal(
 
     for statement in statements:
         expect([f"{Account.TRADERS}:{statement.trader}"], -amount_due(statement.amounts))
-    for account in (Account.GUESTS, Account.PENDING, Account.SUSPENSE, Account.UNSYNCED):
+    expect([Account.GUESTS], -sum(map(tolerance.unexpired, truth.guests)))
+    for account in (Account.UNVERIFIED, Account.PENDING, Account.SUSPENSE, Account.UNSYNCED):
         expect([account], 0)
     expect([Account.LOSSES, Account.GAINS], journal.summary.lost_minor)
     expect([Account.EXPIRED], -journal.summary.expired_minor)
@@ -45,13 +47,17 @@ def check_journal(
     deposits = sum(one.deposit for one in deals if one.trader)
     revenue = Account.SALES, Account.DEPOSITS, Account.CREDITS, Account.VAT
     expect(revenue, total(own_goods) - cash_sales + deposits, doubted)
-    own = [deal for deal in deals if not deal.trader]
-    expect([Account.CASH], sum(deal.taken_in_cash for deal in own), doubted)
-    expect([Account.CARDS], sum(deal.taken_by_card for deal in own), doubted)
+    own = truth.deals_of("")
+    expect([Account.CASH], sum(deal.taken_in_cash for deal in own))
+    expect([Account.CARDS], sum(deal.taken_by_card for deal in own))
+    expect([Account.DRAWERS], sum(deal.shortage for deal in own), tolerance.for_drawers())
+    expect([Account.COMMISSION], -sum(statement.amounts.commission for statement in statements))
     expect([Account.VOUCHERS], -total(truth.passers_by.deals), doubted)
     # The closing imports no list after it has refunded the unused credit.
     expect([Account.SHOP], sum(guest.credit for guest in truth.guests), tolerance.unproven(deals))
 
     is_settled = not any(amount_due(one.amounts) for one in statements) and not journal.summary.unloaded_credit_minor
+    is_settled = is_settled and not journal.risks[Risk.CLONES]
+    festival.require(not journal.unanswered_claims, Assertion.BOOKS_CLOSED, "a claim is unanswered")
     verdict = journal_verdict(journal)
     festival.require(verdict.startswith(FINISHED) == is_settled, Assertion.JOURNAL_TRUE, f"the summary says: {verdict}")

@@ -349,3 +349,11 @@ def reject_claims(festival: Festival, wristband: bytes) -> None:
         replace(one, decision=Decision.CHOSEN if one in own[-1:] else Decision.REJECTED) if one in rivals else one
         for one in festival.claims
     ]
+
+
+def dismiss_claims(festival: Festival, wristband: bytes) -> None:
+    """Reject every claim of a wristband."""
+    festival.claims[:] = [
+        replace(stored, decision=Decision.REJECTED) if stored.claim.wristband == wristband else stored
+        for stored in festival.claims
+    ]

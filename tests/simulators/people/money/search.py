@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Final
 
-from gateway.settlement.journal.command import read_journal
+from gateway.settlement.journal.reading import read_journal
 from tests.simulators.people import runner
 from tests.simulators.people.money import bars, checks, closing, coverage, cups, drawers, frauds, journal  # noqa: F401  # Some only register actions.
 from tests.simulators.people.money.festival import Festival
@@ -122,9 +122,10 @@ def play(festival: Festival, history: History) -> Outcome:
         checks.check_guest_page(festival)
         closing.settle(festival)
         statements = closing.trader_statements(festival)
-        books = read_journal(festival.office)
+        books = read_journal(festival.office, festival.claims)
         tolerance = NamedTolerance(festival, books) if history.is_hurried else Tolerance(festival)
         checks.check_books(festival, tolerance, statements)
+        frauds.check_rewards(festival, tolerance)
         journal.check_journal(festival, tolerance, books, statements)
     unprovable = tolerance.unproven(deal for guest in festival.truth.guests for deal in guest.deals)
     features = coverage.reached(festival.venue.office) | ({"unprovable taps"} if unprovable else set())

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from gateway.settlement.journal.entries import EventJournal
-from mesh.payments.views.night.lost_devices import lost_devices
-from tests.simulators.people.money.festival import Festival
-from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, margin
+from gateway.settlement.journal.open_items import Risk
+from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.wristbands.answers import unreimbursed_clones
+from tests.simulators.people.money.festival import Assertion, Festival
+from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, Wristband, margin, total
 
 
 class Tolerance:
@@ -15,6 +17,7 @@ class Tolerance:
 
     def __init__(self, festival: Festival) -> None:
         self._festival = festival
+        self._cap = festival.venue.layout.copy_cap
         self._truth = festival.truth
         self._office = festival.venue.office.name
 
@@ -31,7 +34,23 @@ class Tolerance:
 
     def for_thefts(self, guest: Guest) -> int:
         """Return how much of what thieves took the guest may be left to bear."""
-        return guest.unreimbursed(self._festival.venue.layout.copy_cap)
+        return guest.unreimbursed(self._cap)
+
+    def for_ticked_box(self, guest: Guest) -> int:
+        """Return what reimbursing all clones may give a guest: purchases on any copy, but never a cash payout."""
+        if not self._festival.reimburses_clones:
+            return 0
+        purchases = [deal for deal in guest.of(Flow.GOODS) if deal.cents < 0]
+        copied = (band for band in guest.wristbands if band.is_copied)
+        return sum(min(self._cap, -total(deal for deal in purchases if deal.wristband is band)) for band in copied)
+
+    def forgeries(self, deals: Iterable[Deal]) -> list[Deal]:
+        """Return the invented taps that may appear as both takings and a loss, although nobody is paid for them."""
+        return []  # They are among the unproven ones.
+
+    def unexpired(self, guest: Guest) -> int:
+        """Return the balances that are neither claimed nor expired."""
+        return 0
 
     def for_trader(self, trader: str) -> Bounds:
         deals = self._truth.deals_of(trader)
@@ -48,7 +67,14 @@ class Tolerance:
         deals = self._truth.deals()
         untrusted = self.without_receipt(deals)
         own_gaps = {deal.wristband for deal in untrusted if not deal.trader or deal.deposit}
-        return {*self.unproven(deals), *(deal for deal in untrusted if deal.wristband in own_gaps)}
+        return {
+            *self.unproven(deals),
+            *self.forgeries(deals),
+            *(deal for deal in untrusted if deal.wristband in own_gaps),
+        }
+
+    def for_drawers(self) -> set[Deal]:
+        return self.for_organiser()
 
     def _unitemised(self, deals: list[Deal]) -> Bounds:
         """A wristband does not show what a tap was for, so deposits without a receipt may count as the trader's."""
@@ -88,10 +114,13 @@ class NamedTolerance(Tolerance):
 
     def __init__(self, festival: Festival, journal: EventJournal) -> None:
         super().__init__(festival)
-        named = {lost.device.serial for lost in lost_devices(festival.office)}
-        places = {device.name for device in festival.missing if device.certificate.serial in named}
-        real = (deal for deal in self._truth.deals() if deal.place in places and deal.flow is not Flow.FORGERY)
+        named = {lost.device.serial for lost in journal.lost_devices}
+        self._places = {device.name for device in festival.missing if device.certificate.serial in named}
+        real = (deal for deal in self._truth.deals() if deal.place in self._places and deal.flow is not Flow.FORGERY)
         self._lost = {deal for deal in real if not self._truth.is_trusted(deal, self._office)}
+        self._clones = unreimbursed_clones(HeldCases(festival.office))
+        is_named = journal.risks[Risk.CLONES] == sum(self._clones.values())
+        festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits clones that were not reimbursed")
 
     def unproven(self, deals: Iterable[Deal]) -> list[Deal]:
         lost = [deal for deal in deals if deal in self._lost]
@@ -103,6 +132,37 @@ class NamedTolerance(Tolerance):
 
     def for_guest(self, guest: Guest) -> Bounds:
         return super().for_guest(guest) + self._taken_for_top_ups(guest.deals)
+
+    def for_thefts(self, guest: Guest) -> int:
+        """Where the logs show that a clone has bought something, the guest bears only what Summary names."""
+        evident = sum(min(self._cap, self._evident_purchases(guest, band)) for band in guest.wristbands)
+        return super().for_thefts(guest) - max(0, evident - self._unreimbursed(guest))
+
+    def forgeries(self, deals: Iterable[Deal]) -> list[Deal]:
+        return [deal for deal in deals if deal.flow is Flow.FORGERY and deal.place in self._places]
+
+    def unexpired(self, guest: Guest) -> int:
+        """A cloned wristband's money does not expire while nobody has decided about reimbursing it."""
+        if guest.claims or not self._unreimbursed(guest):
+            return 0
+        return sum(self._festival.payable(band).amount_minor for band in guest.wristbands)
+
+    def for_drawers(self) -> set[Deal]:
+        """The organiser also bears the credits for which a trader's lost till took no money."""
+        return super().for_drawers() | {deal for deal in self._lost if deal.amount > 0 and deal.flow is not Flow.MONEY}
+
+    def _unreimbursed(self, guest: Guest) -> int:
+        return sum(self._clones.get(self._festival.counters.cards[band], 0) for band in guest.wristbands)
+
+    def _evident_purchases(self, guest: Guest, band: Wristband) -> int:
+        """Return what thieves bought on another branch than the guest's, unless the guest has complained of it."""
+        if band.is_disputed:
+            return 0
+        taps = (deal for deal in guest.of(Flow.GOODS, Flow.MONEY) if deal.wristband is band and deal.states)
+        trusted = [tap for tap in taps if self._truth.is_trusted(tap, self._office)]
+        own = [tap for tap in trusted if tap.by_owner]
+        thefts = (tap for tap in trusted if tap.flow is Flow.GOODS and not (tap.by_owner or tap.is_disputed))
+        return max(0, -total(theft for theft in thefts if not all(map(theft.follows, own))))
 
     def _could_be_forged(self, deal: Deal) -> bool:
         has_only_mac = deal.wristband is not None and not deal.wristband.is_signed

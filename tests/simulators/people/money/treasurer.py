@@ -1,0 +1,48 @@
+"""The treasurer, who knows what money really arrived, and enters it where the office asks for it."""
+
+from __future__ import annotations
+
+from gateway.settlement.journal.reading import read_journal
+from mesh.core.kinds import Kind
+from mesh.office.traders.book import TraderBook
+from mesh.office.traders.lost_tills import LostTill, find_lost_tills
+from mesh.payments.entries.takings import CashAndCard, TillNight
+from tests.simulators.people.money.festival import Festival
+from tests.simulators.people.truth import Deal, Flow, euros, total
+
+
+def enter_takings(festival: Festival) -> None:
+    _enter_lost_tills(festival)
+    totals = read_journal(festival.office).totals
+    if totals.is_needed:
+        own = festival.truth.deals_of("")
+        cash = sum(deal.taken_in_cash for deal in own)
+        card = sum(deal.taken_by_card for deal in own)
+        festival.story.append(f"The treasurer has received {euros(cash)} in cash and {euros(card)} by card")
+        _sign(festival, None, CashAndCard(cash, card), totals.recorded)
+    festival.venue.sync()
+
+
+def _enter_lost_tills(festival: Festival) -> None:
+    """The informed manager has corrected the reconstructed credits already, so they only need confirming."""
+    entered = set[Deal]()
+    for till_night, till in find_lost_tills(festival.office.views, TraderBook.read(festival.office)).items():
+        top_ups = _unrecorded_top_ups(festival, till) - entered  # Cash does not show in which night it was taken.
+        entered |= top_ups
+        reconstructed = till.credits.reconstructed_minor
+        taken = total(top_ups) if festival.is_hurried else reconstructed
+        festival.story.append(f"{till.device.name} took {euros(taken)} for credits of {euros(reconstructed)}")
+        _sign(festival, till_night, CashAndCard(taken), CashAndCard(reconstructed))
+
+
+def _unrecorded_top_ups(festival: Festival, till: LostTill) -> set[Deal]:
+    venue = festival.venue
+    top_ups = (deal for deal in festival.truth.deals_of(till.trader) if deal.flow is Flow.MONEY and deal.cents > 0)
+    at_till = (deal for deal in top_ups if venue.enrolled[deal.place].certificate == till.device)
+    return {deal for deal in at_till if not venue.knowledge.knows(venue.office.name, deal.moment)}
+
+
+def _sign(festival: Festival, till: TillNight | None, received: CashAndCard, recorded: CashAndCard) -> None:
+    office = festival.venue.office
+    if takings := office.views.takings.draft(till, received, recorded, office.process.wall_ms()):
+        office.publish(Kind.TAKINGS, takings.encode())
