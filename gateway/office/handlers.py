@@ -83,6 +83,8 @@ class Submission:
     status: Progress
     confirmed: str | None = None
     """The preview that the user has confirmed."""
+    answers: Mapping[str, list[str]] = field(default_factory=dict)
+    """The values of that preview's own controls."""
 
     @property
     def venue(self) -> Path:
@@ -132,6 +134,8 @@ ActionHandler: TypeAlias = Callable[[Submission], Done | Page | Download]
 class Action:
     label: str
     run: ActionHandler
+    first: Action | None = None
+    """A step with a preview of its own, which must be done before this action starts."""
 
 
 @dataclass(slots=True)
@@ -144,9 +148,9 @@ class Routes:
     def page(self, path: str) -> Callable[[PageHandler], PageHandler]:
         return lambda handler: self.pages.setdefault(path, handler)
 
-    def action(self, path: str, label: str) -> Callable[[ActionHandler], ActionHandler]:
+    def action(self, path: str, label: str, first: Action | None = None) -> Callable[[ActionHandler], ActionHandler]:
         """Register the handler of a form. `label` heads its progress page."""
-        return lambda handler: self.actions.setdefault(path, Action(label, handler)).run
+        return lambda handler: self.actions.setdefault(path, Action(label, handler, first)).run
 
     def include(self, other: Routes) -> None:
         self.pages |= other.pages

@@ -40,6 +40,11 @@ _DESCRIBED_ROUTES: Final = (
     *("/settings/limits", "/payouts/codes", "/backends/"),
 )
 """Prefixes. Other changes are listed by title only, because their text may have a PIN or a guest's bank details."""
+_FIRST_STEP_ROUTE: Final = "/closing/settle"
+_NOT_FACTS: Final = re.compile(
+    r'<p class="(?:note|warning)">.*?</p>|(?s:<summary>Change<.*?</details>)|<input[^>]*"> <span>.*?</span>'
+)
+"""A preview's advice, and the options that were not chosen."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +70,7 @@ class Job:
     back: str
     """The address of the page with the form."""
     confirmed: Preview | None = None
+    answers: dict[str, list[str]] = field(default_factory=dict)
     id: str = field(default_factory=lambda: secrets.token_hex(8))
     progress: Progress = field(default_factory=lambda: Progress("Waiting for the previous change"))
     finished: trio.Event = field(default_factory=trio.Event)
@@ -92,12 +98,13 @@ class Jobs:
             self._nursery.start_soon(self._run, job)
         return self._ids[key]
 
-    def confirm(self, job_id: str, user: User) -> str:
+    def confirm(self, job_id: str, user: User, answers: dict[str, list[str]]) -> str:
         """Run the action of a preview again, to apply it. Return the id of that job."""
         job = self.get(job_id, user)
+        key = (job_id, FormData(answers, {}).digest())
         if job is None or not isinstance(job.outcome, Preview):
-            return self._ids.get(job_id, job_id)
-        return self.submit(job_id, Job(user, job.route, job.action, job.data, job.back, job.outcome))
+            return self._ids.get(key, job_id)
+        return self.submit(key, Job(user, job.route, job.action, job.data, job.back, job.outcome, answers))
 
     def _forget_old_jobs(self) -> None:
         upload_bytes = 0
@@ -112,13 +119,26 @@ class Jobs:
             outcome = await trio.to_thread.run_sync(self._execute_and_record, job)
         else:
             async with self._queues[job.owner], self._turn if is_change else nullcontext():
-                outcome = await trio.to_thread.run_sync(self._execute_and_record, job)
+                outcome = await trio.to_thread.run_sync(self._execute_in_order, job)
             if is_change and not isinstance(outcome, Preview):  # Even a failed action may have changed something.
                 self._office.changed_at[job.owner] = time.monotonic()
         if not isinstance(outcome, Preview):
             job.data = replace(job.data, files={})
         job.outcome = outcome
         job.finished.set()
+
+    def _execute_in_order(self, job: Job) -> Outcome:
+        if job.action.first is not None:
+            first = replace(job, route=_FIRST_STEP_ROUTE, action=job.action.first)
+            # It changes nothing before its preview is confirmed.
+            outcome = self._execute_and_record(first) if job.confirmed else self._execute(first)
+            if not isinstance(outcome, Done):
+                return outcome
+            if job.confirmed:
+                self._office.changed_at[job.owner] = time.monotonic()
+            job.action = replace(job.action, first=None)
+            job.confirmed = None
+        return self._execute_and_record(job)
 
     def _execute_and_record(self, job: Job) -> Outcome:
         outcome = self._execute(job)
@@ -139,7 +159,9 @@ class Jobs:
             with nullcontext() if confirmed is None else self._office.sync.paused():
                 if not self._office.team.includes(job.owner):
                     return Failed("The pairing was removed before this could run.")
-                return job.action.run(Submission(self._office, job.owner, job.data, job.progress, confirmed))
+                return job.action.run(
+                    Submission(self._office, job.owner, job.data, job.progress, confirmed, job.answers)
+                )
         except Exception as failure:  # noqa: BLE001  # The user must learn of every failure, including a bug.
             if isinstance(stop := first_error(failure), NeedsConfirmation):
                 return Preview(stop.html, stop.button)
@@ -150,8 +172,10 @@ def _describe_change(job: Job, outcome: Outcome) -> Change:
     """Describe a job by the preview that its owner confirmed, or else by its result. Fields may hold secrets."""
     title, details = job.action.label, list(outcome.lines) if isinstance(outcome, Done) else [job.data.text("name")]
     if job.confirmed is not None:
-        facts = re.sub(r'<p class="(?:note|warning)">.*?</p>', "", job.confirmed.html)
-        blocks = re.split(r"</(?:h\d|p|li|tr|dd)>", re.sub(r"</(?:td|th|dt)>(?!\s*</tr>)", " | ", facts))
+        facts = _NOT_FACTS.sub("", job.confirmed.html)
+        blocks = re.split(
+            r"</(?:h\d|p|li|tr|dd|summary|fieldset)>", re.sub(r"</(?:td|th|dt)>(?!\s*</tr>)", " | ", facts)
+        )
         title, *details = [text for block in blocks if (text := do_striptags(block))] or [title]
     if isinstance(outcome, Failed):
         title, details = f"Failed: {title}", [outcome.message]

@@ -43,6 +43,8 @@ class Office:
         self.changed_at: dict[User, float] = {}
         """When each user last changed something. Their pages never show an older snapshot, but others do not wait."""
         self.claim_index: dict[bytes, bytes] = {}
+        self.left_open: set[str] = set()
+        """The rows that the organiser left open in the closing's preview. Payments do not ask about them again."""
         self.shop_lists: dict[str, tuple[ShopList | None, bytes]] = {}
         """The ticket shop's list that was last uploaded, by a random token, and its file if columns can be chosen."""
         self.is_open = False

@@ -22,6 +22,8 @@ class Status(StrEnum):
 class Step(NamedTuple):
     status: Status
     text: str
+    night: int | None = None
+    """The first night for which it remains to be done."""
 
 
 def claims_in_no_run(claims: set[bytes], runs: Sequence[Run]) -> set[bytes]:

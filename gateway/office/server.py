@@ -46,6 +46,7 @@ HEADERS: Final = {
     "cross-origin-opener-policy": "same-origin",
 }
 _HTML: Final = "text/html; charset=utf-8"
+_CONFIRMATION_FIELDS: Final = {"_token", "_page", "_form", "job"}
 _FILES: Final = {
     "gateway.office": ("office.css", "books.css", "office.js"),
     "mesh.dashboard": ("dashboard.css",),
@@ -142,7 +143,8 @@ class OfficeServer:
         if not self._form_tokens.is_valid(user, data.text("_token")):
             return self._refuse(HTTPStatus.FORBIDDEN, "this form has expired. Nothing was changed: reload its page")
         if request.path == "/confirm":
-            return _redirect("/job", id=self._jobs.confirm(data.text("job"), user))
+            answers = {name: values for name, values in data.fields.items() if name not in _CONFIRMATION_FIELDS}
+            return _redirect("/job", id=self._jobs.confirm(data.text("job"), user, answers))
         if request.path not in self._routes.actions:
             return self._refuse(HTTPStatus.NOT_FOUND, "there is no such form")
         if detour := self._detour(request.path):

@@ -280,7 +280,7 @@ def check_figures(event, balances):
     with running_office(event.office) as browser, start_guest_page(event):
         assert f"Owed to guests {euros(owed)}" in browser.get("/summary").text
         assert f"Owed to guests EUR {euros(owed)}" in browser.get("/payouts").text
-        assert "no taps that have not been posted" in browser.get("/adjustments").text
+        assert "Settle open items Done" in browser.get("/closing").text
         for guest, cents in balances.items():
             assert f"Balance EUR {euros(cents)}" in browser.get(f"/wristbands?number={event.numbers[guest]}").text
             assert (

@@ -17,6 +17,7 @@ _LAZY_COMMANDS: Final = {
     "write-off": "gateway.office.commands.night_sign_off:write_off",
     "close-for": "gateway.office.commands.night_sign_off:close_for",
     "end-event": "gateway.office.commands.night_sign_off:end_event_command",
+    "finish": "gateway.office.commands.night_finish:finish",
 }
 """Importing these would take a tenth of the time that `show` has."""
 

@@ -7,6 +7,7 @@ from functools import partial
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.closing import chosen_night
+from gateway.office.pages.open_items import SETTLE_FIRST
 from gateway.office.text.adjustments import manual_adjustments, plan_notes, plan_tables, signed_text
 from mesh.core.kinds import SELLING
 from mesh.office.adjustments.expiry import expire_balances, plan_restoration
@@ -24,15 +25,13 @@ routes = Routes()
 @routes.page("/adjustments")
 def adjustments(visit: Visit) -> Page:
     with visit.replica() as replica:
-        views, query = replica.holdings.views, visit.query.get("device", "")
+        views = replica.holdings.views
         listed, registers = list_adjustments(views), [one for one in views.devices.all() if one.roles & SELLING]
         return Page(
             "adjustments.html",
-            unposted=list(plan_tables(plan_missing_taps(replica.holdings), "Proven by the wristbands")),
             in_effect=list(plan_tables(listed, "Totals")),
             manual=manual_adjustments(listed),
             registers={one.fingerprint: listed.labels[one.serial] for one in registers},
-            selected=next((one.fingerprint for one in registers if query in {one.name, one.fingerprint}), ""),
         )
 
 
@@ -70,7 +69,7 @@ def missing_taps(form: Submission) -> Done:
     return sign_plan(form, draft)
 
 
-@routes.action("/adjustments/paid", "Recording the payment")
+@routes.action("/adjustments/paid", "Recording the payment", first=SETTLE_FIRST)
 def paid(form: Submission) -> Done:
     wristband, amount, note = map(form.text, ("wristband", "amount", "note"))
     return sign_plan(form, partial(plan_payment, wristband=wristband, amount=amount, note=note))
@@ -83,7 +82,7 @@ def correct(form: Submission) -> Done:
     return sign_plan(form, lambda holdings: plan_correction(holdings, amount, source, target, note, chosen_night(form)))
 
 
-@routes.action("/adjustments/expire", "Finding the unclaimed balances")
+@routes.action("/adjustments/expire", "Finding the unclaimed balances", first=SETTLE_FIRST)
 def expire(form: Submission) -> Done:
     return _run(form, partial(expire_balances, use_page=not form.flag("no_page")))
 

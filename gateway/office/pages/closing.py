@@ -1,4 +1,4 @@
-"""Close nights and end the event: what is missing, write-offs, and archives."""
+"""The list of the closing's steps, and those that concern nights: write-offs, archives and the end of the event."""
 
 from __future__ import annotations
 
@@ -6,9 +6,12 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Final
+from urllib.parse import urlencode
 
+from gateway.office.closing_steps import TITLES, closing_steps
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
+from gateway.office.pages.summary import office_journal
 from gateway.office.text.adjustments import plan_notes, plan_tables, signed_text
 from mesh.core.certificate import DeviceCertificate
 from mesh.dashboard.text import natural_order
@@ -17,7 +20,7 @@ from mesh.limits import NIGHTS_MAX
 from mesh.office.adjustments.missing_taps import sign_off_and_post
 from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.manager import as_manager
-from mesh.office.sign_off import end_event, resume_event
+from mesh.office.sign_off import end_event, resume_event, sign_off
 from mesh.payments.archive.archive import missing_lines
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formatting.night import STATE_LABELS, night_lines
@@ -28,7 +31,7 @@ from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.backend_problems import BACKEND_CODES, without_repeated_faults
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.night.report import DeviceState, NightReport, Severity
+from mesh.payments.views.night.report import DeviceState, NightReport, SellingDevice, Severity
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.runtime import unix_ms
 
@@ -67,12 +70,18 @@ def closing(visit: Visit) -> Page:
         named = (one for one in views.devices.all() if query in {one.name, one.fingerprint})
         return Page(
             "closing.html",
+            steps=closing_steps(visit.venue, replica.holdings, current, partial(office_journal, visit, replica)),
+            titles=TITLES,
+            is_night_chosen=bool(visit.query.get("night")),
             report=report,
+            warning_count=sum(
+                problem.severity is Severity.WARNING for problem in without_repeated_faults(current).problems
+            ),
             awaited=sorted(awaited, key=lambda bar: (bar.state is DeviceState.ACTIVE, natural_order(bar.name))),
             overview_warnings=[problem for problem in warnings if problem in on_overview],
             night_warnings=[problem for problem in warnings if problem not in on_overview],
             selected={str(device.serial) for device in named},
-            decision=visit.query.get("decision", ""),
+            decision=visit.query.get("decision", "dead"),
             ended={night.number for night in find_nights(views) if night.is_ended},
             last_night=views.closes.last_night(),
             archives=list_exports(visit.venue, _ARCHIVES),
@@ -83,28 +92,48 @@ def closing(visit: Visit) -> Page:
 
 @routes.action("/closing/sign-off", "Recording the decision")
 def decide(form: Submission) -> Done:
-    night, reason, serials = parse_night(form.text("night")), form.text("reason"), form.all("device")
-    if form.text("decision") not in _DECISIONS:
+    night, reason, answer = parse_night(form.text("night")), form.text("reason"), form.text("decision")
+    if answer not in {*_DECISIONS, "dead", "stolen"}:
         raise LocalError("choose a decision. Nothing was changed")
-    sign_off_type, outcome = _DECISIONS[form.text("decision")]
+    bars = _selected_bars(form, night)
+    if answer == "stolen":
+        advice = "Revoke each stolen device, with the time of the theft. Then return to Closing."
+        return Done(Caution(advice), to=f"/devices/remove?{urlencode({'device': next(iter(bars)).fingerprint})}")
+    lost = [device for device, bar in bars.items() if answer == "dead" and _is_gone_for_good(bar)]
+    spares = [device for device in bars if lost and device not in lost]
+    if answer == "dead":
+        answer = "lost" if lost else "unused"
+    sign_off_type, outcome = _DECISIONS[answer]
     outcome = outcome.format(night)
-    devices = [one for one in _known_devices(form.venue) if str(one.serial) in serials]
+    devices = lost or list(bars)
+    notes = [f"{device.name} has no known sales, and is written off only for night {night}." for device in spares]
 
     def review(holdings: Holdings, plan: AdjustmentPlan) -> None:
-        bars = [bar for bar in night_report(holdings, unix_ms(), night=night).devices if bar.serial in serials]
-        if not bars:
-            raise LocalError("select at least one bar. Nothing was changed")
-        facts = {"bars": bars, "outcome": outcome, "decision": form.text("decision"), "reason": reason}
-        form.confirm("sign_off_preview.html", button="Confirm", tables=list(plan_tables(plan)), **facts)
+        facts = {"bars": [bars[device] for device in devices], "outcome": outcome, "decision": answer, "reason": reason}
+        form.confirm("sign_off_preview.html", button="Confirm", tables=list(plan_tables(plan)), notes=notes, **facts)
 
     results, plan = sign_off_and_post(form.venue, devices, sign_off_type, night, reason, review)
+    if spares:
+        as_manager(form.venue, lambda manager: sign_off(manager, spares, SignOffType.WRITTEN_OFF, night, reason))
     names, posted = ", ".join(result.device.name for result in results), [signed_text(plan)] if plan.adjustments else []
-    return Done(f"{outcome.capitalize()}: {names}.", *posted, *plan_notes(plan))
+    return Done(f"{outcome.capitalize()}: {names}.", *notes, *posted, *plan_notes(plan))
 
 
-def _known_devices(venue: Path) -> list[DeviceCertificate]:
-    with open_holdings(venue / MANAGER_DIRECTORY) as holdings:
-        return list(holdings.views.devices.all())
+def _selected_bars(form: Submission, night: int) -> dict[DeviceCertificate, SellingDevice]:
+    with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
+        known = {str(device.serial): device for device in holdings.views.devices.all()}
+        bars = night_report(holdings, unix_ms(), night=night).devices
+    selected = {known[bar.serial]: bar for bar in bars if bar.serial in form.all("device")}
+    if not selected:
+        raise LocalError("select at least one bar. Nothing was changed")
+    return selected
+
+
+def _is_gone_for_good(bar: SellingDevice) -> bool:
+    """Return False for a spare, or a device that is resting tonight. Later nights must still wait for those."""
+    if bar.money.missing_minor or bar.missing_entries or bar.state in {DeviceState.RETIRED, DeviceState.REVOKED}:
+        return True
+    return bar.state is not DeviceState.NOT_OPENED and bool(bar.money.held_minor)
 
 
 @routes.action("/closing/archive", "Archiving the night")

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
+from gateway.office.pages.open_items import SETTLE_FIRST
 from gateway.office.payout_connections import connect_office
 from gateway.office.payout_steps import claims_in_no_run, payout_steps
 from gateway.office.text import payouts as reports
@@ -98,7 +99,7 @@ def _count_nothing_due(visit: Visit, store: ClaimStore, claims: set[bytes]) -> i
     return sum(index[claim] not in due for claim in claims)
 
 
-@routes.action("/payouts/run", "Preparing the payout run")
+@routes.action("/payouts/run", "Preparing the payout run", first=SETTLE_FIRST)
 def run(form: Submission) -> Done | Page:
     labels = {method.name.lower(): label for method, label in reports.METHOD_LABELS.items()}
     context = {"methods": labels, "describe_hold": reports.describe_hold, "rows_max": _ROWS_SHOWN_MAX}
@@ -126,7 +127,7 @@ def set_payer(form: Submission) -> Done:
     return Done("Stored the account to pay from.")
 
 
-@routes.action("/payouts/export", "Exporting the run")
+@routes.action("/payouts/export", "Exporting the run", first=SETTLE_FIRST)
 def export(form: Submission) -> Done:
     account = {"name": form.text("holder"), "iban": form.text("iban"), "bic": form.text("bic")}
     payers = [make_payer(account)] if any(account.values()) else []

@@ -10,7 +10,7 @@ from gateway.office.backup import EXPORTS_DIRECTORY
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.sales import csv_download
 from gateway.office.progress import Progress
-from gateway.office.replica import StillLoading
+from gateway.office.replica import Replica, StillLoading
 from gateway.office.totals import CARD_HINT, CASH_HINT, TotalsPreview, record_totals, recorded_text
 from gateway.settlement.journal import text
 from gateway.settlement.journal.accounts import (
@@ -34,23 +34,24 @@ _NUMBERS_FILE: Final = Path(EXPORTS_DIRECTORY, "account-numbers")
 routes = Routes()
 
 
-def office_journal(visit: Visit) -> EventJournal:
-    with visit.replica() as replica:
-        if isinstance(sales := replica.sales, Progress):
-            raise StillLoading(sales)
-        _, takings = sales.select("")
-        report = replica.report
-        claims = None
-        # Until then thousands may be unpaid, and paying the guests is a remaining step anyway.
-        if report.adjusted.expired_minor or not report.owed_to_guests_minor:
-            with suppress(StorageError):  # The books need no claims, and the verdict says that it lacks them.
-                claims = read_unpaid_claims(visit.venue, replica.holdings.views, visit.office.claim_index)
-        return build_journal(replica.holdings, replica.reporter.money, report, takings, sales.sellers, claims)
+def office_journal(visit: Visit, replica: Replica) -> EventJournal:
+    if isinstance(sales := replica.sales, Progress):
+        raise StillLoading(sales)
+    _, takings = sales.select("")
+    report = replica.report
+    claims = None
+    # Until then thousands may be unpaid, and paying the guests is a remaining step anyway.
+    if report.adjusted.expired_minor or not report.owed_to_guests_minor:
+        with suppress(StorageError):  # The books need no claims, and the verdict says that it lacks them.
+            claims = read_unpaid_claims(visit.venue, replica.holdings.views, visit.office.claim_index)
+    return build_journal(replica.holdings, replica.reporter.money, report, takings, sales.sellers, claims)
 
 
 def _read(visit: Visit) -> tuple[EventJournal, AccountNumbers]:
     path = visit.venue / _NUMBERS_FILE
-    return office_journal(visit), read_numbers(path.read_bytes()) if path.exists() else {}
+    with visit.replica() as replica:
+        journal = office_journal(visit, replica)
+    return journal, read_numbers(path.read_bytes()) if path.exists() else {}
 
 
 @routes.page("/summary")

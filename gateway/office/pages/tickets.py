@@ -9,6 +9,7 @@ from typing import Final
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.adjustments import sign_plan
+from gateway.office.pages.open_items import SETTLE_FIRST
 from gateway.office.pages.sales import csv_download
 from gateway.office.text import tickets as text
 from mesh.errors import LocalError
@@ -44,6 +45,12 @@ def tickets(visit: Visit) -> Page:
 @routes.action("/tickets/books", "Adding up the credit")
 def add_up(form: Submission) -> Page:
     return _books_page(load_books(form.venue))
+
+
+@routes.action("/tickets/refunds", "Preparing the refund lists", first=SETTLE_FIRST)
+def offer_refunds(form: Submission) -> Done:
+    address = f"/tickets/refunds.csv?decimal_comma={'on' if form.flag('decimal_comma') else ''}"
+    return Done("Download the lists.", links={"Never loaded": address, "Cancelled": f"{address}&cancelled=on"})
 
 
 @routes.page("/tickets/refunds.csv")

@@ -13,6 +13,7 @@ import trio
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.closing import chosen_night
 from gateway.office.pages.exports import export_directory, list_exports
+from gateway.office.pages.open_items import SETTLE_FIRST
 from gateway.office.pages.payouts import parse_day
 from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
@@ -88,7 +89,7 @@ def assign(form: Submission) -> Done:
     return Done(*_at_office(form, partial(work, address_and_vat_number=details)))
 
 
-@routes.action("/traders/pay", "Recording the payment")
+@routes.action("/traders/pay", "Recording the payment", first=SETTLE_FIRST)
 def pay(form: Submission) -> Done:
     name, amount, day = form.text("trader"), form.text("amount"), parse_day(form.text("day"))
     flags = {"received": form.flag("received"), "again": form.flag("again")}
@@ -110,7 +111,7 @@ def cancel_payment(form: Submission) -> Done:
     return Done(*_at_office(form, lambda office: actions.cancel_payment(office, form.text("payment"), review)))
 
 
-@routes.action("/traders/statements", "Computing and writing the statements")
+@routes.action("/traders/statements", "Computing and writing the statements", first=SETTLE_FIRST)
 def issue_statements(form: Submission) -> Done:
     night = chosen_night(form)
     language, decimal_comma = form.text("language"), form.flag("decimal_comma")

@@ -10,7 +10,7 @@ from mesh.core.text import format_count
 from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.formatting.table import format_section, format_table, join_sections
-from mesh.payments.remedies import CorrectAmount, SettleMissingTaps, advise, option
+from mesh.payments.remedies import SettleDoubts, advise
 from mesh.payments.views.adjusting.unposted import Doubt
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import wristband_number
@@ -36,7 +36,7 @@ _DOUBTS: Final = {
     Doubt.UNKNOWN_OPERATION: "They could be sales or cash, or returned deposits",
     Doubt.UNKNOWN_CREDIT: "It could be cash, ticket credit or a replacement",
     Doubt.UNKNOWN_NIGHT: "The night, and so the trader, is unknown",
-    Doubt.UNFINISHED: "Interrupted top-up or refund: accept if the guest is owed it",
+    Doubt.UNFINISHED: "Interrupted top-up or refund",
 }
 
 
@@ -90,20 +90,8 @@ def plan_notes(plan: AdjustmentPlan) -> Iterator[str]:
     doubts = {one.doubt for one in plan.undecided}
     if Doubt.IN_SERVICE in doubts:
         yield "If a device that may still sync has lost its data, write it off."
-    if Doubt.UNKNOWN_NIGHT in doubts:
-        choice = option(" with --night N, and --wristband NUMBER for one guest", " with a night")
-        cause = "A bar changed hands, and the table shows only one possible night. To say which it was, "
-        yield advise(cause, SettleMissingTaps(), choice, ".")
-        yield advise("If one guest paid both traders, choose either night, and then ", CorrectAmount(), ".")
-    if Doubt.UNKNOWN_CREDIT in doubts:
-        ticket = option("add --count-as ticket", "count it as ticket credit")
-        cause = "Check that till's drawer and ask its staff. Accept a top-up that was paid. For a ticket, "
-        yield advise(cause, ticket, ", but reject it if that ticket was loaded again.")
-        moves = "move its amount from the old wristband to that till, and any remainder to the new wristband: "
-        yield advise("Accept a replacement, and ", moves, CorrectAmount(), ".")
-    if doubts - {Doubt.IN_SERVICE, Doubt.UNKNOWN_NIGHT, Doubt.UNKNOWN_OPERATION}:
-        choices = option(" with --decide accept, sales-only or reject", " with a decision")
-        yield advise("For the taps in doubt, ", SettleMissingTaps(), choices, ".")
+    if doubts - {Doubt.IN_SERVICE}:
+        yield advise("Taps in doubt have a standard outcome. Before you pay anyone, ", SettleDoubts(), ".")
 
 
 def plan_lines(plan: AdjustmentPlan, title: str = "Adjustments to sign") -> Iterator[str]:

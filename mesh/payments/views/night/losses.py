@@ -8,10 +8,10 @@ from typing import Final
 
 from mesh.core.kinds import Role
 from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.remedies import CorrectAmount, ListAdjustments, ListCases, SettleMissingTaps, ShowCase, advise
+from mesh.payments.remedies import CorrectAmount, ListAdjustments, ListCases, SettleDoubts, ShowCase, advise
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.remedies import at_office
+from mesh.payments.views.night.remedies import SETTLE_LATER, at_office
 from mesh.payments.views.night.report import Case, Loss, Problem, Severity
 from mesh.payments.views.night.stale_adjustments import has_stale_correction
 from mesh.payments.views.night.undelivered import is_in_service
@@ -51,7 +51,7 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.VOUCHER_USED_TWICE: "The venue pays the bars for all of these sales. See 'tapmesh settlement show'.",
 }
 _SETTLE_WHEN: Final[Mapping[LossReason, str]] = {
-    LossReason.MISSING_ENTRIES: " If a till is lost, write it off, or ",
+    LossReason.MISSING_ENTRIES: " If a till is lost, write it off, and ",
     LossReason.REVOKED_DEVICE: " Otherwise, ",
     LossReason.UNTRUSTED_LOG: " Then, ",
 }
@@ -136,7 +136,7 @@ def loss_problems(
             text = f"{rest} is in suspense, besides {top_ups} in top-ups after a revoked till's cutoff. {detail}"
         remedy = _REMEDIES[reason]
         if rules_of(rules).has_adjustments and reason in _SETTLE_WHEN:
-            remedy = advise(remedy, _SETTLE_WHEN[reason], at_office(SettleMissingTaps()))
+            remedy = advise(remedy, _SETTLE_WHEN[reason], at_office(SettleDoubts()))
         yield Problem(f"{account}_{reason}", Severity.WARNING, subject, text, remedy, amount_minor)
 
 
@@ -159,9 +159,9 @@ def top_up_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
             f"A {name} of {wording.money(tap.amount_minor)} for wristband {number} was interrupted at "
             f"{unfinished.till.name}, and is not credited."
         )
-        question = "the guest got it in another way" if unfinished.is_refund else "the till kept the money"
-        remedy = advise(f"Check whether {question}. To accept or reject it, ", at_office(SettleMissingTaps()))
-        yield Problem("unfinished_top_up", Severity.WARNING, number, text, remedy, tap.amount_minor, tap.tap_id.hex())
+        yield Problem(
+            "unfinished_top_up", Severity.WARNING, number, text, SETTLE_LATER, tap.amount_minor, tap.tap_id.hex()
+        )
 
 
 def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Wording) -> Iterator[Problem]:
@@ -173,7 +173,7 @@ def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Word
             number = wristband_number(new)
             amount = wording.money(amount_minor)
             text = f"Wristband {wristband_number(card)} was replaced again, by {number}, which paid {amount} twice."
-            remedy = advise("Update that till. To credit the overdrawn first replacement, ", at_office(CorrectAmount()))
+            remedy = advise("Update that till. ", SETTLE_LATER)
             yield Problem("reissued_again", Severity.WARNING, number, text, remedy, amount_minor)
         assessment = assess_replaced(holdings.views.cards, card)
         if assessment is None:
@@ -203,7 +203,7 @@ def _undecided_charge(number: str, assessment: ReplacedAccount, wording: Wording
     else:
         amount_minor = assessment.suggested_minor
         text = f"The accounts of wristband {number} and its replacement have changed since the last decision."
-    remedy = advise("Decide what to charge. For the times and amounts, ", at_office(ShowCase(number)))
+    remedy = advise(ShowCase(number).phrase("For details, run '{}'. ", ""), SETTLE_LATER)
     return Problem("undecided_charge", Severity.WARNING, number, text, remedy, amount_minor)
 
 

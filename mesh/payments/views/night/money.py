@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from mesh.core.kinds import SELLING, Role
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.remedies import SettleMissingTaps, advise
+from mesh.payments.remedies import SettleDoubts, advise
 from mesh.payments.views.night.adjustments import adjusted_takings, night_adjustments, sum_adjustments
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.drawers import adjust_drawers, drawer_problems, drawer_shifts, drawers_of_night
@@ -184,7 +184,7 @@ class EventMoney:
             is_given_up = device.serial in written_off or device.serial in views.trust.revocations
             if amount and is_given_up:
                 text = f"Wristbands show at least {self._wording.money(amount)} in unposted taps of {device.name}."
-                remedy = advise("If its entries are lost, ", at_office(SettleMissingTaps()))
+                remedy = advise("If its entries are lost, ", at_office(SettleDoubts()))
                 problem = Problem("unposted_taps", Severity.WARNING, device.name, text, remedy, amount)
                 yield device.serial, replace(problem, serial=str(device.serial))
 

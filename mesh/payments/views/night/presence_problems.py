@@ -50,6 +50,7 @@ def _gateway_problems(
     severity = Severity.WARNING if has_uplink or is_complete else Severity.BLOCKING
     bars = {device.serial for device in holdings.views.devices.all() if device.roles & SELLING}
     reported_elsewhere = {holdings.certificate.serial, *bars}
+    is_packed_up = is_complete and holdings.views.closes.last_night() is not None
     failing = [gateway for gateway in gateways if gateway.presence.is_running and gateway.uplink_up is False]
     # In an outage every bar tries. The first of each zone stands for the others.
     first = {gateway.presence.zone: gateway for gateway in reversed(failing)}
@@ -60,7 +61,7 @@ def _gateway_problems(
             text = f"{name} has been unable to upload to the settlement service{since}. Sales stay queued."
             remedy = f"Check the internet connection of {name}, and that the settlement service is running."
             yield Problem("uplink_down", severity, name, text, remedy, occurrence=_minute(since_ms))
-        elif not gateway.presence.is_running and int(gateway.serial) not in reported_elsewhere:
+        elif not (gateway.presence.is_running or is_packed_up) and int(gateway.serial) not in reported_elsewhere:
             state = (
                 "has made no contact yet" if heard_ms is None else f"has been silent since {wording.clock(heard_ms)}"
             )

@@ -8,7 +8,16 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import folded_name, plain_name
-from mesh.payments.remedies import CloseFor, Remedy, ShowCase, ShowNight, WriteOff, WriteOffPermanently
+from mesh.payments.remedies import (
+    CloseFor,
+    Remedy,
+    SettleDoubts,
+    ShowCase,
+    ShowNight,
+    WriteOff,
+    WriteOffPermanently,
+    advise,
+)
 
 LOAD_REVOKED: Final = "load its directory at the office with 'tapmesh device load', and move its cutoff"
 
@@ -63,3 +72,6 @@ class Remedies:
 def at_office(remedy: Remedy, page: str | None = None) -> str:
     """Return the end of a sentence that recommends `remedy`."""
     return remedy.phrase("run at the office: {}", f"{page or remedy.action}.")
+
+
+SETTLE_LATER: Final = advise("Once the event has ended, ", at_office(SettleDoubts()))

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from mesh.payments.formats.ticket_code import ticket_number
-from mesh.payments.remedies import ChargeDuplicates, advise
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.remedies import at_office
+from mesh.payments.views.night.remedies import SETTLE_LATER
 from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.views.night.stale_adjustments import stale_adjustments
 from mesh.payments.views.night.wording import Wording
@@ -35,9 +34,10 @@ def ticket_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
         else:
             amount = wording.money(duplicate.refundable_minor)
             text = f"Wristband {number} was charged {amount} for ticket {ticket}, whose credit is now valid."
-        remedy = advise("To settle it, ", at_office(ChargeDuplicates()))
         occurrence = duplicate.load.entry_id.hex()
-        yield Problem("duplicate_credit", Severity.WARNING, number, text, remedy, abs(duplicate.open_minor), occurrence)
+        yield Problem(
+            "duplicate_credit", Severity.WARNING, number, text, SETTLE_LATER, abs(duplicate.open_minor), occurrence
+        )
     for stale, text, remedy in stale_adjustments(holdings.views, holdings.batches, tickets):
         number, amount_minor = wristband_number(stale.card), abs(stale.top_ups_minor or stale.wristband_minor)
         yield Problem("stale_adjustment", Severity.WARNING, number, text, remedy, amount_minor, stale.subject.hex())

@@ -13,61 +13,14 @@ from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night import assemble
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.reissues import record_after_reissue
-from mesh.shell.storage.store import REPLICA_FILE
-from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN
 from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
 from tests.support.processes.programs import unwrap
-from tests.support.settlement.trader_event import Stall, TraderEvent
-
-
-class Mishap(TraderEvent):
-    """Tacos has Bar A, whose entries do not arrive. The guest has EUR 200.00."""
-
-    def __init__(self, directory, rules=RULES_LATEST):
-        super().__init__(directory, rules=rules)
-        self.dead, self.other = self.bars
-        self.late.add(self.dead)
-        self.number = wristband_number(self.guest.card)
-        self.run("assign", "Tacos", "Bar A")
-
-    def sell_unseen(self, amount_minor, band=None):
-        """Sell at Bar A. A sale of 1.00 at the till then logs its record."""
-        tap = (band or self.guest).sell(self.dead.log, amount_minor)
-        (band or self.guest).sell(self.till.log, 100)
-        return tap
-
-    def deliver(self):
-        for path in [*self.home.glob(f"manager/{REPLICA_FILE}*"), *self.home.glob("manager/checkpoint*")]:
-            path.unlink()
-        store_logs(self.home / "manager", *(log for log in self.logs if all(log not in bar.logs for bar in self.late)))
-
-    def command(self, *words, code=0):
-        self.deliver()
-        return unwrap(tapmesh(*words, "--venue", self.home, "--no-mdns", "--interface=127.0.0.1", code=code))
-
-    def listed(self):
-        return json.loads(tapmesh("adjust", "list", "--venue", self.home, "--json"))["adjustments"]
-
-    def books(self):
-        """Return the ledger's debt to guests, its suspense, and what Tacos is due."""
-        due = self.due()["Tacos"]
-        accounts = json.loads(tapmesh("settlement", "show", "--dir", self.ledger, "--json"))["accounts"]
-        return -accounts["card_liability"], accounts["suspense"], due
-
-    def balance(self):
-        with open_holdings(self.home / "manager") as holdings:
-            return holdings.views.cards.account(self.guest.card).balance_minor
-
-    def claim(self):
-        (self.directory / "claims.csv").write_text(f"wristband,name,iban\n{self.number},Ann,{IBAN}", "utf-8")
-        tapmesh("payouts", "import", self.directory / "claims.csv", "--venue", self.home)
-
-    def revoke_bar_a(self):
-        self.office.append(Kind.REVOCATION, self.venue.revocation(self.dead.device))
+from tests.support.settlement.mishap import Mishap
+from tests.support.settlement.trader_event import Stall
 
 
 @pytest.fixture(autouse=True)
@@ -100,7 +53,7 @@ def test_taps_that_could_be_either_traders_wait_for_a_night(event):
     for bar in (event.till, *event.bars):
         bar.next_night()
     event.sell_unseen(30_00)
-    assert "A bar changed hands" in event.command("night", "write-off", "Bar A")
+    assert "The night, and so the trader, is unknown" in event.command("night", "write-off", "Bar A")
     for options in ((), ("--wristband", event.number)):
         event.command("adjust", "missing-taps", "--decide=accept", *options)
     assert event.due() == {"Tacos": 7_00, "Crepes": 0}
@@ -461,8 +414,9 @@ def test_unfinished_top_up_is_reported_until_it_is_decided(event, tmp_path):
     tapmesh("payouts", "import", tmp_path / "claims.csv", "--venue", event.home)
     assert "top-up or refund was interrupted" in event.command("payouts", "run")
     with running_office(event.home) as browser:
-        page = browser.wait_for("/adjustments", f"{event.number} Till 1 EUR 50.00")
-        browser.confirm(browser.submit(page, "/adjustments/missing-taps", decide="accept"))
+        preview = browser.submit(browser.get("/closing"), "/closing/settle")
+        assert f"{event.number} Till, night 1: top-up EUR 50.00" in preview.text
+        browser.confirm(preview)
     assert event.books() == (250_00, 0, 0)
     assert "interrupted" not in night_report(event) + event.command("payouts", "run")
     event.command("adjust", "missing-taps", "--wristband", event.number, "--decide", "reject")
@@ -473,7 +427,7 @@ def test_pages_preview_and_sign(event):
     event.sell_unseen(30_00)
     event.command("adjust", "missing-taps")
     with running_office(event.home) as browser:
-        form = {"device": str(event.dead.serial), "decision": "lost"}
+        form = {"device": str(event.dead.serial)}
         preview = browser.submit(browser.get("/closing"), "/closing/sign-off", **form)
         assert "Missing taps Bar A 1 EUR -30.00 EUR 30.00" in preview.text
         assert "Signed 1 adjustment" in browser.confirm(preview).text

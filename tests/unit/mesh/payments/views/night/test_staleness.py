@@ -5,7 +5,7 @@ import pytest
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.heartbeat import Heartbeat, UplinkState
-from mesh.payments.entries.night_mark import SignOffType
+from mesh.payments.entries.night_mark import NightEvent, NightMark, SignOffType
 from mesh.payments.service.night import open_holdings, read_night
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.night.assemble import night_report
@@ -151,6 +151,13 @@ def test_retired_gateway_is_not_reported_as_silent():
     for kind, body in sign_off_entries(draft_sign_off(site.views, GATE.certificate, SignOffType.RETIRED, None)):
         site.write(office, 600, kind, body, Lane.CONTROL)
     assert codes(site, 600, status(A, B)) == set()
+
+
+def test_gateway_may_be_switched_off_after_a_complete_and_ended_event():
+    site, office = switched_off(A), VENUE.device("office", Role.MANAGER)
+    site.write(office, 600, Kind.NIGHT_MARK, NightMark(NightEvent.EVENT_ENDED, 1).encode(), Lane.CONTROL)
+    assert codes(site, 600, status(A, B)) == set()
+    assert codes(site, 600, status(A, B), is_complete=False) == {"gateway_silent"}
 
 
 def test_retired_ledger_is_reported_until_it_is_revoked(tmp_path):

@@ -1,0 +1,114 @@
+"""How far the closing has got. The Closing page and `tapmesh night finish` show these steps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from pathlib import Path
+from typing import Final
+
+from gateway.office.payout_steps import Status, Step
+from gateway.settlement.journal.accounts import DEBTS, Account, parent_of
+from gateway.settlement.journal.entries import EventJournal
+from gateway.settlement.journal.open_items import Risk
+from gateway.settlement.journal.text import FINISHED, journal_verdict
+from mesh.messages import capitalise
+from mesh.payments.service.night_archive import archived_figures
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.completeness import awaited_devices, measure_nights
+from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.report import NightReport
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
+
+TITLES: Final = {
+    "bars": "Close the bars",
+    "end": "End the event",
+    "settle": "Settle open items",
+    "totals": "Enter the totals",
+    "archive": "Archive and back up",
+    "guests": "Pay the guests",
+    "traders": "Pay the traders",
+    "tickets": "Refund ticket credit",
+    "expire": "Expire what is left",
+    "summary": "Check the summary",
+}
+
+
+def closing_steps(
+    venue: Path, holdings: Holdings, report: NightReport, read_journal: Callable[[], EventJournal]
+) -> dict[str, Step]:
+    """Return the steps by name, in order. The journal is slow to build, so it is read only after the event."""
+    views = holdings.views
+    last_night = views.closes.last_night()
+    nights = measure_nights(holdings, find_nights(views))
+    awaited = [progress.night.number for progress in nights if awaited_devices([progress])]
+    steps = dict.fromkeys(TITLES, Step(Status.WAITING, ""))
+    steps["bars"] = _nights_step(awaited, "is waiting for bars", "Every bar is accounted for.")
+    if not awaited:
+        archived = archived_figures(venue / MANAGER_DIRECTORY)
+        outdated = [night.night for night in report.nights if archived.get(night.night) != night]
+        steps["archive"] = _nights_step(outdated, "has no up-to-date archive here", "Every night is archived.")
+    if last_night is not None:
+        steps["end"] = Step(Status.DONE, f"The event ended with night {last_night}.")
+        if not awaited:
+            steps |= _money_steps(views, read_journal())
+    if not views.tickets.is_used:
+        del steps["tickets"]
+    if first := next((name for name, step in steps.items() if step.status is Status.AVAILABLE), None):
+        steps[first] = steps[first]._replace(status=Status.NEXT)
+    if last_night is None:  # Another night may follow, so this one's archive comes first.
+        steps["end"] = Step(Status.AVAILABLE if first else Status.NEXT, "Only after the last night.")
+    return steps
+
+
+def _nights_step(numbers: Collection[int], problem: str, done: str) -> Step:
+    if not numbers:
+        return Step(Status.DONE, done)
+    return Step(Status.AVAILABLE, f"Night {min(numbers)} {problem}.", min(numbers))
+
+
+def _money_steps(views: DeviceViews, journal: EventJournal) -> dict[str, Step]:
+    debts = {parent_of(account) for account, minor in journal.balances().items() if minor}
+    steps = dict.fromkeys(("traders", "tickets", "expire"), Step(Status.DONE, "Nothing is owed."))
+    steps["settle"] = _settle_step(journal)
+    steps["totals"] = Step(Status.DONE, "Entered." if journal.totals.stated else "The drawers' counts prove them.")
+    if journal.totals.is_needed:
+        steps["totals"] = Step(Status.AVAILABLE, "How much cash and how much by card really arrived?")
+    steps["guests"] = _guests_step(views, journal)
+    for name, account in (("traders", Account.TRADERS), ("tickets", Account.UNLOADED)):
+        if account in debts:
+            steps[name] = Step(Status.AVAILABLE, f"{capitalise(DEBTS[account])}.")
+    if Account.GUESTS in debts:
+        owed = journal.summary.currency.format(journal.summary.owed_to_guests_minor)
+        status = Status.WAITING if steps["guests"].status is Status.AVAILABLE else Status.AVAILABLE
+        steps["expire"] = Step(status, f"Guests are owed {owed}. Wait until the deadline for claims has passed.")
+    verdict = journal_verdict(journal)
+    if verdict.startswith(FINISHED):
+        steps["summary"] = Step(Status.DONE, verdict)
+    elif all(step.status is not Status.AVAILABLE for step in steps.values()):
+        steps["summary"] = Step(Status.AVAILABLE, verdict)
+    return steps
+
+
+def _settle_step(journal: EventJournal) -> Step:
+    if journal.has_unsigned_outcomes:
+        return Step(Status.AVAILABLE, "Each has a standard outcome. One preview shows them, and what they cost.")
+    if clones_minor := journal.risks[Risk.CLONES]:
+        amount = journal.summary.currency.format(clones_minor)
+        return Step(Status.CHECK, f"Decide whether to reimburse {amount} for cloned wristbands.")
+    if journal.summary.at_risk_minor or journal.summary.has_unattributed:
+        return Step(Status.CHECK, "Some items have no standard outcome. See the summary.")
+    return Step(Status.DONE, "Nothing is left to sign.")
+
+
+def _guests_step(views: DeviceViews, journal: EventJournal) -> Step:
+    summary = journal.summary
+    if summary.pending_minor or summary.in_doubt_minor:
+        return Step(Status.AVAILABLE, "A signed run is not exported, or is in doubt.")
+    if journal.unanswered_claims:
+        return Step(Status.AVAILABLE, f"Claims to pay or reject: {journal.unanswered_claims:,}.")
+    if not summary.owed_to_guests_minor:
+        return Step(Status.DONE, "Nothing is owed, once the bank has paid any exported files.")
+    if summary.expired_minor or any(payout.debit_minor for payout in views.cards.payouts.all()):
+        return Step(Status.CHECK, "Later claims, and any that were held back or returned, need another run.")
+    return Step(Status.AVAILABLE, "Collect their claims, sign a run, and submit its files to your bank.")

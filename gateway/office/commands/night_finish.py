@@ -1,0 +1,109 @@
+"""`tapmesh night finish`: the Closing page's preview and steps."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from gateway.office.closing_steps import TITLES, closing_steps
+from gateway.office.commands.adjust import signing_options
+from gateway.office.commands.publish import decide_and_publish
+from gateway.office.payout_steps import Status
+from gateway.office.text.closing import closing_document, preview_lines, settled_text
+from gateway.settlement.journal.reading import read_journal, read_unpaid_claims
+from mesh.commands.inspection import print_json
+from mesh.commands.output import echo, echo_lines, is_declined
+from mesh.office.adjustments.plan import CannotAdjust
+from mesh.office.closing.outcome import Answers
+from mesh.office.closing.plan import ClosingPlan, settle_doubts
+from mesh.office.manager import manager_holdings
+from mesh.office.revoke import resolve_devices
+from mesh.payments.formatting.table import format_table
+from mesh.payments.views.night.assemble import night_report
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.system.runtime import unix_ms
+
+_COMMANDS: Final = {
+    "bars": "night show",
+    "end": "night end-event",
+    "settle": "night finish",
+    "totals": "adjust totals",
+    "archive": "night close",
+    "guests": "payouts",
+    "traders": "traders",
+    "tickets": "tickets export",
+    "expire": "adjust expire",
+    "summary": "settlement journal",
+}
+
+
+@click.command()
+@click.option("--not-stolen", metavar="NAME", multiple=True, help="A revoked device that was in honest hands.")
+@click.option("--clones", type=click.Choice(["reimburse", "refuse"]), help="What clones spent [default: decide later].")
+@click.option("--change", metavar="ID=OUTCOME", multiple=True, help="Another outcome for one row of the preview.")
+@signing_options
+def finish(
+    not_stolen: tuple[str, ...],
+    clones: str | None,
+    change: tuple[str, ...],
+    venue: Path,
+    *,
+    dry_run: bool,
+    yes: bool,
+    as_json: bool,
+    **network: Any,
+) -> None:
+    """Settle all open items, and list the steps that finish the event.
+
+    Missing taps, interrupted top-ups, cases and duplicate ticket credit each have a standard outcome. This previews
+    them with their cost, and signs them. Earlier decisions stand, so repeating it signs nothing more.
+
+    \b
+    Examples:
+      tapmesh night finish --dry-run --venue ./event
+      tapmesh night finish --not-stolen "Bar B" --clones reimburse --venue ./event
+    """
+    if not all("=" in text for text in change):
+        raise click.UsageError("--change takes ID=OUTCOME, as the preview shows it; nothing was signed")
+    devices = resolve_devices(open_authority(venue / AUTHORITY_DIRECTORY), venue, not_stolen)
+    answers = Answers(
+        not_stolen={device.serial for device in devices},
+        reimburses_clones=clones == "reimburse",
+        refuses_clones=clones == "refuse",
+        changes=dict(text.split("=", 1) for text in change),
+    )
+
+    def review(plan: ClosingPlan) -> None:
+        if not as_json:
+            echo_lines(preview_lines(plan, answers))
+        if dry_run:
+            _print_result(venue, plan, is_signed=False, as_json=as_json)
+            raise click.exceptions.Exit
+        if plan.entries and not (yes or as_json) and is_declined("Sign this?"):
+            raise CannotAdjust("nothing was signed")
+
+    def decide() -> bool:
+        plan = settle_doubts(venue, answers, review)
+        _print_result(venue, plan, is_signed=True, as_json=as_json)
+        return bool(plan.entries)
+
+    decide_and_publish(venue, network, decide)
+
+
+def _print_result(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: bool) -> None:
+    with manager_holdings(venue) as holdings:
+        journal = partial(read_journal, holdings, read_unpaid_claims(venue, holdings.views, {}))
+        steps = closing_steps(venue, holdings, night_report(holdings, unix_ms()), journal)
+    if as_json:
+        listed = [{"step": name, "status": step.status.name.lower(), "text": step.text} for name, step in steps.items()]
+        print_json({**closing_document(plan), "is_signed": is_signed, "steps": listed})
+        return
+    echo(settled_text(plan) if is_signed else "Preview: nothing was signed.")
+    rows = [(TITLES[name], step.status, f"tapmesh {_COMMANDS[name]}") for name, step in steps.items()]
+    echo_lines(["", *format_table([("Step", "Status", "Command"), *rows], "<<<"), ""])
+    for name, step in steps.items():
+        if step.status in {Status.NEXT, Status.CHECK} or (name == "summary" and step.text):
+            echo_lines([f"{TITLES[name]}. {step.text}"])

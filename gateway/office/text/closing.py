@@ -1,0 +1,76 @@
+"""The closing's preview as totals, text and JSON."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from mesh.core.text import format_count
+from mesh.office.closing.outcome import Answers, Outcome
+from mesh.office.closing.plan import ClosingPlan
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.shell.system.output import Json
+
+
+def by_topic(plan: ClosingPlan, answers: Answers) -> dict[str, list[Outcome]]:
+    """Within a topic, changed rows come first, and then those with the most at stake."""
+
+    def order(row: Outcome) -> tuple[bool, int, int, str]:
+        return row.id not in answers.changes, -row.cost_minor - row.risk_minor, -abs(row.guest_minor), row.id
+
+    topics = defaultdict[str, list[Outcome]](list)
+    for row in plan.outcomes:
+        topics[row.topic].append(row)
+    return {topic: sorted(rows, key=order) for topic, rows in topics.items()}
+
+
+def preview_lines(plan: ClosingPlan, answers: Answers) -> Iterator[str]:
+    money = plan.currency.format
+    for topic, rows in by_topic(plan, answers).items():
+        yield f"{topic}: {len(rows):,}"
+        for row in rows:
+            amounts = f"Guest {money(row.guest_minor)}, cost {money(row.cost_minor)}, may cost {money(row.risk_minor)}"
+            yield f"  {wristband_number(row.card)}  {row.detail}" if row.card else f"  {row.detail}"
+            yield f"    {row.options[row.chosen]}. {amounts}."
+            yield f"    Otherwise: --change {row.id}={'|'.join(name for name in row.options if name != row.chosen)}"
+        yield ""
+    if plan.outcomes:
+        yield f"Cost to the organiser: {money(plan.cost_minor)}. May cost besides: {money(plan.risk_minor)}."
+    for device in plan.revoked:
+        if device.serial not in answers.not_stolen:
+            yield f"{device.name} counts as stolen. If it was not, add --not-stolen '{device.fingerprint}'."
+    if plan.clones_minor and not (answers.reimburses_clones or answers.refuses_clones):
+        yield f"Reimbursing clones would cost {money(plan.clones_minor)}. Add --clones reimburse or --clones refuse."
+    yield from plan.notes
+
+
+def settled_text(plan: ClosingPlan) -> str:
+    settled = sum(bool(row.entries) for row in plan.outcomes)
+    left = len(plan.outcomes) - settled
+    text = f"Settled {format_count(settled, 'item')}." if settled else "There was nothing to sign."
+    return f"{text} Left open: {left:,}." if left else text
+
+
+def closing_document(plan: ClosingPlan) -> dict[str, Json]:
+    def fields(row: Outcome) -> dict[str, Json]:
+        return {
+            "id": row.id,
+            "topic": row.topic,
+            "wristband": wristband_number(row.card) if row.card else None,
+            "detail": row.detail,
+            "options": dict(row.options),
+            "chosen": row.chosen,
+            "guest_minor": row.guest_minor,
+            "cost_minor": row.cost_minor,
+            "risk_minor": row.risk_minor,
+        }
+
+    return {
+        "currency": plan.currency.code,
+        "outcomes": [fields(row) for row in plan.outcomes],
+        "cost_minor": plan.cost_minor,
+        "risk_minor": plan.risk_minor,
+        "clones_minor": plan.clones_minor,
+        "revoked": [{"name": device.name, "fingerprint": device.fingerprint} for device in plan.revoked],
+        "notes": list(plan.notes),
+    }

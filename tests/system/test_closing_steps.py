@@ -1,0 +1,172 @@
+"""An ordinary event with the real programs, finished in a browser by following the Closing page."""
+
+import shutil
+from collections import Counter
+
+import pytest
+
+from tests.support.browser.keyboard import open_keyboard
+from tests.support.processes.commands import GATEWAY, TAPMESH
+from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, Reader, create_office, enrol, peer_option, stop
+from tests.support.processes.payouts import execute
+from tests.support.processes.programs import Program, free_tcp_ports, run_ok
+from tests.support.processes.readers import clone
+from tests.support.settlement.hledger import hledger_balances
+
+ACCOUNTS = {
+    "ann": "DE89370400440532013000",
+    "bob": "FR1420041010050500013M02606",
+    "cem": "AT611904300234573201",
+    "deb": "NL91ABNA0417164300",
+    "eve": "BE68539007547034",
+    "fay": "ES9121000418450200051332",
+}
+
+
+class Event:
+    """`owed`, `cash` and `sales` are the test's own books, in euros. Only the till is connected at first."""
+
+    def __init__(self, directory, stack):
+        self.directory = directory
+        self.owed = Counter()
+        self.cash = self.sales = 0
+        self.numbers = {}
+        self.venue = create_office(directory / "event")
+        self.till = Reader(enrol(self.venue, "Till", "reader", "till"), stack)
+        self.bar, self.cart = (Reader(enrol(self.venue, name, "reader"), stack) for name in ("Bar", "Cart"))
+        ledger = f"{HOST}:{free_tcp_ports(1)[0]}"
+        laptop = enrol(self.venue, "Laptop", "gateway", "settlement")
+        gateway = Program(GATEWAY, "run", "--dir", laptop, *LOCAL_OPTIONS, f"--ledger-listen={ledger}")
+        self.peer = peer_option(stack.enter_context(gateway))
+        options = "--port=0", "--join-port=0", "--no-mdns", f"--interface={HOST}", f"--ledger=https://{ledger}"
+        self.office = stack.enter_context(
+            Program(TAPMESH, "office", "--venue", self.venue, *options, self.peer, "--json")
+        )
+        self.till.start(self.peer)
+        self.bar.start()
+        self.cart.start()
+
+    def tap(self, reader, order, guest):
+        outcome = reader.tap(order, guest)
+        assert outcome["event"] == "green", outcome
+        return outcome.get("wristband")
+
+    def take_cash(self, guest, euros):
+        self.owed[guest] += euros
+        self.cash += euros
+
+    def sell(self, reader, guest, euros):
+        self.tap(reader, f"sale {euros}.00", guest)
+        self.owed[guest] -= euros
+        self.sales += euros
+
+    def tear(self, order, guest):
+        self.till.present(guest, "--tear-after", "8")
+        self.till.program.type(order)
+        while self.till.program.until("amber")["notice"] != "hold_again":
+            pass
+        self.till.request("cancel")
+
+    def replace(self, guest):
+        (self.directory / guest).rename(self.directory / "finder")
+        self.numbers[guest] = self.tap(self.till, f"reissue {self.numbers[guest]}", guest)
+
+
+def run_the_night(event):
+    till, bar, cart = event.till, event.bar, event.cart
+    for guest in ACCOUNTS:
+        event.numbers[guest] = event.tap(till, "topup 50.00", guest)
+        event.take_cash(guest, 50)
+
+    event.sell(cart, "fay", 8)
+    cart.program.kill()
+    shutil.rmtree(cart.directory)
+    event.sell(till, "fay", 3)
+
+    event.sell(bar, "ann", 20)
+    event.sell(bar, "bob", 12)
+    for guest in ("ann", "bob", "cem", "deb"):
+        event.replace(guest)
+    event.sell(bar, "finder", 7)
+
+    clone(event.directory / "eve", event.directory / "thief")
+    event.sell(till, "eve", 6)
+    event.sell(bar, "thief", 9)
+
+    event.tear("topup 20.00", "fay")
+    till.request("kept")
+    event.take_cash("fay", 20)
+    event.tear("sale 4.00", "cem")
+
+    stop(bar.program)
+    bar.start(event.peer)
+    for reader in (till, bar):
+        reader.request("close", "closed")
+
+
+def settle(event, user):
+    """The only two decisions of the closing are made here."""
+    user.go("Closing")
+    user.see("2 of 3")
+    user.go("Closing")
+    user.type("Cart", " ")
+    user.see("Was it stolen?")
+    user.tab.picture(event.directory / "dead-reader.png")
+    user.go("Preview", "Confirm")
+    user.see("Written off permanently: Cart")
+    user.see("Close the bars Done")
+    user.go("End the event", "End the event")
+    user.see("Settle open items Next")
+    user.tab.picture(event.directory / "steps.png")
+    user.go("Preview the outcomes")
+    user.pick("Decide later", "Reimburse them")
+    user.go("Confirm")
+    user.tab.picture(event.directory / "preview.png")
+    user.see("Cost to the organiser EUR 16.00")
+    user.go("Confirm")
+
+
+def pay_the_guests(event, user):
+    user.see("Pay the guests Next")
+    user.go("Open the payouts")
+    user.unfold("Import a list")
+    claims = (f"{event.numbers[guest]},{guest} Guest,{iban}" for guest, iban in ACCOUNTS.items())
+    user.choose_file("List of claims", "\n".join(["wristband,name,iban", *claims]))
+    user.go("Preview the import", "Import")
+    user.unfold("Account to pay from")
+    user.type("Account holder", "Fest")
+    user.type("IBAN", "DE02120300000000202051")
+    user.go("Save")
+    user.unfold("New run")
+    user.go("Preview a run", "Sign the run")
+    user.unfold("Export a run")
+    user.go("Export", "Closing")
+
+
+@pytest.mark.full
+def test_ordinary_event_is_finished_with_two_decisions(tmp_path, stack, require_program):
+    event = Event(tmp_path, stack)
+    run_the_night(event)
+    user = stack.enter_context(open_keyboard("chromium", require_program, tmp_path / "profile", tmp_path / "downloads"))
+    user.tab.navigate(event.office.until("ready")["address"])
+    user.see("Closing")
+    settle(event, user)
+    user.see("Enter the totals Next")
+    user.go("Enter the totals")
+    user.unfold("Enter the totals")
+    user.type("Cash", str(event.cash))
+    user.type("Card payments", "0")
+    user.go("Preview", "Record", "Closing", "Archive night 1", "Archive")
+    pay_the_guests(event, user)
+    assert "Next" not in user.see("Check the summary Done Finished")
+    user.tab.picture(tmp_path / "finished.png")
+
+    transfers = [(iban, 100 * event.owed[guest]) for guest, iban in ACCOUNTS.items()]
+    assert sorted(execute(event.venue / "exports/bank").values()) == sorted(transfers)
+    run_ok(TAPMESH, "settlement", "journal", event.venue, "--csv", tmp_path / "journal.csv")
+    assert hledger_balances(tmp_path / "journal.csv") == {
+        "Cash": 100 * event.cash,
+        "Bank": -sum(cents for _, cents in transfers),
+        "Own sales:no VAT stated": -100 * event.sales,
+        "Losses and reimbursements": -100 * (event.owed["finder"] + event.owed["thief"]),
+    }

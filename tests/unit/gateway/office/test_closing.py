@@ -1,0 +1,156 @@
+"""The closing's steps and its preview, on the pages and in `tapmesh night finish`."""
+
+import json
+import re
+from dataclasses import replace
+
+import pytest
+
+from gateway.office.form_data import FIELDS_MAX
+from mesh.core.kinds import Kind, Lane, Operation
+from mesh.office.closing import plan
+from mesh.payments.entries.end import EndBody, UnfinishedTap
+from mesh.payments.views.wristbands.number import wristband_number
+from tests.support.factory import LogWriter, Wristband
+from tests.support.night.closing import tapmesh
+from tests.support.night.logs import acknowledgements
+from tests.support.office import running_office
+from tests.support.settlement.mishap import Mishap
+
+pytestmark = pytest.mark.full
+
+
+@pytest.fixture
+def event(tmp_path, monkeypatch):
+    monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
+    monkeypatch.setattr("mesh.office.manager.collect_closed_devices", lambda: None)  # Slow in pytest.
+    return Mishap(tmp_path)
+
+
+@pytest.fixture
+def ended(event):
+    """The guest's top-up of 50.00 was torn. Another guest has 10.00."""
+    event.bystander = Wristband(event.venue, 2)
+    event.bystander.issue(event.till.log, 10_00)
+    control = LogWriter(event.till.device, Lane.CONTROL)
+    torn = UnfinishedTap(b"t" * 16, Operation.TOP_UP, 50_00, event.guest.card)
+    control.append(Kind.END, EndBody(None, (torn,)).encode())
+    event.logs += [control, acknowledgements(event.venue, (event.till.log, event.till.log.head_seq, 0))]
+    event.command("night", "write-off", "Till", "Bar A", "Bar B")
+    event.command("night", "end-event")
+    return event
+
+
+def preview_of(browser):
+    return browser.submit(browser.get("/closing"), "/closing/settle")
+
+
+def change_last_row(browser, preview, option):
+    return browser.submit(preview, "/confirm", **{re.findall(r'name="(row-[^"]+)"', preview.html)[-1]: option})
+
+
+def test_changed_row_is_previewed_before_it_is_signed_and_can_be_revised(ended):
+    with running_office(ended.home) as browser:
+        assert "Settle open items Next" in browser.get("/closing").text
+        changed = change_last_row(browser, preview_of(browser), "reject")
+        assert "Nothing is signed yet" in changed.text and "Reject Change" in changed.text and not ended.listed()
+        assert "Settle open items Done" in browser.confirm(changed).text and ended.balance() == 200_00
+        changes = browser.get("/changes").text
+        assert "Reject" in changes and "Leave open" not in changes
+        revision = {"wristband": ended.number, "decide": "accept"}
+        browser.confirm(browser.submit(browser.get("/adjustments"), "/adjustments/missing-taps", **revision))
+    assert ended.balance() == 250_00
+
+
+def test_entry_that_arrives_after_the_preview_needs_another_confirmation(ended):
+    with running_office(ended.home) as browser:
+        preview = preview_of(browser)
+        credit = {"amount": "50", "to": "wristband", "to_name": ended.number, "note": "torn"}
+        browser.confirm(browser.submit(browser.get("/adjustments"), "/adjustments/correct", **credit))
+        again = browser.confirm(preview)
+        assert "Nothing is signed yet" in again.text and len(ended.listed()) == 1
+        assert "Settled 1 item" in browser.confirm(again).text
+    assert ended.balance() == 250_00
+
+
+def test_every_action_that_finalises_money_begins_with_the_preview(ended):
+    routes = "payouts/run payouts/export adjustments/paid adjustments/expire traders/pay traders/statements"
+    with running_office(ended.home) as browser:
+        page = browser.get("/adjustments")
+        for route in (*routes.split(), "tickets/refunds"):
+            assert "Settle these open items first?" in browser.post(f"/{route}", page.fields("/adjustments/paid")).text
+        assert not ended.listed()
+        payment = browser.confirm(browser.submit(page, "/adjustments/paid", wristband=ended.number, amount="250"))
+        assert "Paid by hand" in payment.text and 'role="alert"' not in payment.html and ended.balance() == 250_00
+        assert "Settle these open items first" in browser.get("/changes").text
+        browser.confirm(payment)
+    assert ended.balance() == 0
+
+
+def test_row_that_is_left_open_stays_so_and_holds_up_no_other_payment(ended):
+    def pay(amount):
+        number = wristband_number(ended.bystander.card)
+        return browser.submit(browser.get("/adjustments"), "/adjustments/paid", wristband=number, amount=amount)
+
+    with running_office(ended.home) as browser:
+        payment = browser.confirm(change_last_row(browser, pay("4"), "open"))
+        assert "Signed 1 adjustment" in browser.confirm(payment).text
+        assert "Signed 1 adjustment" in browser.confirm(pay("6")).text
+        assert "Settle open items Next" in browser.get("/closing").text
+    assert [row["reason"] for row in ended.listed()] == ["paid_by_hand"] * 2
+
+
+def test_preview_with_more_rows_than_a_form_has_fields_is_changed_and_confirmed(ended, monkeypatch):
+    def many_rows(holdings, answers):
+        for row in plan.interrupted_tap_outcomes(holdings, answers):
+            yield row
+            yield from (replace(row, id=f"z{index}", entries=()) for index in range(FIELDS_MAX))
+
+    monkeypatch.setattr(plan, "_AFTER_THE_END", [many_rows])
+    with running_office(ended.home) as browser:
+        changed = change_last_row(browser, preview_of(browser), "open")
+        assert "Open items 1,001" in changed.text and changed.text.count("Leave open Change") == 1
+        assert "Settled 1 item" in browser.confirm(changed).text
+
+
+def test_revoked_device_counts_as_stolen_and_a_trader_is_paid_during_the_event(event):
+    event.sell_unseen(30_00)
+    event.revoke_bar_a()
+    assert "Bar A counts as stolen" in event.command("night", "finish", "--dry-run")
+    assert "Accept. Guest EUR -30.00" in event.command("night", "finish", "--dry-run", "--not-stolen", "Bar A")
+    with running_office(event.home) as browser:
+        preview = browser.submit(browser.get("/traders"), "/traders/pay", amount="30")
+        assert "Was Bar A stolen?" in preview.text and "Reject Change" in preview.text
+        cleared = browser.submit(preview, "/confirm", **{f"stolen-{event.dead.serial}": "no"})
+        assert "Recorded payment" in browser.confirm(cleared).text
+    assert event.balance() == 169_00
+
+
+def test_dead_reader_is_written_off_for_good_a_spare_for_the_night_and_a_stolen_one_is_revoked(event):
+    event.sell_unseen(30_00)
+    event.deliver()
+    with running_office(event.home) as browser:
+        page = browser.get("/closing")
+        assert "Close the bars Next" in page.text and "Pay the guests Not yet" in page.text
+        stolen = browser.submit(page, "/closing/sign-off", device=str(event.dead.serial), decision="stolen")
+        assert stolen.fields("/devices/revoke")["device"] == [event.dead.device.certificate.fingerprint]
+        done = browser.confirm(
+            browser.submit(page, "/closing/sign-off", device=[str(bar.serial) for bar in event.bars])
+        )
+        assert "Written off permanently: Bar A. Bar B has no known sales, and is written off only for" in done.text
+        assert re.findall(r'name="device" value="(\d+)"', done.html) == [str(event.till.serial)]
+
+
+def test_command_previews_changes_and_signs_once(ended):
+    options = "--dry-run", "--json", "--venue", ended.home, "--no-mdns", "--interface=127.0.0.1"
+    printed = tapmesh("night", "finish", *options)
+    preview = json.loads(printed[printed.index("{") :])
+    (row,) = preview["outcomes"]
+    assert (row["chosen"], row["guest_minor"], preview["is_signed"]) == ("accept", 50_00, False)
+    assert [step["step"] for step in preview["steps"] if step["status"] == "next"] == ["settle"]
+    for change, error in (("x", "takes ID=OUTCOME"), ("x=open", "no open row"), (f"{row['id']}=x", "has no outcome")):
+        assert error in ended.command("night", "finish", "--change", change, code=2)
+    assert "Left open: 1" in ended.command("night", "finish", "--change", f"{row['id']}=open") and not ended.listed()
+    signed = ended.command("night", "finish")
+    assert "Settled 1 item" in signed and "Settle open items Done" in signed and ended.balance() == 250_00
+    assert "There was nothing to sign" in ended.command("night", "finish", "--yes")
