@@ -41,13 +41,12 @@ from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, e
 _Drafter: TypeAlias = Callable[[Holdings, Answers], Iterator[Outcome]]
 
 _STANDARD: Final = Answers()
-_AT_ANY_TIME: Final[Sequence[_Drafter]] = (missing_tap_outcomes,)
+_AT_ANY_TIME: Final[Sequence[_Drafter]] = (missing_tap_outcomes, untrusted_sales_outcomes)
 _AFTER_THE_END: Final[Sequence[_Drafter]] = (
     interrupted_tap_outcomes,
     reservation_outcomes,
     case_outcomes,
     ticket_outcomes,
-    untrusted_sales_outcomes,
 )
 """While a bar is open or has not synced, its entries may still settle these."""
 _ROUNDS_MAX: Final = 4

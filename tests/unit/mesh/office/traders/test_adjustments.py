@@ -178,8 +178,6 @@ def test_sales_with_a_revoked_key_earn_nothing_until_they_are_accepted(tmp_path,
     tap = event.guest.sell(bar.log, 1000)
     bar.order(VOUCHER, BEER)
     event.office.append(Kind.REVOCATION, event.venue.revocation(bar.device))
-    event.till.close()
-    event.mark(NightEvent.EVENT_ENDED, 1)
     settle_all(event, not_stolen=[] if is_stolen else [bar.serial])
     assert event.due()["Anna"] == journal_due(event) == (0 if is_stolen else 900 + 585)
     event.verify(event.issue()["Anna"]["evidence"])
