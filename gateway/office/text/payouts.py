@@ -30,7 +30,6 @@ from mesh.payments.remedies import (
     ChangeLimits,
     ListClaims,
     SettleDoubts,
-    ShowNight,
     advise,
     option,
 )
@@ -76,7 +75,6 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "Reject it: the guest claims with the new wristband. If money is left here, 'reissue' this number at a till, "
         "or 'choose' a claim that you know is the guest's."
     ),
-    ClaimHold.REISSUED_AGAIN: advise("For the remedy, ", ShowNight(), "."),
     ClaimHold.EXPIRED: advise(
         "To pay it, ", option("run 'tapmesh adjust restore NUMBER'.", "restore it under Adjustments.")
     ),
