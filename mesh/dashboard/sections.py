@@ -26,7 +26,7 @@ from mesh.payments.views.night.report import (
     SellingDevice,
 )
 from mesh.payments.views.night.stops import Reason
-from mesh.payments.views.reports.labels import LOSS_LABELS
+from mesh.payments.views.reports.labels import loss_label
 from mesh.web.markup import Content, Markup, tag
 
 ROWS_MAX: Final = 300
@@ -241,7 +241,7 @@ def drawers(report: NightReport, amounts: PartialAmounts) -> Markup | None:
 
 def losses(report: NightReport) -> Markup | None:
     def row(loss: Loss) -> Sequence[Content]:
-        return LOSS_LABELS.get(loss.account, loss.account), loss.text, amount(report, loss.amount_minor)
+        return loss_label(loss.account, loss.reason), loss.text, amount(report, loss.amount_minor)
 
     ordered = sorted(report.losses, key=lambda loss: -abs(loss.amount_minor))
     table = _folded_table("losses", ("Type", "Reason", report.currency), ordered, row)

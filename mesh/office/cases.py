@@ -23,7 +23,7 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.wristbands.account import WristbandAccount
-from mesh.payments.views.wristbands.answers import draft_answer
+from mesh.payments.views.wristbands.answers import AnswerDraft, draft_answer
 from mesh.payments.views.wristbands.cases import BranchTap, CaseSource, DoubleSpendCase, select_wristband
 from mesh.payments.views.wristbands.charges import ChargeDraft, draft_charge, follow_decision
 from mesh.payments.views.wristbands.missing_top_ups import count_posted, draft_top_up_credit
@@ -32,6 +32,7 @@ from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.questions import questions_of
 from mesh.payments.views.wristbands.reimbursements import preview_decision
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
+from mesh.payments.views.wristbands.replacements import held_back_minor
 from mesh.payments.views.wristbands.resolution import (
     CannotResolve,
     DecisionDraft,
@@ -59,6 +60,16 @@ class RecordedDecision:
     def after(self) -> DoubleSpendCase:
         """The case with the decision, but without its transfers."""
         return replace(self.before, account=self.draft.account)
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedAnswer:
+    card: bytes
+    draft: AnswerDraft
+    decision: RecordedDecision | None
+    held_back_minor: int
+    """What still waits for an answer about an earlier wristband."""
+    currency: Currency
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,19 +111,22 @@ async def record_decision(
 
 
 async def record_answer(
-    venue: Path, name: str, choice: str, review: Callable[[RecordedDecision | ChargeDraft], None]
-) -> RecordedDecision | ChargeDraft:
+    venue: Path, name: str, choice: str, review: Callable[[RecordedAnswer], None]
+) -> RecordedAnswer:
     """Sign one of the options of the `Question` with the id `name`. Raises `LocalError` if that is refused."""
     async with _open_deciding_manager(venue) as (device, config):
         with open_cases(venue / MANAGER_DIRECTORY) as source:
-            questions = {question.id: question for question in questions_of(source, select_wristband(source, name))}
-            if name not in questions:
+            card = select_wristband(source, name)
+            question = next((question for question in questions_of(source, card) if question.id == name), None)
+            if question is None:
                 raise CannotResolve("this case has changed. Open it again")
-            answer = draft_answer(source, questions[name], choice, config)
-            planned: RecordedDecision | ChargeDraft | None = answer.charge
-            if answer.decision is not None and (case := questions[name].case) is not None:
-                planned = _plan_decision(source, device.views, config, case, answer.decision, answer.charge)
-        assert planned is not None
+            answer = draft_answer(source, question, choice, config)
+            decision = None
+            if answer.decision is not None and question.case is not None:
+                charge = answer.charge if answer.charge and answer.charge.adjustments else None
+                decision = _plan_decision(source, device.views, config, question.case, answer.decision, charge)
+            held_minor = held_back_minor(source.wristband_source().cards, card)
+        planned = RecordedAnswer(card, answer, decision, held_minor, config.currency)
         review(planned)
         await _sign(device, answer.decision, answer.charge)
         return planned
@@ -128,7 +142,7 @@ def _plan_decision(
 ) -> RecordedDecision:
     card = case.card
     wristbands = source.wristband_source()
-    if charge is not None and charge.adjustments:
+    if charge is not None:
         draft = replace(draft, is_new=True)
     balances = charge.balances[card] if charge else preview_balance(wristbands, card, {card: draft.account})
     taps = () if draft.decision.action is CaseAction.WRITE_OFF else list_taps(source, card)

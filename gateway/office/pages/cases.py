@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
@@ -11,7 +12,14 @@ import trio
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.replica import Replica
-from gateway.office.text.cases import balance_notes, decision_lines, describe_operation, top_up_note
+from gateway.office.text.cases import (
+    answer_lines,
+    balance_notes,
+    decision_lines,
+    describe_guests_share,
+    describe_operation,
+    top_up_note,
+)
 from gateway.office.text.cases_find import search_top_ups
 from gateway.office.text.cases_json import Fields, show_document, tap_fields
 from gateway.office.text.charges import charge_lines, replacement_rows
@@ -20,7 +28,7 @@ from gateway.office.wristband_search import search_wristband
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, TapmeshError
 from mesh.messages import message_of
-from mesh.office.cases import RecordedDecision, record_charge, record_decision
+from mesh.office.cases import RecordedAnswer, RecordedDecision, record_answer, record_charge, record_decision
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.planning import entry_reader
 from mesh.payments.entries.case_decision import CaseAction
@@ -39,6 +47,7 @@ from mesh.payments.views.wristbands.cases import (
 from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.questions import questions_of
 from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
@@ -111,9 +120,10 @@ def show_case(visit: Visit) -> Page:
     with visit.replica() as replica:
         source = stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings)
         document = show_document(source, visit.query.get("case", ""))
-    return Page(
-        "case.html", cases=document["cases"], replacement=document.get("replacement"), rows=replacement_rows, **_WORDING
-    )
+        replacement = document.get("replacement")
+        questions = questions_of(source, bytes.fromhex((replacement or document["cases"][0])["card"]))
+    context = {"cases": document["cases"], "questions": {question.id: question for question in questions}}
+    return Page("case.html", replacement=replacement, rows=replacement_rows, **context, **_WORDING)
 
 
 @routes.page("/cases/proof")
@@ -133,7 +143,7 @@ def _cases_named(source: CaseSource, name: str) -> list[DoubleSpendCase]:
 def charge(form: Submission) -> Done:
     def review(planned: ChargeDraft) -> None:
         number = wristband_number(planned.replaced.card)
-        form.confirm("charge_preview.html", button="Charge", number=number, lines=list(charge_lines(planned)))
+        form.confirm("charge_preview.html", button="Resolve", number=number, lines=list(charge_lines(planned)))
 
     name = form.text("case")
     recorded = trio.run(record_charge, form.venue, name, form.text("amount") or None, review)
@@ -143,6 +153,9 @@ def charge(form: Submission) -> Done:
 
 @routes.action("/cases/resolve", "Resolving the case")
 def resolve(form: Submission) -> Done:
+    """Take the case page's answer in `keep`, or else an explicit `decision`."""
+    if not form.text("decision"):
+        return _answer(form)
     name, action = form.text("case"), CaseAction.__members__.get(form.text("decision").upper())
     keep, first, last = (form.text(field) or None for field in ("keep", "first", "last"))
     if action is None:
@@ -152,11 +165,29 @@ def resolve(form: Submission) -> Done:
     elif keep is None and first is None:
         raise LocalError("choose which taps are the guest's. Nothing was changed")
 
-    def review(planned: RecordedDecision) -> None:
-        disputed = [tap_fields(tap, planned.after.account) for tap in planned.disputed]
-        shown = {"number": wristband_number(planned.before.card), "planned": planned, "disputed": disputed}
-        form.confirm("resolve_preview.html", button="Resolve", charge_lines=charge_lines, **shown, **_WORDING)
-
+    review = partial(_confirm_decision, form)
     recorded = trio.run(record_decision, form.venue, name, action, keep, first, last, review)
     page = f"/wristbands?{urlencode({'number': name})}" if first else f"/cases/show?{urlencode({'case': name})}"
     return Done(*decision_lines(recorded, is_informed=True), to=page)
+
+
+def _answer(form: Submission) -> Done:
+    def review(planned: RecordedAnswer) -> None:
+        if planned.decision is not None:
+            _confirm_decision(form, planned.decision, describe_guests_share(planned))
+        else:
+            number = wristband_number(planned.card)
+            form.confirm("charge_preview.html", button="Resolve", number=number, lines=list(answer_lines(planned)))
+
+    name = form.text("case")
+    if not form.text("keep"):
+        raise LocalError("choose an answer. Nothing was changed")
+    recorded = trio.run(record_answer, form.venue, name, form.text("keep"), review)
+    has_case = name != recorded.card.hex()
+    return Done(*answer_lines(recorded), to=f"/cases/show?{urlencode({'case': name})}" if has_case else "/cases")
+
+
+def _confirm_decision(form: Submission, planned: RecordedDecision, share: str = "") -> None:
+    disputed = [tap_fields(tap, planned.after.account) for tap in planned.disputed]
+    shown = {"number": wristband_number(planned.before.card), "planned": planned, "disputed": disputed, "share": share}
+    form.confirm("resolve_preview.html", button="Resolve", charge_lines=charge_lines, **shown, **_WORDING)

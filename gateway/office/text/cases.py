@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 from gateway.office.text.cases_json import Fields, tap_fields
 from gateway.office.text.charges import charge_lines, replacement_lines
 from mesh.core.kinds import Operation
-from mesh.office.cases import RecordedDecision, RecordedTopUpCredit
+from mesh.office.cases import RecordedAnswer, RecordedDecision, RecordedTopUpCredit
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.formats.currency import Currency
@@ -248,6 +248,24 @@ def proof_lines(proof: Fields) -> Iterator[str]:
     yield "A proof shows what was signed. It does not show later aborts, revocations or decisions."
 
 
+def describe_guests_share(recorded: RecordedAnswer) -> str:
+    money = recorded.currency.format
+    balances = recorded.draft.balances.items()
+    shares = [f"{money(after)} on wristband {wristband_number(card)}" for card, (_, after) in balances if after > 0]
+    if not shares:
+        return "The guest gets nothing, because no balance is left."
+    held = f", less up to {money(recorded.held_back_minor)} for a previous one" if recorded.held_back_minor else ""
+    return f"The guest gets {' and '.join(shares)}{held}."
+
+
+def answer_lines(recorded: RecordedAnswer) -> Iterator[str]:
+    yield describe_guests_share(recorded)
+    if recorded.decision is not None:
+        yield from decision_lines(recorded.decision, is_informed=True)
+    elif recorded.draft.charge is not None:
+        yield from charge_lines(recorded.draft.charge)
+
+
 def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator[str]:
     """Describe a decision and its effect. `is_informed` is True if the office synced before deciding."""
     before, case, draft, money = recorded.before, recorded.after, recorded.draft, recorded.currency.format
@@ -257,7 +275,8 @@ def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator
     if not draft.is_new:
         yield "This decision was already in effect, so nothing changed."
     keeping = "" if action is CaseAction.WRITE_OFF else f", keeping branch {kept}"
-    yield f"Case {case.id}: {_PAST_TENSE[action.name.lower()].lower()}{keeping}."
+    result = "reimbursement deferred" if draft.decision.is_deferred else _PAST_TENSE[action.name.lower()].lower()
+    yield f"Case {case.id}: {result}{keeping}."
     taps = (tap for branch in case.branches for tap in branch.taps if tap.transaction.is_posted)
     disputed = [tap for tap in taps if tap.transaction.written in draft.decision.disputed]
     if disputed and action is not CaseAction.WRITE_OFF:

@@ -26,7 +26,7 @@ from mesh.payments.formatting.labels import operation_label
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.quota_text import quota_advice, quota_problem
-from mesh.payments.views.reports.labels import LOSS_LABELS
+from mesh.payments.views.reports.labels import loss_label
 from mesh.payments.views.wristbands.caps import describe_cap_violation
 from mesh.payments.views.wristbands.cases import case_id
 from mesh.payments.views.wristbands.losses import REASON_TEXTS
@@ -60,7 +60,7 @@ def loss_lines(losses: Sequence[PostedLoss], money: MoneyFormat) -> Iterator[str
         (
             wristband_number(loss.card) if loss.card else "",
             " and ".join(loss.devices),
-            LOSS_LABELS[loss.account],
+            loss_label(loss.account, loss.reason),
             money(loss.amount_minor),
             REASON_TEXTS[loss.reason],
         )

@@ -26,7 +26,7 @@ from mesh.payments.views.night.report import (
     Severity,
 )
 from mesh.payments.views.night.wording import Wording
-from mesh.payments.views.reports.labels import LOSS_LABELS
+from mesh.payments.views.reports.labels import loss_label
 
 _ROUTINE_LINES_MAX: Final = 20
 _MARKS: Final = {Severity.BLOCKING: "!!", Severity.WARNING: " !"}
@@ -72,7 +72,11 @@ def night_lines(report: NightReport) -> Iterator[str]:
         ),
         f"Giveaways and cash out, night {report.night}": _giveaway_lines(report, wording),
         "Losses and amounts in suspense, whole event": format_table(
-            ((LOSS_LABELS[loss.account], wording.money(loss.amount_minor), loss.text) for loss in report.losses), "<><"
+            (
+                (loss_label(loss.account, loss.reason), wording.money(loss.amount_minor), loss.text)
+                for loss in report.losses
+            ),
+            "<><",
         ),
     }
     return join_sections(_heading_lines(report, wording), *starmap(format_section, sections.items()))

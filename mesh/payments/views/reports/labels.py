@@ -8,11 +8,11 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL
-from mesh.payments.views.wristbands.losses import LossAccount
+from mesh.payments.views.wristbands.losses import LossAccount, LossReason
 
 CREDITS_LABEL: Final = "refunds without a receipt"
 UNPOSTED_LABEL: Final = "taps that are not posted"
-LOSS_LABELS: Final[Mapping[str, str]] = {
+_LOSS_LABELS: Final[Mapping[str, str]] = {
     LossAccount.LOSS: "Loss",
     LossAccount.SUSPENSE: "In suspense",
     LossAccount.BORNE_BY_VENUE: "Reimbursed by the venue",
@@ -48,3 +48,8 @@ def product_title(label: str) -> str:
 def rate_title(rate: int | None) -> str:
     """Return the name of a VAT rate, which is given in hundredths of a percent."""
     return "No VAT stated" if rate is None else f"{rate / 100:g} %"
+
+
+def loss_label(account: str, reason: str) -> str:
+    """Name the type of a loss. The two halves of a charge pass through the venue's account, and cancel out."""
+    return "Charged to the guest" if reason == LossReason.OWN_PURCHASES else _LOSS_LABELS.get(account, account)

@@ -94,7 +94,11 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
 
     kept = case.guest_branch or min((branch for branch in case.branches if not branch.is_reissue), key=bought_minor)
     records = frozenset(record for branch in case.branches for record in branch.records)
-    return draft_decision(source, case, CaseAction.CREDIT, kept, config, records - left_out)
+    with suppress(CannotResolve):
+        credit = draft_decision(source, case, CaseAction.CREDIT, kept, config, records - left_out)
+        if credit.account.balance_minor >= case.account.balance_minor:
+            return credit
+    return draft_closure(case, config, is_deferred=False)  # An earlier credit is larger.
 
 
 def _decide_replacement(

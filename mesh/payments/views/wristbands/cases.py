@@ -192,7 +192,7 @@ class DoubleSpendCase:
         copies = (branch for branch in self.branches if not branch.is_reissue)
         undisputed = [branch for branch in copies if self.account.disputed.isdisjoint(branch.records)]
         only = undisputed[0] if len(undisputed) == 1 and self.credited_minor else None
-        return next((branch for branch in self.branches if branch.first_record == kept), only)
+        return next((branch for branch in self.branches if kept in branch.records), only)
 
     @property
     def is_replaced(self) -> bool:

@@ -39,7 +39,7 @@ _REPLACEMENT_OPTIONS: Final[dict[str, str]] = {
 }
 _CLONE_OPTIONS: Final[dict[str, str]] = {
     Choice.DEFER: "Unknown: pay the undisputed balance, and decide the rest later",
-    Choice.REIMBURSE: "Unknown: reimburse the disputed purchases, but no cash payouts",
+    Choice.REIMBURSE: "Unknown: reimburse all but the cheapest branch, without cash payouts",
     Choice.GUEST: "All the guest's: do not reimburse",
 }
 

@@ -104,7 +104,8 @@ def draft_closure(case: DoubleSpendCase, config: VenueConfig, *, is_deferred: bo
     if not decision.kept and (kept := case.guest_branch) is not None:
         decision = replace(decision, kept=kept.first_record, seen=decision.seen.difference(kept.records))
     seen = decision.seen | {DEFERRED} if is_deferred else decision.seen - {DEFERRED}
-    return _make_draft(case, replace(decision, seen=seen), above_cap_minor=0)
+    amount_minor = min(decision.amount_minor, case.credited_minor)
+    return _make_draft(case, replace(decision, seen=seen, amount_minor=amount_minor), above_cap_minor=0)
 
 
 def _make_draft(case: DoubleSpendCase, decision: CaseDecision, above_cap_minor: int) -> DecisionDraft:
@@ -154,9 +155,12 @@ def _write_off(
     is_credit_used = has_paid or (_has_left_account(case) and _overdraws(case, write_off))
     if not is_credit_used:
         return write_off
-    # Repeating the earlier decision's branch and amount keeps its credit.
-    seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, previous.kept))
-    return replace(previous, number=write_off.number, action=CaseAction.WRITE_OFF, seen=seen, own=previous.own & seen)
+    # Repeating the earlier decision's branch and amount keeps its credit. Late taps may now start that branch.
+    kept = next((branch.first_record for branch in case.branches if previous.kept in branch.records), previous.kept)
+    seen = frozenset(tap.written for tap in other_branches(case.account, case.conflict, kept))
+    return replace(
+        previous, number=write_off.number, action=CaseAction.WRITE_OFF, kept=kept, seen=seen, own=previous.own & seen
+    )
 
 
 def _credit(

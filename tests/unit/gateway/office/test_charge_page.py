@@ -33,17 +33,28 @@ def test_purchases_from_before_a_replacement_are_charged(tmp_path):
     store_logs(event.home / "manager", *event.logs)
     with running_office(event.home) as browser:
         assert "may have received EUR 6.50 twice" in browser.get("/").text
-        assert "EUR 6.50 twice. Decide what to charge" in browser.get("/cases").text
+        assert "EUR 6.50 twice. Resolve the case" in browser.get("/cases").text
         page = browser.get(f"/cases/show?case={number}")
         assert re.search(r"Bar A EUR 6\.50 Guest .* Replaced by .* Bar A EUR 4\.35 Venue", page.text)
-        assert "At most EUR 10.85" in browser.submit(page, "/cases/charge", amount="11").text
-        preview = browser.submit(page, "/cases/charge")
+        assert page.text.count("Whose purchase was this?") == 1
+        assert (
+            "At most EUR 10.85" in browser.post("/cases/charge", page.fields("/cases/resolve") | {"amount": "11"}).text
+        )
+        assert "Choose one of the answers" in browser.submit(page, "/cases/resolve", keep="nobody").text
+        preview = browser.submit(page, "/cases/resolve")
+        share = f"The guest gets EUR 193.50 on wristband {wristband_number(new.card)}."
+        assert share in preview.text
         assert "from EUR 200.00 to EUR 193.50" in preview.text
         for name in (number, wristband_number(new.card)):
             assert command_json(event, "cases", "show", name)["replacement"]["held_back_minor"] == 650
-        assert "Status Charged" in browser.confirm(preview).text
+        result = browser.confirm(preview).text
+        assert "Status Charged" in result and share in result
+        overview = browser.get("/").text
+        assert "Charged to the guest" in overview and "Reimbursed by the venue" not in overview
         assert command_json(event, "cases", "history", wristband_number(new.card))["balance_minor"] == 19_350
-        assert "from EUR 193.50 to EUR 200.00" in browser.confirm(browser.submit(page, "/cases/resolve")).text
+        write_off = browser.submit(page, "/cases/resolve", decision="write_off")
+        assert "from EUR 193.50 to EUR 200.00" in browser.confirm(write_off).text
+        assert share in browser.confirm(browser.submit(page, "/cases/resolve")).text
 
 
 @pytest.mark.full
@@ -62,7 +73,7 @@ def test_previews_and_the_csv_include_missing_taps(tmp_path):
     (event.home / "manager" / REPLICA_FILE).unlink()
     store_logs(event.home / "manager", *(log for log in event.logs if log not in dead.logs))
     with running_office(event.home) as browser:
-        preview = browser.submit(browser.get(f"/cases/show?case={event.guest.card.hex()}"), "/cases/charge")
+        preview = browser.submit(browser.get(f"/cases/show?case={event.guest.card.hex()}"), "/cases/resolve")
         assert "from EUR 189.00 to EUR 182.50" in preview.text
         browser.confirm(preview)
         page = browser.get(f"/cases/show?case={cloned.card.hex()}")

@@ -6,6 +6,8 @@ import shutil
 import pytest
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.office.closing.outcome import Answers
+from mesh.office.closing.plan import settle_doubts
 from mesh.payments.entries.end import EndBody, UnfinishedTap
 from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_ADJUSTMENTS, RULES_LATEST, encode_rules
 from mesh.payments.entries.wristband_record import RECORD_BYTES
@@ -395,6 +397,27 @@ def test_only_unclaimed_balances_expire(event):
     assert f"adjust restore NUMBER'. {event.number} EUR 8.00" in event.command("payouts", "run")
     assert "restores EUR 8.00" in event.command("adjust", "restore")
     assert event.books() == (208_00, 0, 0)
+
+
+@pytest.mark.full
+def test_disputed_and_twice_replaced_wristbands_expire_only_once_nobody_waits(event):
+    cloned, first, second = (Wristband(event.venue, number) for number in (2, 3, 4))
+    cloned.issue(event.till.log, 50_00)
+    cloned.clone().sell(event.till.log, 24_00)
+    cloned.sell(event.till.log, 4_00)
+    first.reissue(event.till.log, event.guest, 200_00)
+    second.reissue(event.till.log, event.guest, 200_00)
+    event.logs.append(acknowledgements(event.venue, (event.till.log, event.till.log.head_seq, 0)))
+    event.command("night", "write-off", "Till", "Bar A", "Bar B")
+    event.command("night", "end-event")
+    event.number = wristband_number(first.card)
+    event.claim()
+    assert settle_doubts(event.home, Answers(), lambda plan: None).clones_minor == 24_00
+    text = event.command("adjust", "expire")
+    assert "EUR 222.00 stays owed" in text and "reimbursements of EUR 24.00 are undecided" in text
+    assert settle_doubts(event.home, Answers(refuses_clones=True), lambda plan: None).clones_minor == 0
+    event.command("adjust", "expire")
+    assert event.books() == (200_00, 0, 0)
 
 
 def night_report(event):

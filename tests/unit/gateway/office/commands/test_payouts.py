@@ -176,10 +176,10 @@ def test_a_credit_after_a_charge_is_held_back_once_and_explained(desk):
         history = browser.get(f"/wristbands?number={event.band.card.hex()}").text
         assert "Carried over 0.70" in history and "a manager has to decide" in history
         case = browser.get(f"/cases/show?case={old.card.hex()}")
-        advice = browser.submit(case, "/cases/charge").text
+        advice = browser.post("/cases/charge", case.fields("/cases/resolve")).text
         assert "by the clocks, EUR 6.90" in advice and "charge an amount of EUR 12.70" in advice
         assert "Suggested charge" not in case.text
-        preview = browser.submit(case, "/cases/charge", amount="6.90")
+        preview = browser.post("/cases/charge", case.fields("/cases/resolve") | {"amount": "6.90"})
         assert "EUR 6.90 in all" in preview.text
         browser.submit(preview, "/confirm")
     plan = desk.json("run")

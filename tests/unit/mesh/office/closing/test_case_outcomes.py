@@ -14,7 +14,7 @@ from mesh.payments.views.wristbands import view
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.reissues import record_after_reissue
 from mesh.payments.views.wristbands.replacements import paid_again
-from tests.support.factory import Wristband
+from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import VENUE
 from tests.support.histories.payouts import PaidOutHistory
 from tests.support.histories.replacement import HOUR_MS
@@ -189,7 +189,7 @@ def test_replacing_a_cloned_wristband_gains_nothing(moved_minor, has_finder):
 
 
 @pytest.mark.parametrize(
-    "seeds", [pytest.param(range(4), marks=pytest.mark.full), pytest.param(range(4, 150), marks=pytest.mark.soak)]
+    "seeds", [pytest.param([0, 30, 38], marks=pytest.mark.full), pytest.param(range(150), marks=pytest.mark.soak)]
 )
 def test_no_history_leaves_a_case_open(seeds):
     for seed in seeds:
@@ -207,8 +207,11 @@ def test_no_history_leaves_a_case_open(seeds):
 def crowd(replaced, cloned, others):
     scene = Scene()
     bands = [Wristband(VENUE, 1000 + number) for number in range(replaced + cloned + others)]
-    for band in bands:
-        band.issue(scene.till, 5000)
+    # A replica reads each log as one batch, which must not be too long.
+    tills = [LogWriter(scene.till.device) for _ in range(0, len(bands), 2000)]
+    scene.logs += tills
+    for number, band in enumerate(bands):
+        band.issue(tills[number // 2000], 5000)
     for number, band in enumerate(bands[:replaced]):
         Wristband(VENUE, 1_000_000 + number).reissue(scene.till, band, 5000)
         band.sell(scene.bar_a, 2000)
