@@ -18,7 +18,7 @@ _ACCESS_CODE: Final = re.compile(
     re.VERBOSE,
 )
 _CASHIER_PIN: Final = re.compile(r"(?<!\d)(?<!\d-)\d{4,8}(?![\d-])")
-_TICKET_CODE: Final = re.compile(r"\S{16,}|(?=.*[\dA-Z])\S{8,}")
+_TICKET_CODE: Final = re.compile(r"\S{16,}|(?=.*[\dA-Z])\S{7,}")
 _MANAGER_PIN: Final = re.compile(r"\d{8}")
 _WRISTBAND_NUMBER: Final = re.compile(r"[0-9a-f-]{4,}")
 

@@ -100,6 +100,6 @@ def test_only_paid_credit_raises_a_balance(seed):
         }
         shop = read_shop_list(data, KEY, choices.items())
         if "status" in choices.values():
-            shop = shop.with_paid({paid} & shop.statuses.keys())
+            shop = shop.with_statuses({paid} & shop.statuses.keys())
         assert raised(views, shop) == owed, data
     assert unasked

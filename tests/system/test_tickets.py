@@ -155,7 +155,9 @@ def open_event(directory, stack, *positions):
 def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, require_program):
     layouts = [(scanner, machine) for scanner in ("us", "de", "fr") for machine in ("us", "de", "fr")]
     codes = [f"=aqZw+{number}m/Yz0147" for number in range(len(layouts))]
-    orders = (order(f"AB{number}", "25.00", secret=code) for number, code in enumerate([*codes, "2031000417"]))
+    orders = (
+        order(f"AB{number}", "25.00", secret=code) for number, code in enumerate([*codes, "2031000417", "203104z"])
+    )
     office, till = open_event(tmp_path, stack, *orders)
     till.start("--screen=0")
     run_ok(TAPMESH, "tickets", "import", tmp_path / "orders.csv", "--product", CREDIT, *syncing(office, till))
@@ -172,6 +174,8 @@ def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, requ
     for code, layout in zip(codes, layouts, strict=True):
         scan_until(code, "plain", "TICKET CREDIT", layout)
         scan_until(code.swapcase(), "plain", "NOTICE", layout)  # It must not leave the last guest's credit armed.
+    scan_until("203104z", "plain", "TICKET CREDIT")
+    scan_until("203105z", "plain", "NOTICE")
     scan_until("2031000417", "plain", "TICKET CREDIT")
     till.present("broken", "--tear-after", "50")
     staff.sees("amber", "TAP AGAIN")
@@ -195,13 +199,14 @@ def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, requ
 
 
 def test_old_and_new_code_at_two_tills_are_a_duplicate_and_a_closed_till_loads_nothing(tmp_path, stack):
-    festival, path, new_code = Festival(tmp_path, stack), tmp_path / "orders.csv", "the-newest-code"
+    festival, path, new_code = Festival(tmp_path, stack), tmp_path / "orders.csv", "aB3dE5f"
     north, south = festival.till, festival.bar
     for secret, till in (("", south), (new_code, north)):
         path.write_bytes(export(order("PLAIN", "50.00", secret=secret), order("OTHER", "20.00")))
         festival.at_office("tickets", "import", path, "--product", CREDIT)
         load_bootstrap_bundle(festival.office, till.directory)
         till.start()
+    assert "aB3dE5g" not in refusal(north, "aB3dE5g")
     assert "has replaced this ticket" in refusal(north, ticket("PLAIN"))
     numbers = [tap(south, ticket("PLAIN"), "old"), tap(north, f"topup {new_code}", "new")]  # After half a command.
     south.program.quit()
@@ -286,17 +291,19 @@ Validé;172754190;Pass;89,00;S
 """.encode()
 
 
-def test_command_shows_the_columns_and_takes_the_choices_each_time(tmp_path, stack):
+def test_command_shows_the_columns_and_remembers_the_choices(tmp_path, stack):
     office, _ = open_event(tmp_path, stack)
     (path := tmp_path / "shop.csv").write_bytes(FOREIGN)
     command = "tickets", "import", path, "--venue", office, "--no-mdns", "--interface", HOST, "--yes"
+    refused = run(TAPMESH, *command, "--amount-column=D")
     choices = "--amount-column=D --status-column=A --paid=Validé --product-column=Tarif --product=Crédit".split()
     result = json.loads(run_ok(TAPMESH, *command, *choices, "--code-column=B", "--ignore-column=Taille", "--json"))
     assert result["added"] == {"tickets": 1, "amount_minor": 50_00}
     assert [one["use"] for one in result["columns"]] == ["status", "ticket code", "shop product", "credit", "ignored"]
-    refused = run(TAPMESH, *command, "--amount-column=D")
     assert refused.returncode and "'Validé', 'Remboursé'" in refused.stderr and "--ignore-column" in refused.stderr
     assert "172754126" not in refused.stderr + json.dumps(result)
+    path.write_bytes(FOREIGN.replace("Validé".encode(), "Cédé".encode()))
+    assert json.loads(run_ok(TAPMESH, *command, "--void=Cédé", "--json"))["withdrawn"] == result["added"]
 
 
 def test_terminal_asks_about_an_unread_column_and_an_unknown_status(tmp_path, stack, monkeypatch):
@@ -321,6 +328,15 @@ def test_office_page_asks_for_the_columns_and_values_of_a_foreign_list(tmp_path,
     preview = browser.submit(page, "/tickets/import", product="Crédit", paid="Validé")
     assert "To add 1 EUR 50.00" in preview.text and "Taille Not used" in preview.text
     assert "Signed the changes to 1 ticket" in browser.confirm(preview).text
+
+    def upload_again(**choices):
+        newer = FOREIGN.replace("Validé".encode(), "Cédé".encode(), 1)
+        page = browser.submit(browser.get("/tickets"), "/tickets/upload", list=newer)
+        assert "Validé" in page.fields("/tickets/import")["paid"]
+        return browser.submit(page, "/tickets/import", **choices)
+
+    assert "neither add nor withdraw credit: 'Cédé'" in upload_again().text
+    assert "To withdraw 1 EUR 50.00" in upload_again(void="Cédé").text
 
 
 def test_reader_tells_vouchers_from_tickets_and_foreign_barcodes(tmp_path, stack):

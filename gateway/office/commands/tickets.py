@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -23,6 +23,7 @@ from mesh.office.spreadsheets.grid import quoted
 from mesh.office.tickets.books import TicketBooks, load_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import ImportPlan, import_credit
+from mesh.office.tickets.orders import load_orders
 from mesh.office.tickets.shop_columns import CODE, IGNORED, UNCLEAR, mask_codes
 from mesh.office.tickets.shop_list import BadShopList, ShopList, Status, read_shop_list
 from mesh.office.venue import read_config
@@ -54,7 +55,16 @@ def tickets() -> None:
     help="A product that is credit, by name or id. Repeatable.  [default: as in the last import]",
 )
 @click.option(
-    "--paid", metavar="VALUE", multiple=True, help="A status that means paid. Repeatable.  [default: the known words]"
+    "--paid",
+    metavar="VALUE",
+    multiple=True,
+    help="A status that means paid. Repeatable.  [default: the known words, and as in the last import]",
+)
+@click.option(
+    "--void",
+    metavar="VALUE",
+    multiple=True,
+    help="A status whose credit is withdrawn, besides the known words. Repeatable.  [default: as in the last import]",
 )
 @click.option("--code-column", metavar="COLUMN", help="The column with the code that the till scans.")
 @click.option("--amount-column", metavar="COLUMN", help="The column with the credit.")
@@ -67,7 +77,6 @@ def tickets() -> None:
 def import_command(
     file: Path,
     products: tuple[str, ...],
-    paid: tuple[str, ...],
     venue: Path,
     *,
     withdraw_absent: bool,
@@ -79,17 +88,13 @@ def import_command(
     """Publish the paid credit in a ticket shop's list, and withdraw what was cancelled.
 
     FILE is pretix's order export, or any CSV file or workbook with ticket codes and amounts. A COLUMN is a heading, or
-    a letter as in a spreadsheet. Importing again publishes only the changes.
+    a letter as in a spreadsheet. Importing again publishes only the changes, and remembers the columns and statuses.
     """
     choices = [(one, use) for name, use in _COLUMN_OPTIONS.items() if (one := options.pop(f"{name}_column"))]
     choices += [(one, IGNORED) for one in options.pop("ignore_column")]
     ask = (lambda _: False) if yes or as_json else is_confirmed
     shop = _read_list(file, venue, choices, ask)
-    if not paid and (unknown := sorted(value for value, status in shop.statuses.items() if status is None)):
-        known = [value for value, status in shop.statuses.items() if status is Status.PAID]
-        if ask(f"Do all these statuses mean paid: {', '.join(quoted(mask_codes(one)) for one in unknown)}?"):
-            paid = *known, *unknown
-    shop = shop.with_paid(paid) if paid else shop
+    shop = _choose_statuses(shop, options.pop("paid"), options.pop("void"), ask)
 
     def report(plan: ImportPlan, *, is_signed: bool) -> None:
         if as_json:
@@ -120,7 +125,7 @@ def import_command(
 def _read_list(file: Path, venue: Path, choices: list[tuple[str, str]], ask: Callable[[str], bool]) -> ShopList:
     data = read_list_file(file, csv_bytes_max=TICKET_FILE_BYTES_MAX, meaning="the ticket shop's list")
     try:
-        return read_shop_list(data, read_config(venue).card_id_key, choices)
+        return read_shop_list(data, read_config(venue).card_id_key, choices, load_orders(venue).layouts)
     except BadShopList as error:
         for line in table_lines(text.column_tables(error.columns), ()):
             click.echo(line, err=True)
@@ -130,6 +135,14 @@ def _read_list(file: Path, venue: Path, choices: list[tuple[str, str]], ask: Cal
         if not (has_required and unclear and all(ask(question.format(one)) for one in unclear)):
             raise
     return _read_list(file, venue, [*choices, *((one, IGNORED) for one in unclear)], ask)
+
+
+def _choose_statuses(shop: ShopList, paid: Sequence[str], void: Sequence[str], ask: Callable[[str], bool]) -> ShopList:
+    if not (paid or void) and (unknown := sorted(value for value, status in shop.statuses.items() if status is None)):
+        known = [value for value, status in shop.statuses.items() if status is Status.PAID]
+        if ask(f"Do all these statuses mean paid: {', '.join(quoted(mask_codes(value)) for value in unknown)}?"):
+            paid = [*known, *unknown]
+    return shop.with_statuses(paid or None, void or None)
 
 
 def _read_books(venue: Path) -> TicketBooks:

@@ -75,9 +75,12 @@ def choose_columns(form: Submission) -> Page:
 def _read_list(form: Submission, data: bytes, choices: list[tuple[str, str]]) -> Page:
     """Keep the list in memory for the next step. The file has codes and names, so it is kept only to choose columns."""
     token, shop, problem, form.office.shop_lists = secrets.token_hex(8), None, "", {}
-    chosen = load_orders(form.venue).products  # First, so that the orders and the rows are not in memory together.
+    orders = load_orders(form.venue)
+    chosen = orders.products
+    layouts = orders.layouts
+    del orders  # So that the orders and the rows are not in memory together.
     try:
-        shop = read_shop_list(data, read_config(form.venue).card_id_key, choices)
+        shop = read_shop_list(data, read_config(form.venue).card_id_key, choices, layouts)
         columns = shop.columns
     except BadShopList as error:
         if not error.columns:
@@ -102,7 +105,7 @@ def import_list(form: Submission) -> Done:
     shop, _ = _uploaded(form)
     if shop is None or (shop.products and not form.all("product")):
         raise LocalError("choose the products that are credit. Nothing was imported")
-    shop = shop.with_paid(form.all("paid")) if form.flag("has_statuses") else shop
+    shop = shop.with_statuses(form.all("paid"), form.all("void")) if form.flag("has_statuses") else shop
 
     def review(plan: ImportPlan) -> None:
         if plan.has_changes:

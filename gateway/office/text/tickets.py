@@ -15,7 +15,7 @@ from mesh.office.tickets.shop_list import Place
 from mesh.payments.formats.csv_export import NameCell
 from mesh.payments.formats.ticket_code import ticket_number
 from mesh.payments.formatting.labels import format_local_minute
-from mesh.payments.remedies import Caution, ChargeDuplicates, advise, option
+from mesh.payments.remedies import Caution, SettleDoubts, advise, option
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.wristbands.number import wristband_number
 
@@ -57,7 +57,7 @@ def plan_notes(plan: ImportPlan) -> Iterator[str]:
         yield Caution(f"Warning: {amount} of the credit to add was withdrawn earlier. Is this the newest export?")
     if plan.cancelled:
         yield Caution("Warning: importing does not deduct credit that is already loaded. Do not refund it in the shop.")
-        yield advise("From accounting rules version 6, it is held back. To deduct it, ", ChargeDuplicates(), ".")
+        yield advise("From accounting rules version 6, it is held back. To deduct it, ", SettleDoubts(), ".")
 
 
 def absent_text(plan: ImportPlan) -> Iterator[str]:
@@ -111,7 +111,11 @@ def books_tables(books: TicketBooks) -> Iterator[Table]:
             "+ Lost": books.lost_minor,
             f"= Loaded twice{' or cancelled' if has_cancelled else ''}": books.duplicate_minor,
         }
-        yield Table("Duplicates", 1, [("", "Amount"), *_rows(amounts, books)])
+        yield Table(
+            "Duplicates and cancellations" if has_cancelled else "Duplicates",
+            1,
+            [("", "Amount"), *_rows(amounts, books)],
+        )
     loads = [
         (
             _name(one.place, load.body.ticket),
@@ -129,6 +133,8 @@ def books_tables(books: TicketBooks) -> Iterator[Table]:
     )
     rows = [(_name(one.place, one.ticket), one.fate.value, _verdict(one), money(one.amount_minor)) for one in cancelled]
     yield from _table("Cancelled credit", 3, ("Ticket", "State", "Safe to refund", "Amount"), rows)
+    uncovered = [(_name(place, ticket), money(minor)) for place, ticket, minor in books.uncovered]
+    yield from _table("Loaded, but not paid in the shop's newest list", 1, ("Ticket", "Amount"), uncovered)
 
 
 def books_notes(books: TicketBooks) -> Iterator[str]:
@@ -143,13 +149,14 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
         yield f"Not known to have the whole list: {', '.join(books.outdated_tills)}."
     elif books.loading_tills:
         yield "Every till has the whole list."
-    if unsafe_minor := books.total(Fate.WITHDRAWN, is_safe=False):
-        yield Caution(f"Do not refund {money(unsafe_minor)} of the withdrawn credit yet: it may still be loaded.")
-    elif books.total(Fate.WITHDRAWN):
+    if books.total(Fate.WITHDRAWN) and not books.total(Fate.WITHDRAWN, is_safe=False):
         yield "Every withdrawal has reached every till, and is safe to refund in the shop."
-    if unsafe := {one.obstacle for one in books.items if one.fate is Fate.NEVER_LOADED and one.obstacle}:
-        amount = money(books.total(Fate.NEVER_LOADED, is_safe=False))
-        yield Caution(f"Do not refund {amount} of the credit that was never loaded: {'; '.join(sorted(unsafe))}.")
+    for fate in (Fate.WITHDRAWN, Fate.NEVER_LOADED):
+        if obstacles := {item.obstacle for item in books.items if item.fate is fate and item.obstacle}:
+            amount = money(books.total(fate, is_safe=False))
+            yield Caution(f"Do not refund {amount} of the credit that was {fate}: {'; '.join(sorted(obstacles))}.")
+    if books.uncovered:
+        yield "Some loaded credit is not paid in the shop's newest list. Import a complete export, or check its orders."
     if untied_minor := books.total(Fate.NEVER_LOADED) - books.never_loaded_minor:
         yield Caution(f"The refund list includes {money(untied_minor)} that a lost till loaded from unknown tickets.")
     if books.total(Fate.NEVER_LOADED, is_safe=True):
@@ -165,7 +172,7 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
             "Up to that much is wrongly listed as never loaded, or was loaded twice unnoticed."
         )
     if any(one.duplicate.open_minor for one in books.double_loads):
-        yield advise("To settle the duplicates, ", ChargeDuplicates(), ".")
+        yield advise("Duplicate and cancelled credit is deducted when you ", SettleDoubts(), ".")
 
 
 def books_document(books: TicketBooks) -> dict[str, Any]:
@@ -194,6 +201,9 @@ def books_document(books: TicketBooks) -> dict[str, Any]:
             }
             for one in books.items
             if one.fate is not Fate.NEVER_LOADED
+        ],
+        "uncovered": [
+            _place_fields(place, ticket) | {"amount_minor": minor} for place, ticket, minor in books.uncovered
         ],
         "duplicates": [
             _place_fields(one.place, one.duplicate.load.body.ticket)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
@@ -10,6 +11,7 @@ from typing import NamedTuple
 
 from mesh.office.manager import manager_holdings
 from mesh.office.payouts.planning import event_config
+from mesh.office.tickets.evidence import choose_withheld, find_uncovered_loads
 from mesh.office.tickets.orders import ShopOrders, load_orders
 from mesh.office.tickets.shop_list import Place
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
@@ -20,6 +22,7 @@ from mesh.payments.views.night.stale_adjustments import unloaded_credit
 from mesh.payments.views.ticket_tills import loading_tills, lost_tills, tills_in_service
 from mesh.payments.views.tickets.credit import SignedLoad, TicketCredit
 from mesh.payments.views.tickets.duplicates import Duplicate, all_duplicates, find_duplicates
+from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.losses import LossReason, explain_losses
 from mesh.payments.views.wristbands.number import wristband_number
 
@@ -37,8 +40,14 @@ class ShopItem(NamedTuple):
     ticket: bytes
     fate: Fate
     amount_minor: int
-    obstacle: str
-    """Why a refund in the shop is not safe; empty if it is."""
+    till_obstacle: str
+    """Why the guest may have this credit; empty if not."""
+    shop_obstacle: str
+    """Why the shop may not have its money; empty if it does."""
+
+    @property
+    def obstacle(self) -> str:
+        return ", and ".join(filter(None, (self.till_obstacle, self.shop_obstacle)))
 
     @property
     def is_safe(self) -> bool:
@@ -78,6 +87,8 @@ class TicketBooks:
     """The tills in service that have not acknowledged every list."""
     lacks_orders: bool
     """True after a restore from a backup that is older than an import."""
+    uncovered: Sequence[tuple[Place, bytes, int]]
+    """The tickets whose loads exceed what the shop's newest list covers, each with that excess."""
 
     def total(self, fate: Fate, *, is_safe: bool | None = None) -> int:
         """Sum the items with this fate: all of them, or those whose refund is safe or unsafe."""
@@ -99,6 +110,7 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
     credits_ = list(map(orders.correct, tickets.all()))
     duplicates = list(all_duplicates(tickets))
     list_ids = tickets.lists().keys()
+    uncovered = dict(find_uncovered_loads(tickets, orders))
 
     posted_loads = {load.body for credit in credits_ for load in credit.loads}
     unloaded = unloaded_credit(views, tickets, posted_loads.__contains__)
@@ -123,12 +135,17 @@ def read_books(holdings: Holdings, orders: ShopOrders) -> TicketBooks:
         duplicate_minor=sum(duplicate.amount_minor for duplicate in duplicates),
         open_minor=sum(max(0, duplicate.open_minor) for duplicate in duplicates),
         lost_minor=_lost_minor(holdings, {charge.card for duplicate in duplicates for charge in duplicate.charges}),
-        items=sorted(item for credit in credits_ for item in _shop_items(credit, orders, safety)),
+        items=sorted(_shop_items(tickets, credits_, orders, safety, uncovered)),
         double_loads=list(map(describe, duplicates)),
         loading_tills=[till.name for till in loading_tills(views)],
         outdated_tills=[till.name for till in safety.in_service if list_ids - till.overdrawn.keys()],
-        lacks_orders=any(credit.amount_minor and credit.ticket not in orders.places for credit in credits_),
+        lacks_orders=_lacks_orders(credits_, orders),
+        uncovered=sorted((orders.place_of(ticket), ticket, minor) for ticket, minor in uncovered.items()),
     )
+
+
+def _lacks_orders(credits_: Sequence[TicketCredit], orders: ShopOrders) -> bool:
+    return any(credit.amount_minor and credit.ticket not in orders.places for credit in credits_)
 
 
 def _missing_top_ups_minor(holdings: Holdings) -> int:
@@ -199,7 +216,44 @@ def _name_possible_loaders(tills: Sequence[_TillAcks], credit: TicketCredit, fat
     return ", ".join(till.name for till in tills)
 
 
-def _shop_items(credit: TicketCredit, orders: ShopOrders, safety: _RefundSafety) -> Iterator[ShopItem]:
+def _shop_obstacle(credit: TicketCredit, fate: Fate, orders: ShopOrders) -> str:
+    if (reduction := orders.reductions.get(credit.ticket)) is None:
+        return ""
+    if fate is Fate.NEVER_LOADED:
+        if reduction.paid_minor < credit.amount_minor:
+            return "the shop's newest list does not show all of it as paid"
+    elif reduction.covered_minor < credit.imported_minor:
+        return "the shop may have refunded or moved it"
+    return ""
+
+
+def _shop_items(
+    tickets: TicketsView,
+    credits_: Sequence[TicketCredit],
+    orders: ShopOrders,
+    safety: _RefundSafety,
+    uncovered: Mapping[bytes, int],
+) -> Iterator[ShopItem]:
+    """Yield the items of all tickets. A refund that is safe by itself may be unsafe because of another ticket."""
+    items = [item for credit in credits_ for item in _ticket_items(credit, orders, safety)]
+    refunds = Counter[bytes]()
+    sources = dict(uncovered)
+    for item in items:
+        if item.is_safe:
+            refunds[item.ticket] += item.amount_minor
+        elif item.till_obstacle and item.shop_obstacle:
+            sources.setdefault(item.ticket, 0)  # It may have moved, and have a load that is not known here.
+    if _lacks_orders(credits_, orders):
+        withheld = set(refunds)
+        obstacle = "this office lacks the shop's newest list"
+    else:
+        withheld = set(choose_withheld(tickets, orders, sources, refunds))
+        obstacle = "it may have been loaded with another ticket"
+    for item in items:
+        yield item._replace(shop_obstacle=obstacle) if item.is_safe and item.ticket in withheld else item
+
+
+def _ticket_items(credit: TicketCredit, orders: ShopOrders, safety: _RefundSafety) -> Iterator[ShopItem]:
     amounts = {
         Fate.NEVER_LOADED: credit.unloaded_minor,
         Fate.WITHDRAWN: credit.withdrawn_minor,
@@ -208,4 +262,7 @@ def _shop_items(credit: TicketCredit, orders: ShopOrders, safety: _RefundSafety)
     for fate, amount_minor in amounts.items():
         if amount_minor:
             place = orders.place_of(credit.ticket)
-            yield ShopItem(place, credit.ticket, fate, amount_minor, safety.obstacle(credit, fate))
+            till_obstacle = safety.obstacle(credit, fate)
+            yield ShopItem(
+                place, credit.ticket, fate, amount_minor, till_obstacle, _shop_obstacle(credit, fate, orders)
+            )

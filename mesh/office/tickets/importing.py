@@ -1,6 +1,6 @@
 """Import a shop's list: compare it with the published credit, review the changes, and sign them.
 
-* Paid credit is published. Credit that was published stays while its order is pending again.
+* Paid credit is published. Credit that was published stays while its order is pending again, or undecided.
 * Credit is withdrawn if the list has it as cancelled or, without statuses, states a smaller amount. Credit that the
   list merely lacks is *absent*, and is withdrawn only on request.
 * If a position has a new code, that replaces the old one, and its credit and loads stay as they are. A position is
@@ -11,7 +11,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
@@ -22,6 +22,7 @@ from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config
 from mesh.office.spreadsheets.grid import quoted
 from mesh.office.tickets.credit_change import decide_credit, unlisted_minor
+from mesh.office.tickets.evidence import record_evidence
 from mesh.office.tickets.identity import identify_tickets, refuse_untraced_splits
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import BadShopList, ListedCredit, Place, ShopList, sum_credit
@@ -143,7 +144,7 @@ def plan_import(
     plan = ImportPlan(
         currency=config.currency,
         number=views.tickets.next_number(),
-        orders=_updated_orders(orders, listed, codes, products=chosen | unlisted_products),
+        orders=_updated_orders(orders, shop, listed, codes, products=chosen | unlisted_products),
         products=sorted(shop.products[key] for key in chosen),
         notes=notes,
     )
@@ -156,6 +157,8 @@ def plan_import(
             plan.codes[ticket] = code
             plan.moved.add(amount_minor)
     comparison.compare_unlisted(published, unlisted=published.keys() - codes.keys())
+    by_ticket = {ticket: listed[code] for ticket, code in codes.items()}
+    plan.orders = record_evidence(plan.orders, published, by_ticket, shop.layout, plan.number, plan.lowered)
 
     if any(views.tickets.ticket_of(code) == ticket for ticket, code in plan.codes.items()):
         notes.append(Caution("Warning: this list brings back codes that were replaced. Is this the newest export?"))
@@ -167,7 +170,11 @@ def plan_import(
 
 
 def _updated_orders(
-    orders: ShopOrders, listed: Mapping[bytes, ListedCredit], codes: Mapping[bytes, bytes], products: frozenset[str]
+    orders: ShopOrders,
+    shop: ShopList,
+    listed: Mapping[bytes, ListedCredit],
+    codes: Mapping[bytes, bytes],
+    products: frozenset[str],
 ) -> ShopOrders:
     """Return a copy with the place and identity of each listed ticket, by which later imports recognise it."""
     places = dict(orders.places)
@@ -176,7 +183,15 @@ def _updated_orders(
         places[ticket] = listed[code].place
         if listed[code].identity:
             identities[ticket] = listed[code].identity
-    return ShopOrders(places=places, corrected=dict(orders.corrected), products=products, identities=identities)
+    layouts = orders.layouts | {shop.layout: shop.choices()}
+    return replace(
+        orders,
+        layouts=layouts,
+        places=places,
+        corrected=dict(orders.corrected),
+        products=products,
+        identities=identities,
+    )
 
 
 def _choose_products(shop: ShopList, wanted: Collection[str], orders: ShopOrders) -> frozenset[str]:

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field, replace
 from itertools import starmap
 from pathlib import Path
 from sys import intern
-from typing import Final
+from typing import Final, NamedTuple
 
 from mesh.errors import LocalError
-from mesh.office.tickets.shop_list import Place
+from mesh.office.tickets.shop_list import Place, ShopChoices
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.shell.system.files import make_new_directory, replace_file
 
@@ -20,6 +20,16 @@ _FILE: Final = "orders.json"
 _VERSION: Final = 1
 _IDENTITY: Final = struct.Struct("16s16s")
 """A ticket and its identity. As JSON objects, 80,000 of them would take 20 MB more to read."""
+
+
+class Reduction(NamedTuple):
+    """What a shop's newest list shows for a ticket, if less is paid than was once imported."""
+
+    paid_minor: int
+    covered_minor: int
+    """The credit that is paid, or cancelled and still to be refunded."""
+    since: int
+    """The number of the import that last lowered `covered_minor`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +41,10 @@ class ShopOrders:
     """The products that count as credit."""
     identities: dict[bytes, bytes] = field(default_factory=dict)
     """The keyed hash of each ticket's pseudonymization id, if a list had one."""
+    layouts: dict[str, ShopChoices] = field(default_factory=dict)
+    shops: dict[bytes, str] = field(default_factory=dict)
+    """Each ticket's shop, which is named by the layout of its newest list."""
+    reductions: dict[bytes, Reduction] = field(default_factory=dict)
 
     def place_of(self, ticket: bytes) -> Place:
         """Return an empty place if the ticket's is unknown."""
@@ -54,7 +68,16 @@ def load_orders(venue: Path) -> ShopOrders:
         }
         corrected = {bytes.fromhex(ticket): int(minor) for ticket, minor in stored["corrected"].items()}
         identities = dict(_IDENTITY.iter_unpack(bytes.fromhex(stored.get("identities", ""))))
-        return ShopOrders(places, corrected, frozenset(stored["products"]), identities)
+        layouts = {
+            layout: ShopChoices(columns=dict(columns), is_paid=dict(is_paid))
+            for layout, (columns, is_paid) in stored.get("layouts", {}).items()
+        }
+        shops = {ticket: intern(shop) for ticket, shop in zip(places, stored.get("shops", ()), strict=False) if shop}
+        reductions = {
+            bytes.fromhex(ticket): Reduction(paid_minor=int(paid), covered_minor=int(covered), since=int(since))
+            for ticket, (paid, covered, since) in stored.get("reductions", {}).items()
+        }
+        return ShopOrders(places, corrected, frozenset(stored["products"]), identities, layouts, shops, reductions)
     except FileNotFoundError:
         return ShopOrders()
     except (OSError, ValueError, LookupError, TypeError, AttributeError, struct.error) as error:
@@ -70,6 +93,12 @@ def save_orders(venue: Path, orders: ShopOrders) -> None:
         "corrected": {ticket.hex(): minor for ticket, minor in orders.corrected.items()},
         "products": sorted(orders.products),
         "identities": b"".join(starmap(_IDENTITY.pack, orders.identities.items())).hex(),
+        "layouts": {layout: (choices.columns, choices.is_paid) for layout, choices in orders.layouts.items()},
+        "shops": [orders.shops.get(ticket) for ticket in orders.places],
+        "reductions": {
+            ticket.hex(): (reduction.paid_minor, reduction.covered_minor, reduction.since)
+            for ticket, reduction in orders.reductions.items()
+        },
     }
     if not directory.exists():
         make_new_directory(directory)

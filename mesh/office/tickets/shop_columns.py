@@ -7,13 +7,13 @@ A column that is not read may mark refunds or other products, so it needs a deci
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.office.spreadsheets.columns import match_columns, words_of
 from mesh.office.spreadsheets.grid import BadSheet, cell_at, column_letters, quoted
-from mesh.payments.formats.ticket_code import CODE_CHARS_MIN
+from mesh.payments.formats.ticket_code import CODE_CHARS_MIN, NUMERIC_CODE_CHARS_MIN
 
 CODE: Final = "ticket code"
 REQUIRED: Final = (CODE, "credit")
@@ -37,7 +37,9 @@ _CREDIT_HEADING: Final = re.compile("credit|guthaben|top ?up|aufladung|recharge"
 _NEGATIVE: Final = re.compile(r"^\D*[-\u2212\u2013(]\D*[0-9]|[.,][0-9]+-")
 _SAMPLES_MAX: Final = 3
 DATE: Final = r"[0-9]{1,4}([-./])[0-9]{1,2}\1[0-9]{2,4}(?:T.+)?"
-POSSIBLE_CODE: Final = re.compile(rf"(?=\S*[0-9])\S{{{CODE_CHARS_MIN},}}|\S{{24,}}|\b[a-z]{{16,}}")
+POSSIBLE_CODE: Final = re.compile(
+    rf"(?=\S*[0-9])(?=\S*[A-Za-z]|\S{{{NUMERIC_CODE_CHARS_MIN}}})\S{{{CODE_CHARS_MIN},}}|\S{{24,}}|\b[a-z]{{16,}}"
+)
 
 
 @dataclass(slots=True)
@@ -51,6 +53,8 @@ class Column:
     counts_rows: bool = True
     """True while the cells are 1, 2, 3 and so on."""
     has_negative: bool = False
+    is_harmless: bool = False
+    """True if it is not read, and its cells in this list need no decision."""
 
 
 def mask_codes(text: str) -> str:
@@ -72,7 +76,9 @@ def match_pretix(names: Sequence[str]) -> dict[str, int]:
     return {}
 
 
-def propose_columns(headings: Sequence[str], choices: Iterable[tuple[str, str]]) -> list[Column]:
+def propose_columns(
+    headings: Sequence[str], choices: Iterable[tuple[str, str]], remembered: Mapping[str, str]
+) -> list[Column]:
     """Return the columns with their uses. A choice is a column's heading or letters, and its use. Raises `BadSheet`."""
     columns = [Column(column_letters(index), mask_codes(heading), UNCLEAR) for index, heading in enumerate(headings)]
     for wanted, use in choices:
@@ -84,6 +90,11 @@ def propose_columns(headings: Sequence[str], choices: Iterable[tuple[str, str]])
         if named[0].use not in {UNCLEAR, use} or (use in USES and any(one.use == use for one in columns)):
             raise BadSheet(f"column {named[0].letters} has two uses, or the same use as another")
         named[0].use = use
+    taken = {column.use for column in columns} - {IGNORED}
+    for column in columns:
+        use = remembered.get(column.letters, UNCLEAR)
+        if column.use == UNCLEAR and use not in taken:
+            column.use = use
     names = [heading.lower() * (one.use == UNCLEAR) for one, heading in zip(columns, headings, strict=True)]
     for use, (index, *rivals) in match_columns(names, USES).items():
         if not (any(one.use == use for one in columns) or (rivals and use in REQUIRED)):
@@ -118,6 +129,7 @@ def conclude_columns(columns: Sequence[Column], is_paid: Callable[[str], bool]) 
         }
         kinds = match_columns([words_of(column.heading)], list(harmless_if))
         says_nothing = not any(values) or (column.counts_rows and not is_complete)
-        if column.use == UNCLEAR and next(map(harmless_if.get, kinds), says_nothing):
+        if column.use not in USES and next(map(harmless_if.get, kinds), says_nothing):
+            column.is_harmless = True
             column.use = IGNORED
         column.samples = [f"{cell[:3]}..." if column.use == CODE else mask_codes(cell) for cell in values if cell]

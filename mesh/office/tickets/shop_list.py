@@ -25,7 +25,13 @@ from mesh.office.spreadsheets.values import is_blank, is_shortened_number, parse
 from mesh.office.tickets import shop_columns
 from mesh.office.tickets.shop_columns import DATE, OPTIONAL, POSSIBLE_CODE, REQUIRED, UNCLEAR, USES, Column, mask_codes
 from mesh.payments.formats.currency import CURRENCY_SYMBOLS, Currency
-from mesh.payments.formats.ticket_code import CODE_CHARS_MAX, CODE_CHARS_MIN, is_ticket_code, ticket_id
+from mesh.payments.formats.ticket_code import (
+    CODE_CHARS_MAX,
+    CODE_CHARS_MIN,
+    NUMERIC_CODE_CHARS_MIN,
+    is_ticket_code,
+    ticket_id,
+)
 from mesh.payments.remedies import Caution, advise, option
 
 _ESCAPED: Final = re.compile(r"'(?=[-+=@%|])")
@@ -54,10 +60,13 @@ class Status(Enum):
     UNPAID = auto()
     """Pending or expired. An order that was paid becomes pending again when its guest adds to it."""
     CANCELLED = auto()
+    REFUNDED = auto()
     BLOCKED = auto()
     TEST = auto()
-    OTHER = auto()
-    """Not chosen as paid, and of no known meaning. Its credit counts as cancelled."""
+    VOID = auto()
+    """The organiser has chosen it as having no credit. That does not say where the money is."""
+    UNDECIDED = auto()
+    """Chosen neither as paid nor as void. Like a pending order, it adds nothing and withdraws nothing."""
 
 
 _PAID: Final = re.compile(
@@ -67,10 +76,10 @@ _PAID: Final = re.compile(
 """A whole status, which may say when or how. "Paid back" and "paid (chargeback)" do not match."""
 _OTHER_SIGN: Final = re.compile(r"[^\w\s().,:!/'\u2019\u2013✓✔✅\ufe0f-]")
 """A sign such as "?" or a cross may reverse the word beside it."""
+_QUALIFIER: Final = re.compile("partial|partiel|partly|in part|en partie|teil")
 _STATUS_WORDS: Final = {
-    **dict.fromkeys(
-        "canceled cancelled refunded storniert erstattet annule annulee rembourse".split(), Status.CANCELLED
-    ),
+    **dict.fromkeys("canceled cancelled storniert annule annulee".split(), Status.CANCELLED),
+    **dict.fromkeys("refunded erstattet rembourse remboursee".split(), Status.REFUNDED),
     **dict.fromkeys(
         "pending approval expired unpaid ausstehend freigabe abgelaufen offen unbezahlt en approbation expire".split(),
         Status.UNPAID,
@@ -83,7 +92,9 @@ _SKIPPED: Final = {
     Status.CANCELLED: "cancelled",
     Status.BLOCKED: "blocked in the shop",
     Status.TEST: "ordered in the shop's test mode",
-    Status.OTHER: "whose status was not chosen as paid",
+    Status.REFUNDED: "cancelled and refunded",
+    Status.VOID: "whose status was chosen as void",
+    Status.UNDECIDED: "whose status is undecided",
 }
 
 
@@ -123,15 +134,33 @@ class ListedCredit:
     paid_minor: int = 0
     unpaid_minor: int = 0
     cancelled_minor: int = 0
+    refundable_minor: int = 0
+    """The part of the cancelled credit that is not refunded, blocked or void."""
 
     def add(self, amount_minor: int, status: Status) -> None:
-        """Add a row. Any status but paid and pending counts as cancelled (spec/tickets.md, "Shop lists")."""
+        """Add a row. Any status but paid, pending and undecided counts as cancelled (spec/tickets.md, "Shop lists")."""
         if status is Status.PAID:
             self.paid_minor += amount_minor
-        elif status is Status.UNPAID:
+        elif status in {Status.UNPAID, Status.UNDECIDED}:
             self.unpaid_minor += amount_minor
         else:
             self.cancelled_minor += amount_minor
+        if status is Status.CANCELLED:
+            self.refundable_minor += amount_minor
+
+
+class ShopChoices(NamedTuple):
+    """What the organiser has chosen for lists with the same headings."""
+
+    columns: Mapping[str, str] = {}
+    """Uses by the columns' letters."""
+    is_paid: Mapping[str, bool] = {}
+    """By case-folded status. False means void."""
+
+    def read_status(self, value: str) -> Status | None:
+        if value.casefold() not in self.is_paid:
+            return _read_status(value)
+        return Status.PAID if self.is_paid[value.casefold()] else Status.VOID
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,22 +175,41 @@ class ShopList:
     columns: Sequence[Column]
     """Empty for pretix."""
     notes: Sequence[str]
+    layout: str
+    """A keyed hash of the headings."""
+    remembered: ShopChoices
 
-    def describe_statuses(self) -> list[tuple[str, int, bool]]:
-        """Return the most frequent values with their counts and whether they mean paid, unless they are pretix's."""
+    def describe_statuses(self) -> list[tuple[str, int, Status | None]]:
+        """Return the most frequent values with their counts and meanings, unless they are pretix's."""
         counts = Counter(row.status for row in self.rows if self.statuses and self.columns)
-        shown = counts.most_common(_STATUSES_SHOWN_MAX)
-        return [(value, count, self.statuses[value] is Status.PAID) for value, count in shown]
+        return [(value, count, self.statuses[value]) for value, count in counts.most_common(_STATUSES_SHOWN_MAX)]
 
-    def with_paid(self, values: Collection[str]) -> ShopList:
-        """Return a copy in which only these statuses are paid, or raise :class:`BadShopList`."""
-        paid = {plain_name(value).casefold() for value in values}
-        if unknown := paid.difference(map(str.casefold, self.statuses)):
-            raise BadShopList(f"no row has the status {quoted(min(unknown))}")
-        others = {
-            value: Status.OTHER if status in {None, Status.PAID} else status for value, status in self.statuses.items()
-        }
-        return replace(self, statuses=others | {value: Status.PAID for value in others if value.casefold() in paid})
+    def with_statuses(self, paid: Collection[str] | None, void: Collection[str] | None = None) -> ShopList:
+        """Return a copy in which only these statuses are paid, and only those void. None keeps the earlier choice."""
+        if both := set(paid or ()).intersection(void or ()):
+            raise BadShopList(f"the status {quoted(min(both))} cannot be both paid and void")
+        statuses = dict(self.statuses)
+        for meaning, values in ((Status.PAID, paid), (Status.VOID, void)):
+            if values is None:
+                continue
+            chosen = {plain_name(value).casefold() for value in values}
+            if unknown := chosen.difference(map(str.casefold, statuses), self.remembered.is_paid):
+                raise BadShopList(f"no row has the status {quoted(min(unknown))}")
+            for value, status in statuses.items():
+                if value.casefold() in chosen:
+                    statuses[value] = meaning
+                elif status in {None, meaning}:
+                    statuses[value] = Status.UNDECIDED
+        return replace(self, statuses=statuses)
+
+    def choices(self) -> ShopChoices:
+        """Return what to remember. A harmless column is checked again, because it may mark a refund next time."""
+        is_paid = dict(self.remembered.is_paid)
+        for value, status in self.statuses.items():
+            is_paid.pop(value.casefold(), None)
+            if status in {Status.PAID, Status.VOID} and status is not _read_status(value):
+                is_paid[value.casefold()] = status is Status.PAID
+        return ShopChoices({column.letters: column.use for column in self.columns if not column.is_harmless}, is_paid)
 
     def status_of(self, row: ShopRow) -> Status | None:
         status = self.statuses[row.status] if self.statuses else Status.PAID
@@ -188,15 +236,26 @@ class ShopList:
         return format_list([quoted(name) for name in self.products.values()], PROBLEMS_SHOWN_MAX)
 
 
-def read_shop_list(data: bytes, event_key: bytes, choices: Collection[tuple[str, str]] = ()) -> ShopList:
-    """Read a CSV file or workbook, or raise :class:`BadShopList`. `choices` are pairs of a column and its use."""
+def read_shop_list(
+    data: bytes,
+    event_key: bytes,
+    choices: Collection[tuple[str, str]] = (),
+    layouts: Mapping[str, ShopChoices] | None = None,
+) -> ShopList:
+    """Read a CSV file or workbook, or raise :class:`BadShopList`.
+
+    `choices` are pairs of a column and its use. They override those of earlier imports, which are in `layouts`.
+    """
     notes = list[str]()
     try:
         sheet, records = stream_table(data, REQUIRED, OPTIONAL, notes.append)
         pretix = shop_columns.match_pretix(sheet.names)
         if pretix and choices:
             raise BadShopList("this is pretix's export, whose columns are known. Choose none")
-        columns = [] if pretix else shop_columns.propose_columns(sheet.headings, choices)
+        headings = "pretix" if pretix else "\t".join(map(words_of, sheet.names)).rstrip()
+        layout = ticket_id(event_key, f"headings {headings}").hex()
+        remembered = (layouts or {}).get(layout, ShopChoices())
+        columns = [] if pretix else shop_columns.propose_columns(sheet.headings, choices, remembered.columns)
         used = pretix or {column.use: index for index, column in enumerate(columns) if column.use in USES}
         reader = _RowReader(replace(sheet, columns=used), columns, event_key, notes)
         rows = list(_skip_repeats(sheet, reader.read(records), notes))
@@ -209,8 +268,10 @@ def read_shop_list(data: bytes, event_key: bytes, choices: Collection[tuple[str,
         notes.append(f"This is pretix's export. Only these columns are read: {headings}.")
     elif "status" not in used:
         notes.append(Caution("No column is read as the status, so every row counts as paid."))
-    statuses = {value: _read_status(value) for value in {row.status for row in rows if "status" in used}}
-    return ShopList(rows, reader.products, sheet.source.unit, statuses, columns, notes)
+    if any(column.use == "status" and remembered.columns.get(column.letters) != "status" for column in columns):
+        remembered = ShopChoices()  # In another column, "yes" may mean the opposite.
+    statuses = {value: remembered.read_status(value) for value in {row.status for row in rows if "status" in used}}
+    return ShopList(rows, reader.products, sheet.source.unit, statuses, columns, notes, layout, remembered)
 
 
 def _check_columns(columns: Sequence[Column], rows: Sequence[ShopRow], unlike_codes: int) -> None:
@@ -308,6 +369,8 @@ def _may_be_code(text: str, previous_code: str) -> bool:
 
 def _read_status(status: str) -> Status | None:
     words = words_of(status)
+    if "?" in status or _QUALIFIER.search(words):
+        return None
     is_paid = _PAID.fullmatch(words) and not _OTHER_SIGN.search(status)
     return Status.PAID if is_paid else _STATUS_WORDS.get(words.partition(" ")[0])
 
@@ -321,14 +384,14 @@ def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, no
     problems = list[str]()
     skipped = defaultdict[str, list[tuple[int, int]]](list)
     rows = [row for row in shop.rows if not shop.products or row.product in products]
-    _check_statuses({row.status for row in rows if shop.status_of(row) is None and not is_blank(row.amount)})
+    _check_statuses(shop, [row for row in rows if not is_blank(row.amount)], note)
     for row in rows:
         holder = positions.get(Place(row.place.order, row.add_on_to)) if row.add_on_to else row
         if holder is not None and is_blank(row.amount):
             skipped["for lack of an amount"].append((row.line, 0))
             continue
         amount_minor = parse(row.amount)
-        status = shop.status_of(row) or Status.OTHER
+        status = shop.status_of(row) or Status.UNDECIDED
         if holder is None or not holder.ticket or amount_minor is None:
             problems.append(f"{shop.unit} {row.line}: {_explain(holder, currency)}")
             continue
@@ -359,11 +422,17 @@ def _check_currency(columns: Sequence[Column], currency: Currency) -> None:
                 raise BadShopList(f"{cause}. Convert the amounts, and change that to {currency.code}")
 
 
-def _check_statuses(unknown: Collection[str]) -> None:
-    if unknown:
-        values = format_list([quoted(mask_codes(value)) for value in sorted(unknown)], PROBLEMS_SHOWN_MAX)
-        cause = f"the status must be paid, pending, expired or cancelled, not {values}. Or choose those that mean paid"
-        raise BadShopList(cause, option(" with --paid VALUE"))
+def _check_statuses(shop: ShopList, rows: Sequence[ShopRow], note: Note) -> None:
+    def list_values(status: Status | None) -> str:
+        values = sorted({row.status for row in rows if shop.status_of(row) is status})
+        return format_list([quoted(mask_codes(value)) for value in values], PROBLEMS_SHOWN_MAX)
+
+    remedy = advise("Choose what each means", option(" with --paid VALUE or --void VALUE"))
+    if unknown := list_values(None):
+        raise BadShopList(f"the status must be paid, pending, expired or cancelled, not {unknown}. ", remedy)
+    if undecided := list_values(Status.UNDECIDED):
+        warning = Caution(f"Warning: undecided statuses neither add nor withdraw credit: {undecided}. ")
+        note(advise(warning, remedy, "."))
 
 
 def _parse_credit(text: str, currency: Currency) -> int | None:
@@ -379,7 +448,8 @@ def _explain(holder: ShopRow | None, currency: Currency) -> str:
         return "the ticket of this add-on is missing: export all products, not only the credit"
     if not holder.ticket:
         return (
-            f"expected a ticket code of {CODE_CHARS_MIN} to {CODE_CHARS_MAX} characters without spaces. If a "
-            "spreadsheet has changed it, use the shop's original file"
+            f"expected a ticket code of {CODE_CHARS_MIN} to {CODE_CHARS_MAX} characters without spaces, and at least "
+            f"{NUMERIC_CODE_CHARS_MIN} if it has no letter. If a spreadsheet has changed it, use the shop's "
+            "original file"
         )
     return f"expected a positive amount, such as {currency.format(1250)}"

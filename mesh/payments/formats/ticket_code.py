@@ -7,10 +7,11 @@ import re
 from typing import Final
 
 TICKET_ID_BYTES: Final = 16
-CODE_CHARS_MIN: Final = 8
-"""The till's page takes shorter input for an amount."""
+CODE_CHARS_MIN: Final = 7
+NUMERIC_CODE_CHARS_MIN: Final = 8
+"""For a code without a letter. The till's page takes a shorter one for an amount."""
 CODE_CHARS_MAX: Final = 512
-_CODE: Final = re.compile(rf"[!-~]{{{CODE_CHARS_MIN},{CODE_CHARS_MAX}}}")
+_CODE: Final = re.compile(rf"(?=.*[A-Za-z]|.{{{NUMERIC_CODE_CHARS_MIN}}})[!-~]{{{CODE_CHARS_MIN},{CODE_CHARS_MAX}}}")
 _NUMBER_BYTES: Final = 4
 
 

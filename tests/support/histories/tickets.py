@@ -2,7 +2,10 @@
 
 from typing import NamedTuple
 
+from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.payments.entries.night import CloseBody
+from mesh.payments.entries.night_mark import NightEvent, NightMark
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.entries.supplement import Supplement
@@ -12,7 +15,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, 
 from mesh.payments.formats.ticket_code import ticket_id
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change, make_initial_change
 from tests.support.factory import LogWriter, Venue, Wristband
-from tests.support.night.logs import HeldLogs
+from tests.support.night.logs import HeldLogs, acknowledgements
 from tests.support.rules import make_config
 
 VENUE, KEY = Venue(), bytes(16)
@@ -84,6 +87,16 @@ class TicketScene:
         self.logs.append(log := LogWriter(gate.device, Lane.TELEMETRY, number=next(self._numbers)))
         ack = dict.fromkeys(self.holdings().views.tickets.lists(), frozenset(overdrawn))
         log.append(Kind.TICKET_ACK, encode_ticket_ack(ack))
+
+    def end_event(self):
+        """Close every register, and settle all its entries."""
+        registers = [*self.gates, self.bar]
+        for log in registers:
+            self.logs.append(control := LogWriter(log.device, Lane.CONTROL, number=next(self._numbers), known=[log]))
+            heads = (KnownHead(log.log_id, log.head_seq, log.head_id),)
+            control.append(Kind.CLOSE, CloseBody(True, heads, was_selling=True, seen=b"").encode())
+        self.office.append(Kind.NIGHT_MARK, NightMark(NightEvent.EVENT_ENDED, 1).encode())
+        self.logs.append(acknowledgements(VENUE, *((log, log.head_seq, 0) for log in (self.office, *registers))))
 
     @staticmethod
     def announce(load, amount_minor):

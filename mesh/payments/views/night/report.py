@@ -437,7 +437,7 @@ class NightReport:
 
     def adjusted_takings(self) -> dict[str, int]:
         """Return the parts of the sales and top-ups that managers have posted, if any."""
-        amounts = {"sales": self.adjusted.sales_minor, "top-ups less payouts, as cash": self.adjusted.top_ups_minor}
+        amounts = {"sales": self.adjusted.sales_minor, "top-ups less payouts": self.adjusted.top_ups_minor}
         return {label: amount_minor for label, amount_minor in amounts.items() if amount_minor}
 
     def money_places(self) -> dict[str, int]:

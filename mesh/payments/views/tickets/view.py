@@ -135,6 +135,11 @@ class TicketsView:
     def withdrawn_by(self, list_id: bytes) -> list[bytes]:
         return self._withdrawals.get(list_id) or []
 
+    def raised_in(self, ticket: bytes) -> set[int]:
+        """Return the numbers of the imports that added to a ticket's credit."""
+        list_ids = (list_id for _, list_id, _ in self._amounts.find(ticket))
+        return {self._lists[list_id].number for list_id in list_ids if list_id not in self._withdrawals}
+
     def acknowledged(self, serial: int) -> dict[bytes, list[bytes]]:
         """Return the lists that a till has acknowledged, each with the tickets that it had overdrawn."""
         return self._acks.get(encode_serial(serial)) or {}

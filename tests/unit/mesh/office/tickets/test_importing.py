@@ -4,6 +4,7 @@ from mesh.device.coverage import Coverage
 from mesh.errors import LocalError
 from mesh.limits import TICKET_LIST_ROWS_MAX
 from mesh.office.tickets.books import Fate, read_books
+from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import Tally, plan_import
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
 from mesh.office.tickets.shop_list import read_shop_list
@@ -22,8 +23,9 @@ class Shop(TicketScene):
         self.orders = ShopOrders()
         self.read(export(order("ANNAS", "50.00"), order("BERTS", "20.00", "10.00")), [CREDIT])
 
-    def read(self, data, products=(), **options):
-        plan = plan_import(self.holdings().views, read_shop_list(data, KEY), self.orders, products, **options)
+    def read(self, data, products=(), *, choices=(), paid=None, void=None, **options):
+        listed = read_shop_list(data, KEY, choices, self.orders.layouts).with_statuses(paid, void)
+        plan = plan_import(self.holdings().views, listed, self.orders, products, **options)
         self.sign(plan.entries())
         self.orders = plan.orders
         return plan
@@ -264,10 +266,12 @@ def test_split_is_suspected_even_if_an_earlier_import_withdrew_the_loaded_ticket
     assert not shop.read(group("SPLIT")).raised and shop.credit(SECOND).next_part() == range(0)
 
 
-def test_listed_ticket_whose_status_is_no_longer_the_chosen_one_is_withdrawn():
+def test_listed_ticket_with_a_known_word_for_refunded_is_withdrawn():
     shop = Shop()
     rows = f"code;credit;status\n{code_of('ANNAS')};50;Validé\n{code_of('BERTS')};30;Remboursée"
-    plan = plan_import(shop.holdings().views, read_shop_list(rows.encode(), KEY).with_paid(["Validé"]), shop.orders, ())
+    plan = plan_import(
+        shop.holdings().views, read_shop_list(rows.encode(), KEY).with_statuses(["Validé"]), shop.orders, ()
+    )
     assert (plan.lowered, plan.absent) == ({BERT: 0}, Tally())
 
 
@@ -296,3 +300,102 @@ def test_identities_are_saved_as_hashes_and_may_be_missing(tmp_path):
     assert code_of("GROUP", -2)[:10] not in path.read_text().lower()
     path.write_text('{"version": 1, "places": {}, "corrected": {}, "products": []}')
     assert load_orders(tmp_path) == ShopOrders()
+
+
+def attendees(status, note=""):
+    return f"code,Total,State,Note\n{code_of('ANNAS')},50,{status},{note}\n{code_of('BERTS')},30,Attending,".encode()
+
+
+@pytest.fixture
+def attending():
+    shop = Shop()
+    shop.read(attendees("Attending"), choices=[("B", "credit"), ("C", "status"), ("D", "ignored")], paid=["Attending"])
+    return shop
+
+
+@pytest.mark.parametrize("status", ["Checked In", "", "paid", "Refunded partially", "Cancelled?"])
+@pytest.mark.parametrize("withdraw_absent", [False, True])
+def test_undecided_status_changes_no_credit(attending, status, withdraw_absent):
+    plan = attending.read(attendees(status), paid=["Attending"], withdraw_absent=withdraw_absent)
+    assert not plan.has_changes
+    assert f"neither add nor withdraw credit: {status!r}" in " ".join(plan.notes)
+
+
+def test_statuses_are_remembered_through_a_list_that_lacks_them(attending, tmp_path):
+    with pytest.raises(LocalError, match="not 'Transferred'"):
+        attending.read(attendees("Transferred"))
+    with pytest.raises(LocalError, match="both paid and void"):
+        attending.read(attendees("Transferred"), paid=["Transferred"], void=["Transferred"])
+    assert attending.read(attendees("Transferred"), void=["Transferred"]).lowered == {ANNA: 0}
+    save_orders(tmp_path, attending.orders)
+    assert load_orders(tmp_path) == attending.orders
+    assert attending.read(attendees("Attending"), void=["Transferred"]).raised == {ANNA: 5000}
+    assert attending.read(attendees("TRANSFERRED")).lowered == {ANNA: 0}
+
+
+def test_choices_do_not_carry_over_to_what_nobody_has_seen(attending):
+    with pytest.raises(LocalError, match="may mark refunds"):
+        attending.read(attendees("Attending", note="refunded"))
+    with pytest.raises(LocalError, match="missing column 'credit'"):
+        attending.read(attendees("Attending").replace(b"Total", b"Fee"))
+    with pytest.raises(LocalError, match="'Attending'"):
+        attending.read(attendees("", note="Attending"), choices=[("C", "ignored"), ("D", "status")])
+
+
+def safe_orders(shop, fate=Fate.NEVER_LOADED):
+    return [name for name, _, obstacle in shop.items(fate) if not obstacle]
+
+
+@pytest.mark.parametrize("loaded", ["ANNAS", "MOVED"])
+@pytest.mark.parametrize("withdraw_absent", [False, True])
+def test_moved_ticket_is_not_both_loaded_and_refunded(loaded, withdraw_absent):
+    shop = Shop()
+    orders = [order("MOVED", "50.00"), order("BERTS", "30.00")]
+    if loaded == "ANNAS":
+        shop.load(ANNA, shop.gates[0])
+    shop.read(export(*orders), withdraw_absent=withdraw_absent)
+    if loaded == "MOVED":
+        shop.load(ticket_id(KEY, code_of("MOVED")), shop.gates[0])
+    shop.read(export(*orders, order("LATER", "50.00")))
+    shop.end_event()
+    assert (safe_orders(shop), safe_orders(shop, Fate.WITHDRAWN)) == (["BERTS", "LATER"], [])
+
+
+@pytest.mark.parametrize(("spent_minor", "safe"), [(0, ["BERTS", "MOVED"]), (100, ["BERTS"])])
+def test_moved_credit_is_safe_once_its_old_load_is_deducted(spent_minor, safe):
+    shop = Shop()
+    band = shop.load(ANNA, shop.gates[0]).band
+    shop.read(export(order("MOVED", "50.00"), order("BERTS", "30.00")), withdraw_absent=True)
+    shop.sign(plan_charges(shop.holdings()).entries)
+    if spent_minor:
+        band.sell(shop.bar, spent_minor)
+    shop.end_event()
+    assert (safe_orders(shop), safe_orders(shop, Fate.CANCELLED)) == (safe, [])
+
+
+def test_cancellation_of_moved_credit_is_unsafe_while_the_old_code_can_load():
+    shop = Shop()
+    for status in ("paid", "canceled"):
+        shop.read(export(order("MOVED", "50.00", status=status), order("BERTS", "30.00", status=status)))
+    for gate in shop.gates:
+        shop.acknowledge(gate)
+    assert safe_orders(shop, Fate.WITHDRAWN) == ["BERTS"]
+
+
+def test_refunds_need_a_complete_list_from_each_shop():
+    shop = Shop()
+    shop.end_event()
+    shop.read(export(order("ANNAS", "50.00")))
+    shop.read(b"order,code,credit\nOTHER,aB3dE5f,10")
+    assert safe_orders(shop) == ["ANNAS", "OTHER"]
+    shop.read(export(order("ANNAS", "50.00"), order("BERTS", "30.00"), language="de"))
+    assert safe_orders(shop) == ["ANNAS", "BERTS", "OTHER"]
+
+
+def test_backup_from_before_a_move_marks_no_refund_as_safe():
+    shop = Shop()
+    backup = shop.orders
+    shop.read(export(order("MOVED", "50.00"), order("BERTS", "30.00")))
+    shop.end_event()
+    shop.orders = backup
+    assert safe_orders(shop) == []

@@ -28,7 +28,7 @@ PAID = {code_of("PLAIN"): 4000, code_of("GROUP"): 1725, code_of("LESS3"): 500, c
 
 def read(data, *products, choices=(), paid=()):
     shop = read_shop_list(data, KEY, choices)
-    shop = shop.with_paid(paid) if paid else shop
+    shop = shop.with_statuses(paid) if paid else shop
     notes = list(shop.notes)
     listed = sum_credit(shop, shop.find_products(products), EUR, notes.append)
     return {ticket: credit.paid_minor for ticket, credit in listed.items() if credit.paid_minor}, " ".join(notes)
@@ -85,6 +85,8 @@ def test_any_table_of_codes_and_amounts_is_read_and_case_matters(text):
         (b"code,credit\n", "no tickets"),
         (b"code,credit\nk7m2x9q4w8z3a,5\nCancellations,\nk7m2x9q4w8z3b,5\n", "line 3: this text may say"),
         (b"code,credit\nk7m2,5\n", "line 2: expected a ticket code"),
+        (b"code,credit\n1234567,5\n", "at least 8 if it has no letter"),
+        (b"code,credit,status\n12345678,5,k7m2x9q\n", "the status must be"),
         (b"code;credit\n4,01234E+17;5\n", "original file"),
         (b"code,credit\n,5\n", "line 2: expected a ticket code"),
         (b"code,credit\nk7m2x9q4w8z3,-5\n", "line 2: expected a positive amount"),

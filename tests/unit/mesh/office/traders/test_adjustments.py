@@ -216,7 +216,7 @@ def test_night_report_and_archive_include_every_kind_of_adjustment(event, tmp_pa
 
     tapmesh("night", "close", event.ledger, "--out", archive := tmp_path / "night.zip")
     with ZipFile(archive) as members:
-        assert b"Top-ups less payouts, as cash" in members.read("report.txt")
+        assert b"Top-ups less payouts  " in members.read("report.txt")
     listed = " ".join(tapmesh("traders", "list", archive, "--root", event.root).split())
     assert "Anna 6.50 0.00 -2.00 -0.65 3.00 0.00 6.85 provisional" in listed
 

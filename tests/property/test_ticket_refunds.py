@@ -1,0 +1,123 @@
+"""Safe refunds never exceed the money that a shop's newest list shows, less its loads, whatever the shop has done."""
+
+import random
+from dataclasses import dataclass
+
+import pytest
+
+from mesh.office.tickets.books import Fate, read_books
+from mesh.office.tickets.importing import plan_import
+from mesh.office.tickets.orders import ShopOrders
+from mesh.office.tickets.shop_list import read_shop_list
+from mesh.payments.formats.ticket_code import ticket_id
+from tests.support.histories.tickets import KEY, VENUE, TicketScene
+from tests.support.tiers import seed_sweep
+
+ORDINARY = ("sell", "add", "rename", "cancel")
+CHANGES = (*ORDINARY, "move", "split", "merge", "reprice", "vanish", "refund", "check in")
+
+
+@dataclass
+class Ticket:
+    order: str
+    code: str
+    euros: int
+    status: str = "paid"
+
+
+class Shop:
+    """It has the money of a cancelled ticket until that is refunded."""
+
+    def __init__(self, name, headings, rng):
+        self.name = name
+        self.headings = headings
+        self.rng = rng
+        self.tickets = []
+        self.codes = []
+        self.shown_minor = 0
+        self.loaded_minor = 0
+        for _ in range(3):
+            self.sell(rng.randrange(1, 30))
+
+    def new_code(self):
+        self.codes.append(f"{self.name[0]}{len(self.codes):06}")
+        return self.codes[-1]
+
+    def sell(self, euros):
+        self.tickets.append(Ticket(f"{self.name}{len(self.codes)}", self.new_code(), euros))
+
+    def change(self, kind):
+        paid = [ticket for ticket in self.tickets if ticket.status == "paid"]
+        if kind == "sell" or len(paid) < 2:
+            self.sell(self.rng.randrange(1, 30))
+            return
+        ticket, other = self.rng.sample(paid, 2)
+        part = self.rng.randint(0, ticket.euros)
+        if kind in {"move", "merge", "vanish"}:
+            self.tickets.remove(ticket)
+        match kind:
+            case "add":
+                ticket.euros += 5
+            case "rename":
+                ticket.code = self.new_code()
+            case "move":
+                self.sell(ticket.euros)
+            case "split":
+                ticket.euros -= part
+                self.sell(part)
+            case "merge":
+                other.euros += ticket.euros
+            case "reprice":
+                ticket.euros = part
+            case "cancel" | "refund" | "check in":
+                ticket.status = {"cancel": "cancelled", "refund": "refunded", "check in": "Checked In"}[kind]
+
+    def export(self, *, is_partial):
+        shown = self.rng.sample(self.tickets, self.rng.randint(1, len(self.tickets))) if is_partial else self.tickets
+        self.shown_minor = sum(100 * ticket.euros for ticket in shown if ticket.status in {"paid", "cancelled"})
+        rows = (f"{ticket.order},1,{ticket.code},{ticket.euros},{ticket.status}" for ticket in shown)
+        return "\n".join([self.headings, *rows]).encode()
+
+
+def run_event(rng, *, is_ordinary):
+    """Return the shops and the office's final books."""
+    shops = [Shop("North", "order,position,code,credit,status", rng)]
+    if rng.random() < 0.5:
+        shops.append(Shop("South", "order id,position,barcode,credit,status", rng))
+    scene = TicketScene()
+    orders = ShopOrders()
+    gate = scene.gates[0]
+    for shop in shops * 4:
+        for _ in range(rng.randrange(3)):
+            shop.change(rng.choice(ORDINARY if is_ordinary else CHANGES))
+        data = shop.export(is_partial=not is_ordinary and rng.random() < 0.15)
+        listed = read_shop_list(data, KEY).with_statuses(None, ())
+        withdraw_absent = len(shops) == 1 and rng.random() < 0.3
+        plan = plan_import(scene.holdings().views, listed, orders, (), withdraw_absent=withdraw_absent)
+        orders = plan.orders
+        scene.sign(plan.entries())
+        tickets = scene.holdings().views.tickets
+        ticket = tickets.ticket_of(ticket_id(KEY, rng.choice(shop.codes)))
+        if tickets.credit(ticket).next_part():
+            shop.loaded_minor += scene.load(ticket, gate).tap.amount_minor
+    scene.end_event()
+    is_gate_lost = not is_ordinary and rng.random() < 0.1
+    return shops, read_books(
+        scene.holdings(revocations=[VENUE.revocation(gate.device)] if is_gate_lost else []), orders
+    )
+
+
+@pytest.mark.parametrize("seed", seed_sweep(range(200)))
+def test_safe_refunds_never_exceed_what_the_shop_has_left(seed):
+    rng = random.Random(seed)
+    for _ in range(8):
+        shops, books = run_event(rng, is_ordinary=False)
+        for shop in shops:
+            safe = (item for item in books.items if item.is_safe and item.place.order.startswith(shop.name))
+            assert sum(item.amount_minor for item in safe) <= max(0, shop.shown_minor - shop.loaded_minor)
+
+
+@pytest.mark.parametrize("seed", seed_sweep(range(200)))
+def test_ordinary_changes_withhold_no_refund(seed):
+    _, books = run_event(random.Random(seed), is_ordinary=True)
+    assert all(item.is_safe for item in books.items if item.fate is not Fate.CANCELLED)
