@@ -155,8 +155,8 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
         if obstacles := {item.obstacle for item in books.items if item.fate is fate and item.obstacle}:
             amount = money(books.total(fate, is_safe=False))
             yield Caution(f"Do not refund {amount} of the credit that was {fate}: {'; '.join(sorted(obstacles))}.")
-    if books.uncovered:
-        yield "Some loaded credit is not paid in the shop's newest list. Import a complete export, or check its orders."
+    if any(item.shop_obstacle for item in books.items if item.fate is Fate.NEVER_LOADED):
+        yield "Import a complete export, and decide every status. Look up the rows that remain unsafe in the shop."
     if untied_minor := books.total(Fate.NEVER_LOADED) - books.never_loaded_minor:
         yield Caution(f"The refund list includes {money(untied_minor)} that a lost till loaded from unknown tickets.")
     if books.total(Fate.NEVER_LOADED, is_safe=True):
