@@ -66,7 +66,6 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.RemoveBackend: Button("Open the backends", "/backends"),
     remedies.RecordTaken: Button("Open the lost tills", "/traders#lost-tills"),
     remedies.AssignBars: Button("Assign bars", "/traders#assign"),
-    remedies.ChargeDuplicates: Button("Open the ticket credit", "/tickets#duplicates"),
 }
 _NAMES_COMMAND: Final = re.compile(r"('|: |sudo )tapmesh [a-z]")
 

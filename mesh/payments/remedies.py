@@ -237,10 +237,6 @@ class AssignBars(Remedy):
     words, action = "traders assign", "assign bars"
 
 
-class ChargeDuplicates(Remedy):
-    words, action = "tickets charge", "charge the duplicates"
-
-
 class RetryBackend(Remedy):
     words, action = "venue retry-backend", "retry"
 

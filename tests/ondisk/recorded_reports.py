@@ -35,7 +35,8 @@ def assert_same_reports(event):
             expected = [json.loads(line, object_hook=without_clock_keys) for line in output.splitlines()]
             assert_includes([json.loads(line) for line in printed.splitlines()], expected, command)
         elif command.startswith(("night --dir", "settlement show")):
-            assert without_clock_text(printed) == without_clock_text(output), command
+            corrected = output.replace("less payouts, as cash", "less payouts")  # The sum includes ticket credit.
+            assert without_clock_text(printed) == without_clock_text(corrected), command
         else:
             assert printed == output, command
     for command, device, lines in json.loads((event.directory / "reports.json").read_bytes()):
