@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
@@ -151,10 +152,7 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
         yield "Every till has the whole list."
     if books.total(Fate.WITHDRAWN) and not books.total(Fate.WITHDRAWN, is_safe=False):
         yield "Every withdrawal has reached every till, and is safe to refund in the shop."
-    for fate in (Fate.WITHDRAWN, Fate.NEVER_LOADED):
-        if obstacles := {item.obstacle for item in books.items if item.fate is fate and item.obstacle}:
-            amount = money(books.total(fate, is_safe=False))
-            yield Caution(f"Do not refund {amount} of the credit that was {fate}: {'; '.join(sorted(obstacles))}.")
+    yield from _refund_cautions(books)
     if any(item.shop_obstacle for item in books.items if item.fate is Fate.NEVER_LOADED):
         yield "Import a complete export, and decide every status. Look up the rows that remain unsafe in the shop."
     if untied_minor := books.total(Fate.NEVER_LOADED) - books.never_loaded_minor:
@@ -173,6 +171,15 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
         )
     if any(one.duplicate.open_minor for one in books.double_loads):
         yield advise("Duplicate and cancelled credit is deducted when you ", SettleDoubts(), ".")
+
+
+def _refund_cautions(books: TicketBooks) -> Iterator[str]:
+    unsafe = Counter[tuple[Fate, str]]()
+    for item in books.items:
+        if item.fate is not Fate.CANCELLED and not item.is_safe:
+            unsafe[item.fate, item.obstacle] += item.amount_minor
+    for (fate, obstacle), amount_minor in sorted(unsafe.items()):
+        yield Caution(f"Do not refund {books.currency.format(amount_minor)} of the credit that was {fate}: {obstacle}.")
 
 
 def books_document(books: TicketBooks) -> dict[str, Any]:
