@@ -103,6 +103,11 @@ def draft_closure(case: DoubleSpendCase, config: VenueConfig, *, is_deferred: bo
     decision = _write_off(case, _previous_decision(case), config, has_paid=True)
     if not decision.kept and (kept := case.guest_branch) is not None:
         decision = replace(decision, kept=kept.first_record, seen=decision.seen.difference(kept.records))
+    copies = [branch for branch in case.branches if not branch.is_reissue]
+    if decision.kept and all(branch.first_record != decision.kept for branch in copies):
+        # The manager knew no tap of the guest's copy, so a branch that has arrived since is taken for that one.
+        arrived = (branch.records for branch in copies if case.account.disputed.isdisjoint(branch.records))
+        decision = replace(decision, own=decision.own.union(*arrived))
     seen = decision.seen | {DEFERRED} if is_deferred else decision.seen - {DEFERRED}
     amount_minor = min(decision.amount_minor, case.credited_minor)
     return _make_draft(case, replace(decision, seen=seen, amount_minor=amount_minor), above_cap_minor=0)

@@ -9,11 +9,15 @@ from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.outcome import Answers
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
+from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.views.payable import Hold, assess_payable
 from mesh.payments.views.wristbands import view
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
+from mesh.payments.views.wristbands.cases import branch_name
+from mesh.payments.views.wristbands.other_hands import select_dispute
 from mesh.payments.views.wristbands.reissues import record_after_reissue
 from mesh.payments.views.wristbands.replacements import paid_again
+from mesh.payments.views.wristbands.resolution import draft_decision
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import VENUE
 from tests.support.histories.payouts import PaidOutHistory
@@ -177,6 +181,17 @@ def test_a_clone_that_spends_again_keeps_the_earlier_branch_and_credit(is_by_til
     assert close(scene, scene.band, reimburses_clones=True) == 2000
 
 
+def test_the_guests_own_purchase_is_charged_if_it_arrives_after_a_thiefs_was_credited():
+    scene = Scene()
+    source = scene.replica(without=[scene.bar_a]).source
+    named = select_dispute(source, scene.band.card.hex(), None, branch_name(record_hash(scene.stolen.written)))
+    credit = draft_decision(source, named.case, CaseAction.CREDIT, named.kept, source.document(), named.disputed)
+    scene.office.append(credit.decision.kind, credit.decision.encode())
+    scene.other.reissue(scene.till, scene.copy, 5000)
+    assert close(scene, scene.other) == 4000
+    assert close(scene, scene.other, reimburses_clones=True) == 4000
+
+
 @pytest.mark.parametrize("moved_minor", [1000, 4000])
 @pytest.mark.parametrize("has_finder", [False, True])
 def test_replacing_a_cloned_wristband_gains_nothing(moved_minor, has_finder):
@@ -208,7 +223,7 @@ def crowd(replaced, cloned, others):
     scene = Scene()
     bands = [Wristband(VENUE, 1000 + number) for number in range(replaced + cloned + others)]
     # A replica reads each log as one batch, which must not be too long.
-    tills = [LogWriter(scene.till.device) for _ in range(0, len(bands), 2000)]
+    tills = [LogWriter(scene.till.device, number=1 + start) for start in range(0, len(bands), 2000)]
     scene.logs += tills
     for number, band in enumerate(bands):
         band.issue(tills[number // 2000], 5000)
