@@ -12,6 +12,8 @@ from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.text import FINISHED, journal_verdict
 from mesh.messages import capitalise
+from mesh.office.traders.book import TraderBook
+from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.payments.service.night_archive import archived_figures
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
@@ -25,7 +27,7 @@ TITLES: Final = {
     "end": "End the event",
     "settle": "Settle open items",
     "totals": "Enter the totals",
-    "archive": "Archive and back up",
+    "archive": "Archive the nights",
     "guests": "Pay the guests",
     "traders": "Pay the traders",
     "tickets": "Refund ticket credit",
@@ -43,15 +45,17 @@ def closing_steps(
     nights = measure_nights(holdings, find_nights(views))
     awaited = [progress.night.number for progress in nights if awaited_devices([progress])]
     steps = dict.fromkeys(TITLES, Step(Status.WAITING, ""))
-    steps["bars"] = _nights_step(awaited, "is waiting for bars", "Every bar is accounted for.")
-    if not awaited:
+    incomplete = awaited if report.is_complete else [*awaited, report.night]
+    steps["bars"] = _nights_step(incomplete, "is not complete", "Every bar is accounted for.")
+    steps["settle"] = Step(Status.WAITING, "Only the taps of lost devices can be settled so far.")
+    if not incomplete:
         archived = archived_figures(venue / MANAGER_DIRECTORY)
         outdated = [night.night for night in report.nights if archived.get(night.night) != night]
         steps["archive"] = _nights_step(outdated, "has no up-to-date archive here", "Every night is archived.")
     if last_night is not None:
         steps["end"] = Step(Status.DONE, f"The event ended with night {last_night}.")
         if not awaited:
-            steps |= _money_steps(views, read_journal())
+            steps |= _money_steps(holdings, read_journal())
     if not views.tickets.is_used:
         del steps["tickets"]
     if first := next((name for name, step in steps.items() if step.status is Status.AVAILABLE), None):
@@ -67,21 +71,25 @@ def _nights_step(numbers: Collection[int], problem: str, done: str) -> Step:
     return Step(Status.AVAILABLE, f"Night {min(numbers)} {problem}.", min(numbers))
 
 
-def _money_steps(views: DeviceViews, journal: EventJournal) -> dict[str, Step]:
+def _money_steps(holdings: Holdings, journal: EventJournal) -> dict[str, Step]:
     debts = {parent_of(account) for account, minor in journal.balances().items() if minor}
-    steps = dict.fromkeys(("traders", "tickets", "expire"), Step(Status.DONE, "Nothing is owed."))
+    # An outcome may still create a debt.
+    no_debt = Step(Status.WAITING, "") if journal.has_unsigned_outcomes else Step(Status.DONE, "Nothing is owed.")
+    steps = dict.fromkeys(("traders", "tickets", "expire"), no_debt)
     steps["settle"] = _settle_step(journal)
     steps["totals"] = Step(Status.DONE, "Entered." if journal.totals.stated else "The drawers' counts prove them.")
     if journal.totals.is_needed:
         steps["totals"] = Step(Status.AVAILABLE, "How much cash and how much by card really arrived?")
-    steps["guests"] = _guests_step(views, journal)
+    steps["guests"] = _guests_step(holdings.views, journal)
     for name, account in (("traders", Account.TRADERS), ("tickets", Account.UNLOADED)):
         if account in debts:
             steps[name] = Step(Status.AVAILABLE, f"{capitalise(DEBTS[account])}.")
+    lost_tills = find_lost_tills(holdings.views, TraderBook.read(holdings)).values()
+    if any(till.credits.taken_minor is None for till in lost_tills):
+        steps["traders"] = Step(Status.AVAILABLE, "First record what each trader's lost till took.")
     if Account.GUESTS in debts:
         owed = journal.summary.currency.format(journal.summary.owed_to_guests_minor)
-        status = Status.WAITING if steps["guests"].status is Status.AVAILABLE else Status.AVAILABLE
-        steps["expire"] = Step(status, f"Guests are owed {owed}. Wait until the deadline for claims has passed.")
+        steps["expire"] = Step(Status.AVAILABLE, f"Guests are owed {owed}. Wait for the deadline for claims.")
     verdict = journal_verdict(journal)
     if verdict.startswith(FINISHED):
         steps["summary"] = Step(Status.DONE, verdict)
@@ -107,7 +115,7 @@ def _guests_step(views: DeviceViews, journal: EventJournal) -> Step:
         return Step(Status.AVAILABLE, "A signed run is not exported, or is in doubt.")
     if journal.unanswered_claims:
         return Step(Status.AVAILABLE, f"Claims to pay or reject: {journal.unanswered_claims:,}.")
-    if not summary.owed_to_guests_minor:
+    if not (summary.owed_to_guests_minor or journal.has_unsigned_outcomes):
         return Step(Status.DONE, "Nothing is owed, once the bank has paid any exported files.")
     if summary.expired_minor or any(payout.debit_minor for payout in views.cards.payouts.all()):
         return Step(Status.CHECK, "Later claims, and any that were held back or returned, need another run.")
