@@ -15,7 +15,7 @@ from mesh.office.payouts.planning import closing_obstacles, entry_reader, event_
 from mesh.office.payouts.selection import Decision, StoredClaim
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
-from mesh.payments.remedies import SettleDoubts, SettleMissingTaps, advise
+from mesh.payments.remedies import SettleDoubts, advise
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.payable import assess_payable
@@ -92,7 +92,7 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     if superseded_minor:
         notes.append(f"These amounts replace earlier expiries of {money(superseded_minor)}.")
     if unfinished:
-        notes.append(advise("Wristbands with an interrupted top-up do not expire. First ", SettleMissingTaps(), "."))
+        notes.append(advise("Wristbands with an interrupted top-up do not expire. First ", SettleDoubts(), "."))
     return make_plan(views, drafts, notes=notes)
 
 

@@ -19,7 +19,7 @@ from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.remedies import CorrectAmount, SettleMissingTaps, UseNewestRules, advise, option
+from mesh.payments.remedies import CorrectAmount, SettleDoubts, UseNewestRules, advise, option
 from mesh.payments.running.device import Device
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
@@ -205,7 +205,7 @@ def sign_off_and_post(
         plan = make_plan(holdings.views, ()) if is_close else plan_missing_taps(holdings, devices)
         if not rules_of(holdings.views.money_rules()).has_adjustments and (plan.adjustments or plan.undecided):
             cause = f"Wristbands show missing taps, and posting them needs accounting rules version {RULES_ADJUSTMENTS}"
-            advice = advise(cause, ". Update all devices, ", UseNewestRules(), ", then ", SettleMissingTaps(), ".")
+            advice = advise(cause, ". Update all devices, ", UseNewestRules(), ", then ", SettleDoubts(), ".")
             plan = make_plan(holdings.views, (), notes=[advice])
         review(holdings, plan)
     del holdings  # Signing loads the views again.

@@ -10,6 +10,8 @@ from gateway.office.form_data import FIELDS_MAX
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.office.closing import plan
 from mesh.payments.entries.end import EndBody, UnfinishedTap
+from mesh.payments.views.night.assemble import NightReporter
+from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.factory import LogWriter, Wristband
 from tests.support.night.closing import tapmesh
@@ -139,6 +141,23 @@ def test_dead_reader_is_written_off_for_good_a_spare_for_the_night_and_a_stolen_
         )
         assert "Written off permanently: Bar A. Bar B has no known sales, and is written off only for" in done.text
         assert re.findall(r'name="device" value="(\d+)"', done.html) == [str(event.till.serial)]
+
+
+def test_count_of_warnings_includes_those_of_backends(ended, monkeypatch):
+    warnings = [Problem(code, Severity.WARNING, "", code, "") for code in ("backend_behind", "drawer_difference")]
+    report = NightReporter.report
+    monkeypatch.setattr(NightReporter, "report", lambda self, *_, **__: replace(report(self), problems=tuple(warnings)))
+    with running_office(ended.home) as browser:
+        assert "See all 2 warnings" in browser.get("/closing").text
+
+
+def test_refund_lists_follow_the_preview(ended):
+    with running_office(ended.home) as browser:
+        fields = browser.get("/tickets").fields("/tickets/upload") | {"decimal_comma": "on"}
+        page = browser.confirm(browser.post("/tickets/refunds", fields))
+        lists = [browser.get(link) for link in page.links if "refunds.csv" in link]
+    assert len({file.headers["content-disposition"] for file in lists}) == 2
+    assert all(b";" in file.body for file in lists)
 
 
 def test_command_previews_changes_and_signs_once(ended):

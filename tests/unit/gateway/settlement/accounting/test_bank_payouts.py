@@ -222,4 +222,4 @@ def test_sale_of_a_revoked_bar_is_listed_as_not_synced_after_the_wristband_was_r
     assert json.loads(tapmesh("settlement", "summary", "--dir", ledger, "--json"))["unsynced_debits_minor"] == 320
     assert "Taps not synced" in tapmesh("settlement", "show", "--dir", ledger)
     report = " ".join(tapmesh("night", "--dir", night.replica(without=[lost]), code=6).split())
-    assert "at least EUR 3.20 in unposted taps of Bar F" in report and "tapmesh adjust missing-taps" in report
+    assert "at least EUR 3.20 in unposted taps of Bar F" in report and "tapmesh night finish" in report

@@ -202,7 +202,7 @@ def test_earlier_rules_have_no_remedy_to_wait_for(tmp_path):
 
 def test_night_report_and_archive_include_every_kind_of_adjustment(event, tmp_path):
     (problem,) = (one for one in report_of(event).problems if one.code == "unposted_taps")
-    assert problem.amount_minor == 850 and "adjust missing-taps" in problem.remedy
+    assert problem.amount_minor == 850 and "night finish" in problem.remedy
     fill_gaps(event)
     adjust(event, Reason.PAID_BY_HAND, card=event.guest.card, wristband_minor=-18_000)
     adjust(event, Reason.EXPIRY, card=event.guest.card, wristband_minor=-680)
@@ -234,7 +234,7 @@ def test_untrusted_taps_are_a_problem_until_a_manager_settles_them(tmp_path):
     event.guest.tap(event.bars[0].log, Operation.SALE, 500)
     event.office.append(Kind.REVOCATION, event.venue.revocation(event.bars[0].device))
     (problem,) = (one for one in report_of(event).problems if one.code.startswith("suspense"))
-    assert "adjust missing-taps" in problem.remedy
+    assert "night finish" in problem.remedy
     with open_holdings(event.ledger) as holdings:
         (tap,) = holdings.views.cards.account(event.guest.card).uncounted
     adjust(event, Reason.UNTRUSTED_TAP, tap.written, card=event.guest.card)
