@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from enum import StrEnum
 
 from gateway.settlement.accounting.takings import PlacedAdjustment
@@ -10,10 +10,12 @@ from gateway.settlement.reports.sellers import Sellers
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import entry_reader, plan_run
 from mesh.office.payouts.selection import StoredClaim
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.adjusting.search import TapSearch
+from mesh.payments.views.adjusting.unposted import UnpostedTaps
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import LostDevice
@@ -24,6 +26,7 @@ class Risk(StrEnum):
     CLONES = "clones"
     REPLACEMENTS = "replacements"
     REJECTED = "rejected"
+    GUESSED = "guessed"
     RESERVATIONS = "reservations"
 
 
@@ -32,10 +35,12 @@ def find_risks(
 ) -> dict[Risk, int]:
     """Return what the organiser may yet bear, beyond the losses."""
     released = holdings.views.approvals.released_unused({key_id(device.log_key) for device, _ in lost})
+    decided = list(_decided_taps(holdings))
     return {
         Risk.CLONES: sum(unreimbursed_clones(HeldCases(holdings)).values()),
         Risk.REPLACEMENTS: _possible_replacements_minor(holdings, placed, sellers),
-        Risk.REJECTED: _rejected_minor(holdings),
+        Risk.REJECTED: sum(taps.rejected_minor(posted) for taps, posted in decided),
+        Risk.GUESSED: sum(abs(posted.sales_minor) for taps, posted in decided if taps.is_party_guessed),
         Risk.RESERVATIONS: sum(approval.amount_minor for approval in released),
     }
 
@@ -55,22 +60,14 @@ def _possible_replacements_minor(holdings: Holdings, placed: Iterable[PlacedAdju
     return total_minor
 
 
-def _rejected_minor(holdings: Holdings) -> int:
-    """A rejection stores no amounts, so draft its taps again."""
+def _decided_taps(holdings: Holdings) -> Iterator[tuple[UnpostedTaps, ManagerAdjustment]]:
+    """An adjustment stores neither its doubt nor what it rejects, so draft its taps again."""
     bodies = (signed.body for signed in holdings.views.cards.adjustments())
     decided = {(body.card, body.subject): body for body in bodies if body.posts_taps}
     search = TapSearch(holdings.views, entry_reader(holdings))
-    total_minor = 0
     for taps in search.find((card for card, _ in decided), with_posted=True):
-        draft = taps.draft
-        posted = decided.get((draft.card, draft.subject))
-        if posted is None:
-            continue
-        if draft.gap is None:
-            total_minor += max(0, draft.wristband_minor - posted.wristband_minor)  # A rejected debit is a loss already.
-        elif posted.wristband_minor != draft.wristband_minor or not any(posted.amounts):
-            total_minor += abs(draft.sales_minor - posted.sales_minor) + abs(draft.top_ups_minor - posted.top_ups_minor)
-    return total_minor
+        if posted := decided.get((taps.draft.card, taps.draft.subject)):
+            yield taps, posted
 
 
 def count_unanswered(holdings: Holdings, claims: Iterable[StoredClaim]) -> int:

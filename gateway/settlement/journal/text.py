@@ -36,6 +36,7 @@ _RISK_LABELS: Final = {
     Risk.CLONES: "Cloned wristbands, not reimbursed",
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
     Risk.REJECTED: "Rejected taps, such as a stolen device's, if they were real",
+    Risk.GUESSED: "Sales and refunds whose seller is a guess",
     Risk.RESERVATIONS: "Released reservations, if a lost device used them",
 }
 

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from mesh.core.kinds import Operation, Role
+from mesh.core.kinds import Operation
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, as_entries
 from mesh.office.payouts.planning import closing_obstacles, entry_reader, event_config
 from mesh.office.traders.gap_nights import assign_nights
@@ -74,7 +74,7 @@ def interrupted_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[O
     caps = event_config(views).caps
     refunds_minor = Counter[int]()
     for top_up in unfinished_top_ups(views, with_posted=True):
-        if top_up.tap.operation is Operation.REFUND and Role.TILL not in top_up.till.roles:
+        if top_up.tap.operation is Operation.REFUND:
             refunds_minor[top_up.till.serial] += top_up.tap.amount_minor
     for parts in rows.parts:
         top_up = unfinished[parts[0].draft.subject]
@@ -83,6 +83,8 @@ def interrupted_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[O
         elif top_up.is_refund and refunds_minor[top_up.till.serial] > caps.bar_returns_minor:
             # No wristband vouches for a torn tap, so a reader could list any number of returned deposits.
             yield rows.draft(parts, _INTERRUPTED, Verdict.REJECT, "That reader lists more than its cap on returns.")
+        elif parts[0].is_split_guessed:
+            yield rows.draft(parts, _INTERRUPTED, CountAs.DEPOSITS)  # The organiser bears a guess, and no trader.
         else:
             yield rows.draft(parts, _INTERRUPTED, Verdict.ACCEPT)
 
@@ -110,6 +112,7 @@ class _Rows:
         options = self._options(parts)
         chosen = self._answers.changes.get(row_id, standard)
         option = options.get(chosen, options[OPEN])
+        is_guess = first.is_party_guessed or _row_key(first.draft) in self._changed_hands
         parts = self._redraft(parts, option)
         adjustments = [taps.under(option.verdict) for taps in parts] if option.verdict else []
         return Outcome(
@@ -121,7 +124,7 @@ class _Rows:
             chosen=str(chosen),
             entries=as_entries(adjustments),
             guest_minor=sum(adjustment.wristband_minor for adjustment in adjustments),
-            risk_minor=sum(self._risk_minor(taps, option) for taps in parts),
+            risk_minor=sum(_risk_minor(taps, option.verdict, is_guess=is_guess) for taps in parts),
             suspects=first.suspects if topic == _SUSPECT else (),
         )
 
@@ -157,20 +160,6 @@ class _Rows:
             for placed in assign_nights(self._holdings, [taps], option.night or taps.draft.night)
         ]
 
-    def _risk_minor(self, taps: UnpostedTaps, option: _Option) -> int:
-        """Return what the organiser pays if this outcome turns out to be wrong."""
-        draft = taps.draft
-        if option.verdict is None:
-            return 0
-        posted = taps.under(option.verdict)
-        if posted != draft and draft.gap is None:
-            return max(0, draft.wristband_minor - posted.wristband_minor)  # A rejected debit is a certain cost.
-        if posted != draft:
-            return abs(draft.sales_minor - posted.sales_minor) + abs(draft.top_ups_minor - posted.top_ups_minor)
-        if taps.doubt is Doubt.UNKNOWN_WRITER or taps.is_split_guessed or _row_key(draft) in self._changed_hands:
-            return abs(draft.sales_minor) + abs(draft.top_ups_minor)
-        return 0 if taps.doubt is None else max(0, draft.top_ups_minor)
-
     def _describe(self, parts: Sequence[UnpostedTaps], adjustments: Sequence[ManagerAdjustment]) -> Iterator[str]:
         first = parts[0]
         amounts = [
@@ -187,6 +176,17 @@ class _Rows:
                 yield f"If that replaced a lost wristband, {amount} may be paid twice."
         if _row_key(first.draft) in self._changed_hands:
             yield "The night is a guess, and decides which trader is paid."
+
+
+def _risk_minor(taps: UnpostedTaps, verdict: Verdict | None, *, is_guess: bool) -> int:
+    """Return what the organiser pays if a verdict turns out to be wrong."""
+    if verdict is None:
+        return 0
+    if verdict is not Verdict.ACCEPT:
+        return taps.rejected_minor(taps.under(verdict))
+    if is_guess:
+        return abs(taps.draft.sales_minor) + abs(taps.draft.top_ups_minor)
+    return 0 if taps.doubt is None else max(0, taps.draft.top_ups_minor)
 
 
 def _label_amounts(draft: ManagerAdjustment) -> dict[str, int]:

@@ -60,6 +60,20 @@ class UnpostedTaps:
         last = max(self.draft.night, self.last_night)
         return range(first, last + 1)
 
+    @property
+    def is_party_guessed(self) -> bool:
+        """True if the amounts may belong to another device or seller."""
+        return self.doubt is Doubt.UNKNOWN_WRITER or self.is_split_guessed
+
+    def rejected_minor(self, posted: ManagerAdjustment) -> int:
+        """Return what an adjustment leaves out of these taps, which somebody lacks if they were real."""
+        draft = self.draft
+        if draft.gap is None:
+            return max(0, draft.wristband_minor - posted.wristband_minor)  # A rejected debit is a loss already.
+        if posted.wristband_minor == draft.wristband_minor and any(posted.amounts):
+            return 0  # All of it counts, if perhaps in another way.
+        return abs(draft.sales_minor - posted.sales_minor) + abs(draft.top_ups_minor - posted.top_ups_minor)
+
     def decide(self, verdict: Verdict | None) -> ManagerAdjustment | None:
         """Return the adjustment to sign, if any. The verdict applies only in doubt."""
         if self.doubt is None:
