@@ -196,6 +196,8 @@ def _updated_orders(
 
 def _choose_products(shop: ShopList, wanted: Collection[str], orders: ShopOrders) -> frozenset[str]:
     chosen = shop.find_products(wanted) if wanted else orders.products & shop.products.keys()
+    if orders.products and not shop.products and any(column.use == "shop product" for column in shop.columns):
+        raise BadShopList("the product column is empty. If every row is credit, delete that column")
     if shop.products and not chosen:
         raise Refusal(
             "choose the products that are credit",

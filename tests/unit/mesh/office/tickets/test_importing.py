@@ -342,6 +342,13 @@ def test_choices_do_not_carry_over_to_what_nobody_has_seen(attending):
         attending.read(attendees("", note="Attending"), choices=[("C", "ignored"), ("D", "status")])
 
 
+def test_emptied_product_column_does_not_make_every_row_credit():
+    shop = Shop()
+    shop.read(b"code,price,Kind\naB3dE5f,20,Credit\naB3dE5g,89,Pass", ["Credit"], choices=[("C", "shop product")])
+    with pytest.raises(LocalError, match="product column is empty"):
+        shop.read(b"code,price,Kind\naB3dE5f,20,\naB3dE5g,89,")
+
+
 def safe_orders(shop, fate=Fate.NEVER_LOADED):
     return [name for name, _, obstacle in shop.items(fate) if not obstacle]
 
