@@ -91,7 +91,7 @@ def test_a_lost_credit_that_could_be_cups_or_a_void_waits_for_the_manager():
 def test_a_charge_for_a_ticket_that_is_paid_again_is_named_and_held():
     with after(f"{TICKET} load cancel_credit import_list charge_tickets pay_again import_list claim") as event:
         assert held(event) == {ClaimHold.TICKET_OVERCHARGED: 3000}
-        assert "tickets charge" in summary_verdict(event)
+        assert "night finish" in summary_verdict(event)
         play(event, "charge_tickets")
         assert not held(event) and "agree" in summary_verdict(event)
 
@@ -155,7 +155,7 @@ def test_what_a_finder_may_have_spent_is_in_the_summary_and_stops_the_expiry():
 
 def test_only_what_was_taken_for_a_ticket_is_owed_when_it_is_paid_again():
     with after(f"{TICKET} load buy=10 cancel_credit import_list charge_tickets pay_again import_list claim") as event:
-        assert held(event) == {ClaimHold.TICKET_OVERCHARGED: 2000} and "tickets charge" in summary_verdict(event)
+        assert held(event) == {ClaimHold.TICKET_OVERCHARGED: 2000} and "night finish" in summary_verdict(event)
         assert closing_summary(event.venue.ledger).overcharged_credit_minor == 2000
 
 
