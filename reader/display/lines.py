@@ -168,8 +168,6 @@ def _tap_notice_text(screen: Amber, currency: Currency, abilities: Abilities) ->
         how = prompts.split_prompt(basket, currency, abilities) or prompts.top_up_method(basket, abilities)
         prompt = _prompt_without_tap(order, basket, currency, abilities) or sentences(variant or text, how)
         variant = sentences(prompt, prompts.uncovered_rest(basket, currency, abilities))
-    elif notice is TapNotice.CHECK_UNANSWERED:
-        text = sentences(text, prompts.drawer_hint(screen.operation, abilities))
     if notice is TapNotice.CANCELLED and screen.is_paid_by_card:
         text = _("{order} cancelled. The card was charged: refund it on the card terminal.").format(order=order)
     hands_back = notice is TapNotice.CANCELLED and not screen.is_paid_by_card

@@ -150,14 +150,11 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CHECK_UNANSWERED: NoticeStyle(
-        _("{order}: take another payment, or cancel. The online check timed out. Nothing was charged.").vary(
-            no_charge="{order}: cancel, and try again when the network is back. The online check timed out."
-        ),
-        _("NO CONNECTION"),
-        _("Nothing was charged. Please pay another way, or try another bar.").vary(
-            no_charge="Your wristband cannot be checked right now. Please come back later, or ask at the office."
-        ),
-        sound=Sound.DECLINED,
+        # This is no verdict: the next tap decides, and the offline limits may allow it.
+        _("{order}: tap the SAME wristband again. The online check timed out."),
+        _("TAP AGAIN"),
+        _("Please tap your wristband again."),
+        sound=Sound.HOLD_AGAIN,
     ),
     TapNotice.CREDITED: NoticeStyle(
         _("{order} was refunded to the guest's account. The wristband shows it after a till syncs the balance."),
@@ -341,10 +338,6 @@ def operation_variant(
             text = TAP_NOTICES[TapNotice.ARMED].staff  # No wristband paid it.
         case TapNotice.VOID_ARMED | TapNotice.ARMED if is_refund and operation is Operation.SALE:
             text = _("{order}: the guest pays. Tap the guest's wristband, take another payment, or cancel.")
-        case TapNotice.CHECK_UNANSWERED if operation is Operation.PAYOUT:
-            text = _(
-                "{order}: do not pay out. Cancel, and try again when the network is back. The online check timed out."
-            ).vary(for_void="{order}: cancel, and try again when the network is back. The online check timed out.")
         case _:
             return ""
     return text.format(order=order, confirm=CONFIRM_SERVED)

@@ -10,6 +10,7 @@ place of READY.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
@@ -29,7 +30,7 @@ from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.payments.table import payment_choices
 from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
 from reader.tap.phases import Acknowledging, Armed, ConfirmingServed, Idle, Phase, Unfinished
-from reader.tap.state import TapState
+from reader.tap.state import TapState, order_notice
 from reader.tap.torn_credits import question_about
 from reader.tap.venue_views import NO_CURRENCY
 from reader.wristbands.authorisation import DeclineReason
@@ -129,12 +130,15 @@ def steady_panel(
         return panel
     match phase:
         case Unfinished(intent=waiting) | Armed(basket=Basket(order=None) as waiting) if abilities.is_antenna_lost:
-            amount, staff = _amount(waiting.amount_minor, currency), _("Reconnect the NFC reader, or cancel.")
+            amount, staff = _amount(waiting.amount_minor, currency), prompts.RECONNECT
             return Panel(Light.AMBER, _("NO NFC READER"), amount, _("One moment, please."), staff, (Choice.CANCEL,))
         case Idle():
             return _idle(state, currency, abilities, obstacle, backlog)
         case Armed():
             return _armed(phase, currency, abilities)
+        case Unfinished(intent=intent) if intent == state.given_up:
+            panel = _amber(order_notice(TapNotice.CANNOT_FOLLOW, intent), currency, abilities)
+            return replace(panel, choices=(Choice.CANCEL,))
         case Unfinished(intent=intent):
             amount, choices = _amount(intent.amount_minor, currency), (Choice.CANCEL,)
             attendee = _("Please tap the same wristband again. You will not be charged twice.").vary(

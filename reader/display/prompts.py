@@ -28,6 +28,8 @@ OPEN_DRAWER: Final = with_console_text(
 NOT_ONTO_WRISTBAND: Final = _("Refund in cash: this bar cannot credit wristbands.")
 CANCELLATION: Final = _("Lift and tap the wristband that paid. If it is gone, cancel again.")
 """A wristband that has just paid may still be on the reader, which ignores it until it has left."""
+RECONNECT: Final = _("Reconnect the NFC reader, or cancel.")
+"""The order stays armed, and a tap completes it once the reader is back."""
 _CASH: Final = HANDLERS[PaymentMethod.CASH].command
 
 
@@ -43,6 +45,8 @@ def armed_prompt(order: str, operation: Operation, abilities: Abilities) -> str:
     else:
         text = _("{order}: refund the guest and {choose}, or cancel.")
     choose, drawer = _other_ways(operation, abilities)
+    if not choose and abilities.is_antenna_lost:
+        return sentences(with_full_stop(order), RECONNECT)
     text = text if choose else _("{order}: cancel, and send the guest to another register.")
     return sentences(text.format(order=order, choose=choose), cannot_charge(operation, abilities), drawer)
 
@@ -55,7 +59,7 @@ def rest_prompt(operation: Operation, abilities: Abilities) -> str:
             return _("Tap a wristband.")
         text = _("Tap a wristband, or {choose}.")
     elif not choose:
-        text = _("Cancel, and send the guest to another register.")
+        text = RECONNECT if abilities.is_antenna_lost else _("Cancel, and send the guest to another register.")
     elif operation not in PAYS_GUEST:
         text = _("Take the payment and {choose}.")
     elif abilities.has_antenna:

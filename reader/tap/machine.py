@@ -27,6 +27,7 @@ A tap that is interrupted between INTENT and COMMIT is *torn*. The rules (see al
 10. An order that waits for an online check is bound to the wristband that was presented. The approval is for that
     order alone (:mod:`reader.tap.approvals`).
 11. Other payment methods and split payments follow :mod:`reader.tap.payment_flow`.
+12. Once staff are told to give an order up, no tap completes it unless they arm it again.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ from reader.orders.order import CheckoutOrder
 from reader.orders.saved_order import SavedOrder
 from reader.payments.handler import Pay
 from reader.payments.top_up_voids import card_refund_after, refund_order
-from reader.payments.top_ups import tap_supplement, with_charge_status
+from reader.payments.top_ups import NOT_POSSIBLE, tap_supplement, with_charge_status
 from reader.tap import approvals, cash_payouts, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.cancellation import refund_to_replacement
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
@@ -78,6 +79,9 @@ ORDER_TIMEOUT_S: Final = 120
 
 DECLINED_ORDER_TIMEOUT_S: Final = 60
 """Time during which a declined order can still be paid by another method."""
+
+GIVE_UP_NOTICES: Final = (TapNotice.CANNOT_FOLLOW, NOT_POSSIBLE)
+"""The notices whose only instruction is to cancel."""
 
 
 class UnexpectedTapEvent(LocalError):
@@ -141,8 +145,32 @@ def handle(state: TapState, event: events.Event, context: TapContext) -> Transit
     if allowed is None:
         raise UnexpectedTapEvent(f"{type(event).__name__} cannot happen in phase {type(state.phase).__name__}")
     after, effects = _step(state, event, context)
+    if any(_gives_up(effect, after.tap_id) for effect in effects):
+        after = _stop_accepting_taps(after, context)
     assert type(after.phase) in allowed, (state.phase, event, after.phase)
     return after, effects
+
+
+def _gives_up(effect: events.Effect, tap_id: bytes) -> bool:
+    """Return True if the effect tells staff to give up the order with this tap id."""
+    match effect:
+        case Show(screen=Red(basket=Basket() as basket)):
+            return basket.tap_id == tap_id
+        case Show(screen=Amber() as amber):
+            return amber.tap_id == tap_id and amber.notice in GIVE_UP_NOTICES
+        case _:
+            return False
+
+
+def _stop_accepting_taps(state: TapState, context: TapContext) -> TapState:
+    """Apply rule 12. The order stays open, so that staff can cancel it as they were told."""
+    match state.phase:
+        case Armed(basket=basket) if not state.is_cancelling:
+            return replace(state, phase=Idle(basket, context.now_us))
+        case Unfinished(intent=intent):
+            return replace(state, given_up=intent)
+        case _:
+            return state
 
 
 def _step(state: TapState, event: events.Event, context: TapContext) -> Transition:
@@ -378,7 +406,10 @@ def _resume_torn_tap(state: TapState, intent: Intent, read: WristbandRead, conte
     presented = read.presented
     if presented.card != intent.card:
         return notify(state, TapNotice.ANOTHER_WRISTBAND, intent)
-    match torn_credits.resolve_with_logs(intent, presented, context):
+    verdict = TornTapVerdict.UNCLEAR
+    if intent != state.given_up:
+        verdict = torn_credits.resolve_with_logs(intent, presented, context)
+    match verdict:
         case TornTapVerdict.WRITTEN:
             return _commit(state, intent, read.began_us, None, context)
         case TornTapVerdict.MOVED_ON if not _needs_confirmation(intent):

@@ -68,7 +68,11 @@ def apply_returned_entries(state: TapState, returned: ReturnedEntries) -> Transi
         saved = None
         effects.append(events.SaveOrder(None))
     if effects:
-        effects.append(events.Show(events.CommandRejected(ALREADY_FINISHED, events.NO_PREVIOUS_ORDER)))
+        previous = events.NO_PREVIOUS_ORDER
+        if isinstance(phase, Armed) and saved is None:  # Staff may have entered the finished order again.
+            previous = events.PreviousOrder(phase.basket)
+            phase = Idle()
+        effects.append(events.Show(events.CommandRejected(ALREADY_FINISHED, previous)))
     match phase:
         case Armed(basket=basket) | Idle(unpaid=Basket() as basket) if basket.is_refund and saved is None:
             phase = Idle()

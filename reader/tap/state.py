@@ -47,6 +47,8 @@ class TapState:
     """The torn top-up that was cancelled since the last order or wristband."""
     share: Basket | None = None
     """The amount of which the latest tap pays only a part, because of the per-tap cap."""
+    given_up: Intent | None = None
+    """The torn tap that staff were last told to cancel."""
 
     @property
     def open_question(self) -> Intent | None:
