@@ -25,6 +25,7 @@ from mesh.shell.system.runtime import unix_ms
 from reader.card import BlankWristband, ValidWristband, read_card
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused
+from reader.chips.refusals import RefusalCounter
 from reader.tap.venue_views import venue_terms
 from reader.wristbands.provisioning import personalise_wristband, read_wristband, refuse_foreign_keys, reset_wristband
 
@@ -103,12 +104,15 @@ def process_wristbands(antenna: Antenna, job: Job) -> Iterator[Outcome]:
     field is thus not counted twice, and a wrong key is not tried again and again.
     """
     finished, interrupted = None, None
+    refusals = RefusalCounter()
     while True:
         if (found := antenna.poll()) is None or found.uid == finished:
             continue
         try:
             outcome = job(antenna.activate(found))
         except ChipRefused as error:
+            if not refusals.confirm(found.uid, error):
+                continue
             outcome = Outcome(Verdict.REFUSED, f"Refused: {error}.")
         except ChipLost:
             if found.uid != interrupted:
@@ -116,4 +120,5 @@ def process_wristbands(antenna: Antenna, job: Job) -> Iterator[Outcome]:
             interrupted = found.uid
             continue
         finished, interrupted = found.uid, None
+        refusals.clear()
         yield outcome

@@ -81,6 +81,12 @@ def sync(
     type=click.IntRange(115_200, 921_600),
     help="With --whole: the speed of the serial line.",
 )
+@click.option(
+    "--error-rate",
+    default=0.0,
+    type=click.FloatRange(0, 0.1),
+    help="With --whole: the share of radio frames that are lost, garbled or refused, such as 0.001.",
+)
 @click.option("--taps", type=click.IntRange(min=1), help="Number of sales  [default: 20000, or 1000 with --whole]")
 @click.option(
     "--chip",
@@ -109,6 +115,7 @@ def tap(  # noqa: PLR0913 - one parameter per option
     *,
     whole: bool,
     baud: int,
+    error_rate: float,
     taps: int | None,
     chip: str | None,
     keyed: bool,
@@ -139,7 +146,9 @@ def tap(  # noqa: PLR0913 - one parameter per option
     _check_tap_options(model, whole=whole)
     storage, report = BenchDisk(disk), _quiet if as_json else echo
     if whole:
-        result = measure_whole_tap(WholeTapWorkload(taps or 1_000, model, baud, keyed, storage, seed), report)
+        result = measure_whole_tap(
+            WholeTapWorkload(taps or 1_000, model, baud, keyed, storage, seed, error_rate), report
+        )
     else:
         workload = TapWorkload(
             taps or 20_000, held, arriving, storage, gives_way, seed, model, frequent_checkpoints, keyed
@@ -151,7 +160,7 @@ def tap(  # noqa: PLR0913 - one parameter per option
 def _check_tap_options(chip: Chip, *, whole: bool) -> None:
     """Refuse the options that the chosen measurement would ignore."""
     context = click.get_current_context()
-    ignored = _BULK_TRANSFER_OPTIONS if whole else ("baud",)
+    ignored = _BULK_TRANSFER_OPTIONS if whole else ("baud", "error_rate")
     for option in context.command.params:
         if option.name in ignored and context.get_parameter_source(option.name) is not ParameterSource.DEFAULT:
             raise click.UsageError(f"{option.opts[0]} {'cannot be used with' if whole else 'needs'} --whole")
@@ -330,6 +339,8 @@ def _show_whole_tap(result: dict[str, Any]) -> None:
     chip, traffic = _chip_name(result), f"{result['host_commands']} commands and {result['line_bytes']} bytes"
     sales = format_count(result["taps"], "sale")
     echo(f"{sales} with the chip {chip}, each of up to {traffic} at {result['baud']:,} baud")
+    if error_rate := result["error_rate"]:
+        echo(f"One radio frame in {1 / error_rate:,.0f} was lost, garbled or refused, on average.")
     echo("The chip, the PN532 and its line are modelled. A USB adapter's latency and the display's are excluded.")
 
 

@@ -15,15 +15,18 @@ from __future__ import annotations
 import errno
 import time
 from collections import Counter, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from itertools import repeat
 from typing import Final, NamedTuple
 
 import nfc.clf.device
 
+from mesh.bench.radio_errors import FrameError, memory_error
 from reader.chips import timing
 from reader.chips.emulator import ANSWERS_TO_SELECT, ActiveChip, BlockLink
+from reader.chips.ntag21x import NAK_GARBLED, is_nak
 from reader.chips.radio import ISO_DEP_BIT, TYPE_2_SAK
 
 PREAMBLE: Final = b"\x00\x00\xff"
@@ -39,6 +42,7 @@ REGISTERS_AFTER_POLL: Final = {TX_MODE: HANDLES_CRC, RX_MODE: HANDLES_CRC, 0x630
 AUTOMATIC_RATS: Final = 0x10
 RATS: Final = b"\xe0\x80"
 NO_ANSWER: Final = b"\x01"
+CRC_ERROR: Final = b"\x02"
 
 FIELD_ON_US: Final = 10_000.0
 SELECTION_US: Final = 10_000.0
@@ -73,6 +77,25 @@ class OnAntenna:
     air_us: float = 0.0
     state: ChipState = ChipState.IDLE
     entered_s: float = field(default_factory=time.monotonic)
+    error: FrameError | None = None
+    """That of the latest exchange."""
+
+    def exchange(self, frame: bytes, error: FrameError | None) -> bytes | None:
+        """Return the response that reaches the reader, if any. It is for the reader to report a garbled one."""
+        if self.state in {ChipState.IDLE, ChipState.HALTED}:
+            return None
+        self.error = error
+        is_type_2 = self.sak == TYPE_2_SAK
+        if error in {FrameError.LOST_COMMAND, FrameError.GARBLED_COMMAND}:
+            self.air_us += timing.reader_frame_us(len(frame) + timing.CRC_BYTES)
+            response = NAK_GARBLED if is_type_2 and error is FrameError.GARBLED_COMMAND else None
+        else:
+            response = self.answer(frame)
+        if response and is_type_2 and is_nak(response):
+            self.state = ChipState.IDLE
+        if response and not is_type_2 and error is FrameError.GARBLED_RESPONSE:
+            self.air_us += timing.chip_frame_us(len(response) + timing.CRC_BYTES)  # The block's retransmission.
+        return None if error is FrameError.LOST_RESPONSE else response
 
 
 def present_chip(wristband: ActiveChip) -> OnAntenna:
@@ -81,6 +104,8 @@ def present_chip(wristband: ActiveChip) -> OnAntenna:
 
     def execute(command: bytes) -> bytes:
         chip.air_us += timing.command(kind, command).total_us
+        if chip.error is FrameError.REFUSED_COMMAND:
+            return memory_error(command, is_type_2=kind in timing.LAYOUTS)
         return wristband.transceive(command)
 
     def exchange_block(frame: bytes) -> bytes | None:
@@ -130,6 +155,9 @@ class Transport:
     is_unplugged: bool = False
     answers: deque[bytes] = field(default_factory=deque)
     """The frames that the host has yet to read."""
+    radio_errors: Iterator[FrameError | None] = field(default_factory=lambda: repeat(None))
+    """The radio error of each exchange with a chip. The selection in a poll counts as one exchange."""
+    _timeout_us: float = 51_200.0
     _retries: int = 0xFF
     _parameters: int = AUTOMATIC_RATS
     _block_number: int = 0
@@ -190,6 +218,8 @@ class Transport:
                 self._firmware_us = FIELD_ON_US if self.is_field_on else FIELD_OFF_US
                 if not self.is_field_on and (chip := self.chip) is not None:
                     chip.state = ChipState.IDLE
+            case 0x32, 0x02, _, _, index:  # RFConfiguration: the wait for a silent chip
+                self._timeout_us = 100 * 2 ** (index - 1)
             case 0x32, 0x05, _, _, retries:  # RFConfiguration: the retries
                 self._retries = retries
             case ((0x44 | 0x52), _):  # InDeselect, InRelease
@@ -206,7 +236,7 @@ class Transport:
             self.wait_until(self._began_s)
             chip = self.chip if modulation == 0 else None  # Type A at 106 kbit/s.
             if chip is not None and self._began_s >= chip.entered_s + timing.FIELD_GUARD_US / 1e6:
-                if chip.state is ChipState.IDLE:
+                if chip.state is ChipState.IDLE and next(self.radio_errors, None) is None:
                     return self._select(chip)
                 if chip.state is ChipState.SELECTED:
                     chip.state = ChipState.IDLE
@@ -223,10 +253,12 @@ class Transport:
     def _send(self, frame: bytes) -> bytes | None:
         """Return the response of the selected chip, if there is one. Both frames are without CRC."""
         chip = self.chip
-        if chip is None or chip.state in {ChipState.IDLE, ChipState.HALTED}:
-            return None
-        response = chip.answer(frame)
-        self._air_us, self._firmware_us, chip.air_us = self._air_us + chip.air_us, self._firmware_us + EXCHANGE_US, 0.0
+        response = None
+        if chip is not None:
+            response = chip.exchange(frame, next(self.radio_errors, None))
+            self._air_us += chip.air_us
+            chip.air_us = 0.0
+        self._firmware_us += EXCHANGE_US + (self._timeout_us if response is None else 0.0)
         return response
 
     def _exchange_data(self, command: bytes) -> bytes:
@@ -245,10 +277,15 @@ class Transport:
         """Return the status and data for a chip's response. A single byte is a 4-bit ACK or NAK, which has no CRC."""
         if response is None:
             return NO_ANSWER
+        chip = self.chip
+        is_garbled = chip is not None and chip.error is FrameError.GARBLED_RESPONSE
         if self.registers[RX_MODE] & HANDLES_CRC:
-            is_type_2 = self.chip is not None and self.chip.sak == TYPE_2_SAK
-            return b"\x02" if is_type_2 and len(response) == 1 else b"\x00" + response
-        return b"\x00" + (bytes(nfc.clf.device.Device.add_crc_a(bytearray(response))) if response[1:] else response)
+            lacks_crc = chip is not None and chip.sak == TYPE_2_SAK and len(response) == 1
+            return CRC_ERROR if is_garbled or lacks_crc else b"\x00" + response
+        received = nfc.clf.device.Device.add_crc_a(bytearray(response)) if response[1:] else bytearray(response)
+        if is_garbled:
+            received[0] ^= 1
+        return b"\x00" + bytes(received)
 
 
 def _encode_frame(body: bytes) -> bytes:

@@ -18,6 +18,7 @@ import trio
 from mesh.bench.disk import BenchDisk, scratch_directory
 from mesh.bench.machine import describe_machine
 from mesh.bench.pn532 import IN_COMMUNICATE_THRU, IN_LIST_PASSIVE_TARGET, HostCommand, present_chip
+from mesh.bench.radio_errors import random_errors
 from mesh.bench.serial_line import PtyBoard
 from mesh.bench.tap import quantiles_ms
 from mesh.demo import processes
@@ -54,6 +55,7 @@ class WholeTapWorkload:
     is_keyed: bool = False
     disk: BenchDisk = BenchDisk.HERE
     seed: int = 1
+    error_rate: float = 0.0
 
 
 @dataclass(slots=True)
@@ -72,6 +74,7 @@ def measure_whole_tap(workload: WholeTapWorkload, report: Callable[[str], None])
         raise LocalError("the whole tap ends on a browser's screen: install Chromium") from None
     with scratch_directory(workload.disk) as scratch:
         line = PtyBoard(Path(scratch, "pn532"), workload.baud)
+        line.board.radio_errors = random_errors(workload.error_rate, random.Random(workload.seed))
         line.plug_in()
         try:
             timings = trio.run(_run_register, workload, Path(scratch), line, browser, report)
@@ -87,6 +90,7 @@ def measure_whole_tap(workload: WholeTapWorkload, report: Callable[[str], None])
         "host_commands": max(tap["commands"] for tap in taps),
         "line_bytes": max(tap["bytes"] for tap in taps),
         "baud": workload.baud,
+        "error_rate": workload.error_rate,
         "chip": workload.chip.value,
         "keyed": workload.is_keyed,
         "taps": len(taps),
@@ -164,10 +168,11 @@ class _Counter:
         await trio.sleep(self._rng.uniform(*GUEST_DELAY_S))
         board.history.clear()
         chip = board.chip = present_chip(self._wristband)
-        result = await self._reader.expect("green", "red", since=since)
+        result = await self._reader.expect("green", "red", "not_ours", since=since)
         board.chip, commands = None, _commands_of_tap(list(board.history))
-        if result.event == "red":
-            raise LocalError(f"the measurement is invalid, a tap was refused: {result.fields['staff']}")
+        if result.event != "green":
+            reason = result.fields.get("staff", result.fields["reason"])
+            raise LocalError(f"the measurement is invalid, a tap was refused: {reason}")
         if (painted := await self._reader.wait_for(PAINT_S_MAX, event("painted"), since=since)) is None:
             return None
         line_bytes = sum(command.line_bytes for command in commands)

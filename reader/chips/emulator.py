@@ -183,6 +183,8 @@ class BlockLink:
             return None, command
         if control & 0xF6 == 0xB2:  # R(NAK): the last command or its response was lost
             return (self._last if control & 1 == self._number else bytes([0xA2 | self._number])), None
+        if control & 0xF6 == 0xA2 and control & 1 == self._number:  # R(ACK) again: a chained block was lost
+            return self._last or None, None
         if control & 0xF6 == 0xA2 and self._to_send:
             self._number = control & 1
             return self._next_block(), None

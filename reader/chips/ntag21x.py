@@ -36,6 +36,7 @@ from mesh.payments.entries.packed_record import (
 )
 from reader.chips.profile import (
     READ_LOCKED,
+    AuthenticationFailed,
     ChipIdentity,
     ChipLost,
     ChipObstacle,
@@ -55,6 +56,8 @@ FAST_READ: Final = 0x3A
 WRITE: Final = 0xA2
 PWD_AUTH: Final = 0x1B
 ACK: Final = b"\x0a"
+NAK_GARBLED: Final = b"\x01"
+"""The command had a parity or CRC error, and was not executed."""
 AUTH0: Final = 3
 """Index in CFG0 of the byte that gives the first protected page."""
 STRONG_MODULATION: Final = 0x04
@@ -115,6 +118,7 @@ UNSUPPORTED_CHIPS: Final = {
     bytes.fromhex("0004030101000e03"): _("a MIFARE Ultralight EV1, which this version cannot write"),
     bytes.fromhex("0004030401000f03"): _("a MIFARE Ultralight AES, which this version cannot write"),
 }
+_WRONG_PASSWORD: Final = _("this wristband is from another event, or is a copy: its password does not match")
 
 
 class Ntag21xChip:
@@ -160,7 +164,8 @@ class Ntag21xChip:
 
     def select(self) -> ChipIdentity:
         """Identify the chip model, or raise :class:`ChipRefused` if it is unsupported."""
-        version = self._ask_version() or self._ask_version()  # One silence can be a lost response.
+        command = bytes([GET_VERSION])
+        version = self._probe(command) or self._probe(command)  # One silence can be a lost response.
         version = version[:MINOR_VERSION] + bytes(1) + version[MINOR_VERSION + 1 :]
         layout = VERSIONS.get(version)
         if layout is None:
@@ -169,13 +174,17 @@ class Ntag21xChip:
         self._layout = layout
         return ChipIdentity(self._uid, b"")
 
-    def _ask_version(self) -> bytes:
+    def _probe(self, command: bytes) -> bytes:
+        """Send a command that a chip may reject with silence, for which the response is empty."""
         try:
-            return self._transceive(bytes([GET_VERSION]))
+            return self._transceive(command)
         except ChipLost:
-            if not self._is_there():
-                raise
+            self._reactivate()
             return b""
+
+    def _reactivate(self) -> None:
+        if not self._is_there():
+            raise ChipLost(_("the wristband was removed too early"))
 
     def enter(self, card: WristbandContext | None) -> None:
         if card is None:
@@ -199,12 +208,12 @@ class Ntag21xChip:
         """Read both slots and the configuration in one command, and authenticate if the chip has a password."""
         if not self._load():
             # Read protection may be on with our own password. A NAK silences the chip until it is polled again.
-            if not self._is_there():
-                raise ChipLost(_("the wristband was removed too early"))
-            if not (self._try_password() and self._load()):
+            self._reactivate()
+            self._authenticate(READ_LOCKED, may_be_limited=True)
+            if not self._load():
                 raise ChipRefused(READ_LOCKED)
-        if self._config[AUTH0] <= self._layout.last and not (self._is_authenticated or self._try_password()):
-            raise ChipRefused(_("this wristband is from another event, or is a copy: its password does not match"))
+        if self._config[AUTH0] <= self._layout.last and not self._is_authenticated:
+            self._authenticate(_WRONG_PASSWORD, may_be_limited=bool(self._access[0] & AUTHLIM))
         return self._expand(self._slots[0]), self._expand(self._slots[1])
 
     def read_slot(self, index: int) -> bytes:
@@ -256,6 +265,7 @@ class Ntag21xChip:
         for index in range(SLOTS):
             self._write_pages(index, bytes(SLOT_BYTES), range(SLOT_PAGES))
         self._write(self._layout.config, FACTORY_CONFIG)
+        self._is_authenticated = False  # The next activation needs no password.
         self._write(self._layout.config + PASSWORD_AT, FACTORY_PASSWORD)
         self._write(self._layout.config + ANSWER_AT, bytes(PAGE_BYTES))
 
@@ -280,13 +290,29 @@ class Ntag21xChip:
         )
         return True
 
-    def _try_password(self) -> bool:
-        self._is_authenticated = self._transceive(bytes([PWD_AUTH]) + self._password) == self._password_ack
-        return self._is_authenticated
+    def _authenticate(self, refusal: str, *, may_be_limited: bool) -> None:
+        """Send the password, or raise with the text `refusal`. `may_be_limited` is False if AUTHLIM cannot matter."""
+        response = self._probe(bytes([PWD_AUTH]) + self._password)
+        self._is_authenticated = response == self._password_ack
+        if self._is_authenticated:
+            return
+        if may_be_limited and response != NAK_GARBLED:
+            raise AuthenticationFailed(refusal)
+        raise ChipRefused(refusal)
+
+    def _access_memory(self, command: bytes) -> bytes:
+        """Read or write, once more after a NAK. That takes a fraction of the time of resuming a torn tap."""
+        response = self._transceive(command)
+        if not is_nak(response):
+            return response
+        self._reactivate()
+        if self._is_authenticated:
+            self._authenticate(_WRONG_PASSWORD, may_be_limited=False)
+        return self._transceive(command)
 
     def _read(self, first: int, last: int) -> bytes | None:
         """Return the pages, or None for a NAK."""
-        data = self._transceive(bytes([FAST_READ, first, last]))
+        data = self._access_memory(bytes([FAST_READ, first, last]))
         if len(data) == len(ACK):
             return None
         if len(data) != PAGE_BYTES * (last - first + 1):
@@ -299,8 +325,12 @@ class Ntag21xChip:
             self._write(first + number, slot[number * PAGE_BYTES :][:PAGE_BYTES])
 
     def _write(self, page: int, data: bytes) -> None:
-        if self._transceive(bytes([WRITE, page]) + data) != ACK:
+        if self._access_memory(bytes([WRITE, page]) + data) != ACK:
             raise ChipRefused(_("this wristband is write-protected or worn out"))
+
+
+def is_nak(response: bytes) -> bool:
+    return len(response) == len(ACK) and response != ACK
 
 
 def tap_commands(layout: NtagLayout, *, is_first: bool) -> list[tuple[str, bytes]]:

@@ -34,7 +34,7 @@ from reader.chips.ntag424_layout import (
     restore,
     shorten,
 )
-from reader.chips.ntag424_link import Ntag424Link
+from reader.chips.ntag424_link import MemoryFailure, Ntag424Link
 from reader.chips.profile import READ_LOCKED, ChipIdentity, ChipObstacle, ChipRefused, WristbandContext
 from reader.chips.secure_messaging import diversify
 
@@ -157,6 +157,8 @@ class Ntag424Chip(IsoDepChip):
         if self._settings is not None:
             try:
                 return self._link.read(offset, length)
+            except MemoryFailure:
+                raise
             except ChipRefused:  # A DESFire can have the same file settings, but another command set.
                 self._adopt(None)
                 self._select_ndef_file()

@@ -61,6 +61,7 @@ class Status(IntEnum):
     MORE = 0xAF
     BOUNDARY_ERROR = 0xBE
     COMMAND_ABORTED = 0xCA
+    MEMORY_ERROR = 0xEE
     FILE_NOT_FOUND = 0xF0
 
     @property

@@ -13,7 +13,7 @@ from mesh.messages import _
 from mesh.payments.formats.chip_keys import ADMIN_KEY
 from reader.chips.iso_dep import NDEF_BYTES
 from reader.chips.ntag424_layout import NDEF_FILE, FileSettings, Native, Status, data_header
-from reader.chips.profile import ChipRefused
+from reader.chips.profile import AuthenticationFailed, ChipRefused
 from reader.chips.secure_messaging import BLOCK_BYTES, Handshake, IntegrityError, Session, key_change_data
 
 DELAYS_MAX: Final = 8
@@ -22,6 +22,10 @@ DELAYS_MAX: Final = 8
 WRONG_KEY: Final = _("this wristband is a copy, or is from another event: its key does not match")
 _FAULTY: Final = _("this wristband is faulty, or is not one of ours (status {status})")
 _UNAUTHENTIC: Final = _("tap again, or send the guest to a till: this wristband's response could not be verified")
+
+
+class MemoryFailure(ChipRefused):
+    """The chip could not access its memory, as in a weak field. This says nothing about its type."""
 
 
 class Ntag424Link:
@@ -38,6 +42,7 @@ class Ntag424Link:
         """Return the NDEF file's settings, or None for another type of chip. Call this before authenticating."""
         response = self._transceive(Native.GET_FILE_SETTINGS.apdu(bytes([NDEF_FILE])))
         data, status = response[:-2], response[-2:]
+        _check_memory(response)
         if status != Status.OK.word or data[4:7] != NDEF_BYTES.to_bytes(3, "little"):
             return None
         return FileSettings.decode(data[1:4] + data[7:])
@@ -52,7 +57,7 @@ class Ntag424Link:
         try:
             response = self._transceive(Native.CONTINUE.apdu(handshake.answer()))
             if response[-2:] == Status.AUTHENTICATION_ERROR.word:
-                raise ChipRefused(WRONG_KEY)
+                raise AuthenticationFailed(WRONG_KEY)
             self._session = handshake.finish(_data_of(response))
         except IntegrityError as error:
             raise ChipRefused(WRONG_KEY) from error
@@ -102,7 +107,13 @@ class Ntag424Link:
         return data
 
 
+def _check_memory(response: bytes) -> None:
+    if response == Status.MEMORY_ERROR.word:
+        raise MemoryFailure(_FAULTY.format(status=response.hex()))
+
+
 def _data_of(response: bytes, expected: Status = Status.OK) -> bytes:
+    _check_memory(response)
     if response[-2:] != expected.word:
         raise ChipRefused(_FAULTY.format(status=response[-2:].hex() or "nothing"))
     return response[:-2]

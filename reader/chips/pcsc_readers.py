@@ -25,9 +25,11 @@ END_SESSION: Final = bytes.fromhex("ffc20000028200")
 _TRANSPARENT_EXCHANGE: Final = bytes.fromhex("ffc20001")
 _TRANSCEIVE, _RESPONSE_STATUS, _RESPONSE_DATA, _ERROR_STATUS = 0x95, 0x96, 0x97, 0xC0
 """Tags of PC/SC part 3, supplement 2."""
+_NO_RESPONSE: Final = bytes.fromhex("6401")
 _DIRECT_TRANSMIT: Final = bytes.fromhex("ff000000")
 _IN_COMMUNICATE_THRU: Final = bytes.fromhex("d442")
 _COMMUNICATED: Final = bytes.fromhex("d54300")
+_TIMED_OUT: Final = bytes.fromhex("d543019000")
 _CRC_ERROR: Final = bytes.fromhex("d543029000")
 """What an ACR122U makes of a 4-bit response, which has no CRC."""
 _NAK: Final = b"\x00"
@@ -101,10 +103,11 @@ class Type2Session:
     def transceive(self, command: bytes) -> bytes:
         self.last_wrapped = []
         response = self._exchange(command)
-        if response is None and command[0] == WRITE and len(self._exchange(bytes([READ, 0])) or b"") > 1:
-            # A reader may report the 4-bit ACK as an error. After a NAK the chip would have ignored this READ.
-            return ACK
-        if response is None:
+        if response is None and command[0] == WRITE:
+            # A reader may report a 4-bit ACK or NAK as an error. After a NAK the chip ignores this READ.
+            pages = self._exchange(bytes([READ, 0])) or b""
+            return ACK if len(pages) > 1 else _NAK
+        if not response:  # Silence is never an ACK: a chip that missed the command would answer that READ too.
             raise ChipLost(_("the wristband was removed too early"))
         return bytes([response[0] & 0x0F]) if len(response) == 1 else response
 
@@ -114,15 +117,19 @@ class Type2Session:
         return response
 
     def _exchange(self, command: bytes) -> bytes | None:
-        """Return the chip's response, or None if the reader received nothing that it could vouch for."""
+        """Return the chip's response: empty for silence, and None if the reader cannot vouch for what it received."""
         if self._is_acr122:
             response = self._send(_DIRECT_TRANSMIT + _with_length(_IN_COMMUNICATE_THRU + command))
+            if response == _TIMED_OUT:
+                return b""
             if response == _CRC_ERROR and command[0] != WRITE:
                 return _NAK
             is_valid = response.startswith(_COMMUNICATED) and response.endswith(OK)
             return (response[len(_COMMUNICATED) : -2] or None) if is_valid else None
         request = _TRANSPARENT_EXCHANGE + _with_length(bytes([_TRANSCEIVE]) + _with_length(command))
         objects = _parse_objects(self._send(request))
+        if objects.get(_ERROR_STATUS, b"")[1:] == _NO_RESPONSE:
+            return b""
         data = objects.get(_RESPONSE_DATA, b"")
         is_corrupt = len(data) > 1 and any(objects.get(_RESPONSE_STATUS, b"")[:1])  # ACK and NAK have no CRC.
         return data if data and _succeeded(objects) and not is_corrupt else None

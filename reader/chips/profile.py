@@ -28,7 +28,11 @@ class ChipLost(PeerError):
 
 
 class ChipRefused(PeerError):
-    """The chip responded, but it is unsupported, locked or faulty."""
+    """The chip is unsupported, locked or faulty. A radio error can look the same (:mod:`.refusals`)."""
+
+
+class AuthenticationFailed(ChipRefused):
+    """The chip rejected a key or password and may have counted the attempt, so a retry could help to lock it."""
 
 
 class ChipObstacle(Enum):

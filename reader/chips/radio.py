@@ -32,19 +32,20 @@ from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused, De
 
 FIELD_OFF_S: Final = 0.02
 """Time without a field that resets a chip. This wait happens between taps, never during one."""
-RATS_TIMEOUT_S: Final = 0.05
-"""A PN532 rounds this and an NTAG 424 DNA's frame waiting time to the same timeout, which then need not be set."""
+FRAME_TIMEOUT_S: Final = 0.05
+"""The wait for a silent chip. An NTAG21x responds within 10 ms (NXP, NTAG213/215/216, rev. 3.2, 10.4).
+
+A PN532 rounds this and an NTAG 424 DNA's frame waiting time to the same timeout, which is therefore set only once.
+"""
 COMMAND_S_MAX: Final = 10.0
 """Deadline for one command, so that a chip cannot block the reader with endless waiting time extensions."""
 RETRIES_MAX: Final = 1
-"""Retransmissions of a lost block before the wristband is considered removed."""
+"""Retransmissions of a lost frame before the wristband is considered removed."""
 FRAME_SIZES: Final = (16, 24, 32, 40, 48, 64, 96, 128, 256)
 """ISO/IEC 14443-4, table of FSCI."""
 CARRIER_HZ: Final = 13.56e6
 ISO_DEP_BIT: Final = 0x20
 TYPE_2_SAK: Final = 0x00
-TYPE_2_TIMEOUT_S: Final = 0.3
-"""A page is programmed within 10 ms (NXP, NTAG213/215/216, rev. 3.2, 10.4); the rest is for USB and busy machines."""
 PAUSES_S: Final = (0.01, 0.1, 0.5)
 """Backoff between polls after a driver error. The reader is considered lost when it is exhausted."""
 LATE_FRAMES_MAX: Final = 8
@@ -140,7 +141,7 @@ class Radio:
         line = self._pn532 or ChipChannel(self._frontend, is_type_2=False)
         with self._translate_errors():
             # RATS. 0x80: accept frames of up to 256 bytes (FSDI 8), card identifier 0.
-            ats = line.exchange(bytearray(b"\xe0\x80"), timeout=RATS_TIMEOUT_S)
+            ats = line.exchange(bytearray(b"\xe0\x80"), timeout=FRAME_TIMEOUT_S)
         frame_bytes, wait_s = _parse_ats(bytes(ats or b""))
         channel = _DeadlineChannel(line)
         link = nfc.tag.tt4.IsoDepInitiator(channel, min(frame_bytes, self._frontend.max_send_data_size), wait_s)
@@ -154,12 +155,12 @@ class Radio:
         return transceive
 
     def _exchange_type_2(self, line: ChipChannel | Pn532Channel, command: bytes) -> bytes:
-        """Send a command, retrying on a corrupt response. All commands used here are idempotent."""
+        """Send a command, retrying on a corrupt or missing response. All commands used here are idempotent."""
         for _attempt in range(1 + RETRIES_MAX):
             with self._translate_errors():
                 try:
-                    return bytes(line.exchange(bytearray(command), timeout=TYPE_2_TIMEOUT_S) or b"")
-                except nfc.clf.TransmissionError:
+                    return bytes(line.exchange(bytearray(command), timeout=FRAME_TIMEOUT_S) or b"")
+                except (nfc.clf.TransmissionError, nfc.clf.TimeoutError):
                     continue
         raise ChipLost(_("the wristband is too far away"))
 

@@ -27,6 +27,7 @@ from reader.card import BLANK_SLOT
 from reader.chips.ntag21x import Ntag21xChip
 from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.profile import Antenna, ChipLost, ChipObstacle, ChipProfile, ChipRefused, NoReaderDevice
+from reader.chips.refusals import RefusalCounter
 from reader.orders.intent import Basket, OpenIntent, next_basket
 from reader.orders.order_id import nonce_with_id
 from reader.payments.handler import Pay
@@ -124,9 +125,11 @@ class TapLoop:
         self._chip_lost = False
         self._early_loss: events.WristbandLost | None = None
         """Set if the wristband left while its intent was being stored. It is the response to the write."""
+        self._refusals = RefusalCounter()
         self._refused_uid: bytes | None = None
-        """The wristband that just refused a write. It is read once more, to find out whether it was charged."""
+        """The wristband that keeps refusing a write. It is read once more, to find out whether it was charged."""
         self._is_after_refusal = False
+        self._last_screen: events.Screen | None = None
         self._paid = PaidWristbands()
         self._prompt_due = False
 
@@ -244,6 +247,9 @@ class TapLoop:
         except ChipLost:
             return
         except ChipRefused as error:
+            if not self._refusals.confirm(self._handled_uid, error):
+                self._handled_uid = None
+                return
             self._priority.end()
             self._display.show_foreign_tag(message_of(error))
             await self._idle(commands)
@@ -252,6 +258,7 @@ class TapLoop:
             self._misses += 1
             if self._misses >= MISSES_TO_BE_GONE:
                 self._handled_uid = self._refused_uid = None
+                self._refusals.clear()
                 self._paid.clear()
             return
         self._misses = 0
@@ -265,6 +272,8 @@ class TapLoop:
             self.recorder.end()
         if self._chip_lost:
             self._handled_uid = None
+        else:
+            self._refusals.clear()
         await self.until_painted()
 
     def _poll_and_process(self, terms: VenueTerms | None) -> ChipProfile | bytes | None:
@@ -424,8 +433,10 @@ class TapLoop:
         began_us = self._now_us()
         try:
             result = exchange()
-        except ChipRefused:
-            self._refused_uid, self._chip_lost = self._handled_uid, not self._is_after_refusal
+        except ChipRefused as error:
+            if self._refusals.confirm(self._handled_uid, error):
+                self._refused_uid = self._handled_uid
+            self._chip_lost = not self._is_after_refusal
             return events.WristbandLost()
         except (ChipLost, NoReaderDevice):  # The next poll reports a lost antenna.
             self._chip_lost = True
@@ -440,6 +451,9 @@ class TapLoop:
 
     def _show(self, screen: events.Screen) -> None:
         """Display a screen, and record the tap's outcome for the latency statistics."""
+        if self._refusals.has_repeated and self._chip_lost and screen == self._last_screen:
+            return  # Staff need not hear of every retry.
+        self._last_screen = screen
         stages_ms = self.recorder.stages_ms()
         match screen:
             case events.Green(intent=intent, already_paid=False):

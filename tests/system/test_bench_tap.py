@@ -58,6 +58,7 @@ def test_whole_tap_passes_through_the_serial_line_and_the_screen(require_program
 @pytest.mark.parametrize(
     ("options", "message"),
     [
+        (["--error-rate", "0.001"], "--error-rate needs --whole"),
         (["--baud", "115200"], "--baud needs --whole"),
         (["--whole", "--arriving", "5000"], "--arriving cannot be used with --whole"),
         (["--whole", "--chip", "iso-dep"], "another --chip"),

@@ -11,6 +11,7 @@ from reader.chips.emulator import ActiveChip
 from reader.chips.image import blank_image
 from reader.chips.ntag424 import Ntag424Chip
 from reader.chips.profile import ChipLost, DetectedChip
+from reader.chips.refusals import REFUSALS_MAX
 from reader.chips.timing import Chip
 from reader.office import Verdict, open_desk, process_wristbands
 from tests.support.couriers.site import Office
@@ -88,6 +89,6 @@ def test_another_events_office_leaves_a_wristband_alone(venue, tmp_path, monkeyp
         assert verdicts(ours.personalising(), 1, (band, None)) == [Verdict.DONE]
         before = band.image
         for job in (theirs.personalising(), theirs.resetting()):
-            assert verdicts(job, 1, (band, None)) == [Verdict.REFUSED]
+            assert verdicts(job, 1, *[(band, None)] * REFUSALS_MAX) == [Verdict.REFUSED]
         assert band.image == before, "the chip counts failed authentications"
         assert verdicts(ours.resetting(), 1, (band, None)) == [Verdict.DONE]

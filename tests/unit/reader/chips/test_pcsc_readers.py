@@ -113,8 +113,9 @@ def test_four_bit_response_is_passed_on(nibble, expected):
 def test_hidden_acknowledgement_counts_only_if_the_chip_still_responds():
     write, read = ("ff00000008d442" + WRITE.hex(), "d543029000"), "ff00000004d4423000"
     assert Type2Session(ACR122, Script(write, (read, "d54300" + "00" * 16 + "9000"))).transceive(WRITE) == ACK
+    assert Type2Session(ACR122, Script(write, (read, "d543019000"))).transceive(WRITE) == b"\x00"
     with pytest.raises(ChipLost):
-        Type2Session(ACR122, Script(write, (read, "d543019000"))).transceive(WRITE)
+        Type2Session(ACR122, Script((write[0], "d543019000"))).transceive(WRITE)
 
 
 def test_buzzer_is_silenced_once_and_the_leds_keep_their_setting():
