@@ -20,7 +20,7 @@ from mesh.payments.remedies import EndEvent, Refusal
 from mesh.shell.system.runtime import unix_ms
 
 CASH_HINT: Final = (
-    "All cash from your own drawers, lost tills included, also what went to the safe or bank or was spent. "
+    "All cash that reached you from your own drawers, including what went to the safe or bank or was spent. "
     "Subtract the floats and change that you provided."
 )
 CARD_HINT: Final = "From your own card terminals' reports, less refunds and before fees. 0 if you had none."
@@ -54,6 +54,8 @@ class TotalsPreview:
             yield f"This posts a loss of {amount}. Did you include the safe, and every drawer and card terminal?"
         else:
             yield "No money is missing."
+        if surplus_minor and self.journal.lost_devices:
+            yield "A lost device can explain it, by payments that never synced or by a replaced wristband."
         if self.journal.has_unsigned_outcomes or self.journal.summary.finality.is_provisional:
             yield "The difference may change, because items are open or entries have not synced."
         if self.journal.totals.stated is not None:

@@ -24,6 +24,7 @@ from mesh.messages import capitalise
 from mesh.office.closing.plan import has_unsigned_outcomes
 from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.selection import StoredClaim
+from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.fields import SEQ, TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
@@ -54,6 +55,8 @@ class EventJournal:
     totals: TotalsCheck
     lost_devices: Sequence[LostDevice]
     risks: Mapping[Risk, int]
+    withheld_minor: int
+    """From traders, until the treasurer records what their lost tills took."""
     has_unsigned_outcomes: bool
     unanswered_claims: int | None
     """None if the claims were not read. Only the office has them."""
@@ -91,6 +94,9 @@ def build_journal(
         totals=totals,
         lost_devices=lost,
         risks=find_risks(holdings, takings.placed, sellers, lost),
+        withheld_minor=sum(
+            till.credits.withheld_minor for till in find_lost_tills(holdings.views, sellers.book).values()
+        ),
         has_unsigned_outcomes=has_unsigned_outcomes(holdings),
         unanswered_claims=None if claims is None else count_unanswered(holdings, claims),
     )

@@ -10,6 +10,7 @@ from gateway.settlement.reports.sellers import Sellers
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import entry_reader, plan_run
 from mesh.office.payouts.selection import StoredClaim
+from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import ORGANISER
@@ -47,15 +48,18 @@ def find_risks(
 
 def _possible_replacements_minor(holdings: Holdings, placed: Iterable[PlacedAdjustment], sellers: Sellers) -> int:
     """Once the treasurer has stated what arrived, a replacement is a shortage instead."""
+    at_traders = find_lost_tills(holdings.views, sellers.book)
     total_minor = 0
     for adjustment in placed:
         body = adjustment.body
         if not body.may_be_replacement:
             continue
-        till = None
         if body.serial and sellers.holder(body.serial, adjustment.night, adjustment.bar) != ORGANISER:
-            till = TillNight(body.serial, adjustment.night)
-        if holdings.views.takings.latest(till) is None:
+            till = at_traders.get(TillNight(body.serial, adjustment.night))
+            is_open = till is not None and till.credits.withheld_minor > 0
+        else:
+            is_open = holdings.views.takings.latest() is None
+        if is_open:
             total_minor += body.top_ups_minor
     return total_minor
 

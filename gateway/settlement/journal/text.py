@@ -23,7 +23,7 @@ from mesh.core.text import format_list
 from mesh.messages import join
 from mesh.payments.formats.csv_export import NameCell, escape_formula
 from mesh.payments.formatting.labels import format_local_minute
-from mesh.payments.remedies import EnterTotals, ListClaims, Remedy, SettleDoubts, advise
+from mesh.payments.remedies import EnterTotals, ListClaims, RecordTaken, Remedy, SettleDoubts, advise
 from mesh.payments.views.night.scope import CORRECTIONS
 from mesh.payments.views.register.sales import format_plain_amount
 
@@ -138,6 +138,7 @@ def _remaining_steps(journal: EventJournal) -> list[str]:
         "resolve the open cases": summary.at_risk_minor and not journal.has_unsigned_outcomes,
         "decide the payouts in doubt": summary.in_doubt_minor,
         _step(claims, ListClaims()): journal.unanswered_claims,
+        _step("record what traders' lost tills took", RecordTaken()): journal.withheld_minor,
         **{step: account in open_debts for account, step in DEBTS.items()},
         _step(totals, EnterTotals()): journal.totals.is_needed and journal.last_night is not None,
     }

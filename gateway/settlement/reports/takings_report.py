@@ -349,7 +349,6 @@ def _format_all(amounts: Iterable[int], currency: Currency) -> list[str]:
     return [format_plain_amount(amount_minor, currency) for amount_minor in amounts]
 
 
-@cache
 def stored_takings(holdings: Holdings, scope: Scope) -> TakingsReport:
     views, name_of = holdings.views, product_names(holdings.views.catalogue.known())
     report = compute_takings(stored_shifts(holdings, scope), start_of_hour, name_of, views.venue.bars())
@@ -357,6 +356,7 @@ def stored_takings(holdings: Holdings, scope: Scope) -> TakingsReport:
     return report
 
 
+@cache
 def start_of_hour(time_ms: int) -> int:
     """Round down to the local hour. The UTC offset may not be a whole number of hours."""
     try:

@@ -1,6 +1,7 @@
 """The journal's cash is the cash that arrived. In each event, the till has first taken 200.00 in cash."""
 
 import json
+from copy import copy
 from functools import partial
 
 import pytest
@@ -148,6 +149,16 @@ def test_lost_replacement_is_a_risk_then_a_loss_and_nothing_once_its_till_turns_
     assert event.money() == (200_00, 0, 0, 0)
 
 
+@pytest.mark.full
+def test_organisers_totals_do_not_answer_for_a_traders_lost_till(event):
+    event.lose_replacement()
+    event.run("assign", "Anna", "Bar A")
+    event.decide()
+    event.enter(200_00)
+    assert event.journal().risks[Risk.REPLACEMENTS] == 200_00
+    assert "record what traders' lost tills took" in journal_verdict(event.journal())
+
+
 @pytest.mark.parametrize("has_entry", [True, False])
 def test_rejected_top_up_is_a_risk(event, has_entry):
     stolen, bar = event.bars
@@ -159,6 +170,14 @@ def test_rejected_top_up_is_a_risk(event, has_entry):
     event.decide(Verdict.REJECT)
     assert event.journal().risks[Risk.REJECTED] == 30_00
     assert event.money() == (200_00, 0, 0, 0)
+
+
+def test_clone_is_a_risk_until_its_reimbursement_is_decided(event):
+    copy(event.guest).sell(event.bars[0].log, 8_00)
+    event.guest.sell(event.bars[1].log, 8_00)
+    event.end()
+    assert event.journal().risks[Risk.CLONES] == 8_00
+    assert "decide whether to reimburse" in journal_verdict(event.journal())
 
 
 def test_surplus_is_earned_and_a_later_sale_needs_new_totals(event):

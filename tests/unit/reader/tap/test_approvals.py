@@ -215,7 +215,9 @@ def test_only_a_manager_releases_the_approval_of_another_device(site, chip):
     assert found.device_name == "A"
     publish(site, Role.TILL, Kind.APPROVAL_RELEASE, found.approval.encode_release())
     assert not b.pay_out(chip)
+    assert not site.gateway.views.approvals.released_unused({found.approval.device})
     publish(site, Role.MANAGER, Kind.APPROVAL_RELEASE, found.approval.encode_release())
+    assert site.gateway.views.approvals.released_unused({found.approval.device}) == [found.approval]
     assert b.pay_out(chip) == BALANCE_MINOR
 
 
