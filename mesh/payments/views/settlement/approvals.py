@@ -90,12 +90,12 @@ class ApprovalsView:
         return [approval for card in sorted(self._is_released) for approval in self.open(card)]
 
     def released_unused(self, devices: AbstractSet[bytes]) -> list[Approval]:
-        """Return the approvals that were granted to these key ids, and released without a known tap."""
+        """Return these key ids' released approvals that no known tap uses. A release hides whether one was granted."""
         if not devices:
             return []
         known = (approval for card in sorted(self._is_released) for approval in self.known(card))
         released = (approval for approval in known if approval.device in devices and self.is_released(approval))
-        return [approval for approval in released if self._is_granted(approval) and not self._is_used(approval)]
+        return [approval for approval in released if not self._is_used(approval)]
 
     def own_outstanding(self) -> tuple[Approval, ...]:
         """Return this device's outstanding approvals, granted or not."""
