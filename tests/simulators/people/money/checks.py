@@ -34,7 +34,7 @@ from tests.simulators.people.money import shop
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
-from tests.simulators.people.truth import SELLERS, Bounds, Deal, Flow, Guest, euros, margin, total
+from tests.simulators.people.truth import SELLERS, Bounds, Deal, Flow, Guest, Wristband, euros, margin, total
 from tests.simulators.people.venue import PER_TAP_CAP, Layout
 
 _BLOCKED: Final = {DeclineReason.HELD, DeclineReason.COPY, DeclineReason.OLDER_STATE}
@@ -179,7 +179,7 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
     for guest in festival.truth.guests:
         cards = {festival.counters.cards[band] for band in guest.wristbands}
         adjusted = [one.body for one in venue.office.cards.adjustments() if one.body.card in cards]
-        expired = -sum(one.wristband_minor for one in adjusted if one.reason is Reason.EXPIRY)
+        expired = _expired(festival, guest.wristbands)
         lost = sum(one.amount_minor for one in losses if one.card in cards and one.reason not in TOP_UP_REASONS)
         lost += guest.borne_for_tills + sum(one.amount_minor for one in reimbursements if one.card in cards)
         _check_guest(festival, tolerance, guest, books, expired + tolerance.unexpired(guest), lost)
@@ -196,6 +196,12 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
     _check_bars(festival)
     for message in festival.bank.irregularities({guest.name for guest in festival.truth.guests}):
         festival.require(False, Assertion.FILES_RIGHT, message)
+
+
+def _expired(festival: Festival, wristbands: Iterable[Wristband]) -> int:
+    cards = {festival.counters.cards[band] for band in wristbands}
+    expiries = festival.venue.office.cards.adjustments(Reason.EXPIRY)
+    return -sum(signed.body.wristband_minor for signed in expiries if signed.body.card in cards)
 
 
 def _expect_finders_to_be_noticed(festival: Festival) -> None:
@@ -218,7 +224,8 @@ def _check_guest(
     forged = margin(tolerance.forgeries(guest.deals))
     festival.require(expired + unloaded - lost - kept in doubt + forged, Assertion.DIFFERENCE_NAMED, message)
     excused = tolerance.for_thefts(guest) - doubt.low
-    excused += expired * (not guest.claims) + unloaded * any(one.is_till for one in festival.missing)
+    excused += _expired(festival, (band for band in guest.wristbands if tolerance.may_expire(guest, band)))
+    excused += tolerance.unexpired(guest) + unloaded * any(one.is_till for one in festival.missing)
     message = f"{guest.name} is still owed {euros(guest.owed)}, of which {euros(excused)} is excused; {named}"
     festival.require(guest.owed <= excused, Assertion.GUEST_WHOLE, message)
 

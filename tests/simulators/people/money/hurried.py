@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.truth import euros
@@ -21,6 +22,9 @@ def confirm_outcomes(festival: Festival, step: Step) -> None:
         festival.story.append(f"Office confirms '{row.chosen}' for {names.get(row.card)}: {row.detail} ({amounts})")
     for kind, body in plan.entries:
         venue.publish(kind, body)
+    for signed in venue.office.cards.adjustments():
+        if signed.body.gap == UNFINISHED_TOP_UP and signed.body.wristband_minor:
+            festival.counters.credited.add(festival.counters.deals[signed.body.subject])
     festival.require(not has_unsigned_outcomes(festival.office), Assertion.BOOKS_CLOSED, "one preview was not enough")
     venue.sync()
 

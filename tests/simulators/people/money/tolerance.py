@@ -48,6 +48,9 @@ class Tolerance:
         """Return the invented taps that may appear as both takings and a loss, although nobody is paid for them."""
         return []  # They are among the unproven ones.
 
+    def may_expire(self, guest: Guest, band: Wristband) -> bool:
+        return not guest.claims
+
     def unexpired(self, guest: Guest) -> int:
         """Return the balances that are neither claimed nor expired."""
         return 0
@@ -117,7 +120,7 @@ class NamedTolerance(Tolerance):
         named = {lost.device.serial for lost in journal.lost_devices}
         self._places = {device.name for device in festival.missing if device.certificate.serial in named}
         real = (deal for deal in self._truth.deals() if deal.place in self._places and deal.flow is not Flow.FORGERY)
-        self._lost = {deal for deal in real if not self._truth.is_trusted(deal, self._office)}
+        self._lost = {deal for deal in real if not self._counts(deal)}
         self._clones = unreimbursed_clones(HeldCases(festival.office))
         is_named = journal.risks[Risk.CLONES] == sum(self._clones.values())
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits clones that were not reimbursed")
@@ -151,6 +154,16 @@ class NamedTolerance(Tolerance):
         """The organiser also bears the credits for which a trader's lost till took no money."""
         return super().for_drawers() | {deal for deal in self._lost if deal.amount > 0 and deal.flow is not Flow.MONEY}
 
+    def may_expire(self, guest: Guest, band: Wristband) -> bool:
+        """Only its disk says which wristband a lost till replaced, so later credits stay with the old number."""
+        lost = (deal.wristband for deal in self.without_receipt(guest.of(Flow.MOVE)))
+        return super().may_expire(guest, band) or band.replaced_by in lost
+
+    def _counts(self, deal: Deal) -> bool:
+        """Even before its cutoff, a revoked device's word does not prove that a wristband was copied."""
+        accuses = deal.place in self._truth.cutoffs and deal.wristband is not None and deal.wristband.is_copied
+        return self._truth.is_trusted(deal, self._office) and not accuses
+
     def _unreimbursed(self, guest: Guest) -> int:
         return sum(self._clones.get(self._festival.counters.cards[band], 0) for band in guest.wristbands)
 
@@ -159,7 +172,7 @@ class NamedTolerance(Tolerance):
         if band.is_disputed:
             return 0
         taps = (deal for deal in guest.of(Flow.GOODS, Flow.MONEY) if deal.wristband is band and deal.states)
-        trusted = [tap for tap in taps if self._truth.is_trusted(tap, self._office)]
+        trusted = [tap for tap in taps if self._counts(tap)]
         own = [tap for tap in trusted if tap.by_owner]
         thefts = (tap for tap in trusted if tap.flow is Flow.GOODS and not (tap.by_owner or tap.is_disputed))
         return max(0, -total(theft for theft in thefts if not all(map(theft.follows, own))))

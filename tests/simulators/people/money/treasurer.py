@@ -39,7 +39,9 @@ def _unrecorded_top_ups(festival: Festival, till: LostTill) -> set[Deal]:
     venue = festival.venue
     top_ups = (deal for deal in festival.truth.deals_of(till.trader) if deal.flow is Flow.MONEY and deal.cents > 0)
     at_till = (deal for deal in top_ups if venue.enrolled[deal.place].certificate == till.device)
-    return {deal for deal in at_till if not venue.knowledge.knows(venue.office.name, deal.moment)}
+    # The statement has the accepted interrupted top-ups on another line.
+    missing = {deal for deal in at_till if not venue.knowledge.knows(venue.office.name, deal.moment)}
+    return missing - festival.counters.credited
 
 
 def _sign(festival: Festival, till: TillNight | None, received: CashAndCard, recorded: CashAndCard) -> None:
