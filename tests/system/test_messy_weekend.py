@@ -257,6 +257,7 @@ def second_night(event):
     run_ok(TAPMESH, "venue", "found", "Cart", "--venue", event.office)
     assert "ticket credit or a replacement" in event.at_office("night", "write-off", "Booth")
     assert "Signed 1 adjustment" in event.at_office("adjust", "missing-taps", "--decide", "accept", "--yes")
+    assert "charged EUR 30.00 for credits of EUR 30.00" in event.at_office("traders", "taken", "Booth", "30")
     event.at_office("cases", "resolve", event.numbers["cem"], "credit", "--keep", "Till")
     event.at_office("cases", "resolve", event.numbers["lost"], "charge")
     assert f"gives back EUR {euros(event.guests.pop('friend'))}" in event.at_office("tickets", "charge", "--yes")

@@ -26,7 +26,6 @@ def in_utf16(data):
 def test_credits_reversals_and_debits_are_read_from_a_whole_statement(camt):
     notes = []
     *returns, first, second = read_returns(whole_statement(camt), notes.append)
-    assert [(*debit.ids, debit.amount) for debit in (first, second)] == [("a" * 32, 10), ("e" * 32, 20)]
     assert [(one.payment[0], *one.amounts, one.currency, one.reason, one.is_reversal) for one in returns] == [
         ("a", 10, "EUR", "AC04 account closed", False),
         ("b", 2, "EUR", "AC01 wrong account number", False),
@@ -38,6 +37,7 @@ def test_credits_reversals_and_debits_are_read_from_a_whole_statement(camt):
         ("1", 7, "CHF", "", True),
     ]
     assert [one.payment[0] for one in returns if one.is_pending] == ["e"]
+    assert [(*debit.ids, debit.amount) for debit in (first, second)] == [("a" * 32, 10), ("e" * 32, 20)]
     assert len(notes) == 1 and "import their camt.054" in notes[0]
 
 
