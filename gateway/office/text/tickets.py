@@ -174,12 +174,14 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
 
 
 def _refund_cautions(books: TicketBooks) -> Iterator[str]:
-    unsafe = Counter[tuple[Fate, str]]()
+    unsafe = Counter[str]()
     for item in books.items:
-        if item.fate is not Fate.CANCELLED and not item.is_safe:
-            unsafe[item.fate, item.obstacle] += item.amount_minor
-    for (fate, obstacle), amount_minor in sorted(unsafe.items()):
-        yield Caution(f"Do not refund {books.currency.format(amount_minor)} of the credit that was {fate}: {obstacle}.")
+        if item.fate is Fate.WITHDRAWN and item.till_obstacle:
+            unsafe["withdrawn credit yet: it may still be loaded"] += item.amount_minor
+        elif item.fate is not Fate.CANCELLED and not item.is_safe:
+            unsafe[f"credit that was {item.fate}: {item.obstacle}"] += item.amount_minor
+    for credit, amount_minor in sorted(unsafe.items(), reverse=True):
+        yield Caution(f"Do not refund {books.currency.format(amount_minor)} of the {credit}.")
 
 
 def books_document(books: TicketBooks) -> dict[str, Any]:
