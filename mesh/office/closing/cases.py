@@ -27,9 +27,8 @@ def case_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
     """Yield a row for each open question. The caller folds a row's entries before it takes the next."""
     cards = holdings.views.cards
     drafter = _CaseDrafter(holdings, answers)
-    forked = (card for card in cards.conflict_candidates() if cards.account(card).conflicts)
     # A charge passes along a guest's wristbands, so the oldest comes first.
-    for card in sorted({*forked, *cards.replaced_cards()}, key=lambda card: (len(cards.predecessors(card)), card)):
+    for card in sorted(cards.case_candidates(), key=lambda card: (len(cards.predecessors(card)), card)):
         yield from drafter.undo_repeated_reissue(card)
         yield from drafter.answer_questions(card)
 

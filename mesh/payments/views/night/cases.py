@@ -42,7 +42,7 @@ class HeldCases:
         return self._holdings.views.venue.document()
 
     def disputed_wristbands(self) -> Iterable[bytes]:
-        return self._cards.conflict_candidates()
+        return self._cards.case_candidates()
 
     def wristbands(self) -> Iterable[bytes]:
         return self._cards.cards()

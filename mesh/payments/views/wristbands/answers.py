@@ -50,8 +50,12 @@ def unreimbursed_clones(source: CaseSource) -> dict[bytes, int]:
     config = source.document()
     if config is None:
         return {}
-    forked = (card for card in source.disputed_wristbands() if source.account(card).conflicts)
-    return {card: gain_minor for card in forked if (gain_minor := _reimbursable_minor(source, card, config)) > 0}
+    cloned = (card for card in source.disputed_wristbands() if _has_copies(source.account(card)))
+    return {card: gain_minor for card in cloned if (gain_minor := _reimbursable_minor(source, card, config)) > 0}
+
+
+def _has_copies(account: WristbandAccount) -> bool:
+    return any(len(conflict.facts) - len(conflict.reissues) > 1 for conflict in account.conflicts)
 
 
 def _reimbursable_minor(source: CaseSource, card: bytes, config: VenueConfig) -> int:

@@ -266,10 +266,6 @@ class WristbandsView:
         """Return the ids of the old wristbands that a well-formed reissue, valid or not, moved onto this one."""
         return frozenset(self._state.replaces.get(card) or ())
 
-    def replaced_cards(self) -> set[bytes]:
-        """Return the ids of all wristbands that a well-formed reissue, valid or not, has replaced."""
-        return {old for _, replaced in self._state.replaces.items() for old in replaced}
-
     def log_ids(self) -> dict[int, bytes]:
         """Return the ids of the opened logs, by the local numbers used in `Transaction.log`."""
         return {number: log.log_id for number, log in self._logs.by_number.items()}
@@ -384,6 +380,12 @@ class WristbandsView:
     def conflict_candidates(self) -> list[bytes]:
         """Return the sorted ids of the wristbands that may have a conflict."""
         return sorted({*self._state.candidates, *self._state.claims})
+
+    def case_candidates(self) -> list[bytes]:
+        """Like :meth:`conflict_candidates`, with every replaced wristband, but not those that were merely adjusted."""
+        claimed = self._state.claims.items()
+        decided = (card for card, claims in claimed if any(claim.kind != Kind.MANAGER_ADJUSTMENT for claim in claims))
+        return sorted({*self._state.candidates, *decided})
 
     def standing(self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes) -> WristbandStanding:
         """Check a presented record, given by its hash and `parent` field, against the wristband's known history.
