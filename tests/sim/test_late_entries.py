@@ -1,6 +1,5 @@
 """What the office says and holds back when later entries contradict an earlier decision."""
 
-from contextlib import contextmanager
 from functools import partial
 
 import pytest
@@ -28,25 +27,9 @@ from mesh.payments.views.payable import Hold
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.gap_split import CountAs
 from tests.simulators.people.money import adjustments, closing
-from tests.simulators.people.money.festival import Festival
-from tests.simulators.people.money.search import parse_history
-from tests.simulators.people.runner import open_devices
-from tests.simulators.people.venue import Venue
+from tests.simulators.people.money.scenes import TICKET, after, play
 
 pytestmark = pytest.mark.full
-TICKET = "order_credit=30 import_list"
-
-
-def play(festival, story):
-    for step in parse_history(story).steps:
-        festival.run(step)
-
-
-@contextmanager
-def after(story):
-    with open_devices(Venue, parse_history("").layout, 0) as (venue, directory):
-        play(festival := Festival(venue, 0, directory), story)
-        yield festival
 
 
 def held(festival):

@@ -6,8 +6,9 @@ from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.outcome import OPEN, Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.office.payouts.planning import plan_run
-from tests.sim.test_late_entries import TICKET, after, play
+from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats_minor
 from tests.simulators.people.money import closing
+from tests.simulators.people.money.scenes import TICKET, after, play
 
 pytestmark = pytest.mark.full
 DEAD_READER = "top_up=50 partition@C buy@C lose@C buy write_off"
@@ -106,13 +107,27 @@ def test_an_unknown_row_or_option_is_refused():
         close(DEAD_READER, lambda event: Answers(changes={"abc": "accept"}))
 
 
-def test_a_lost_tills_reservation_is_released_and_named():
-    plan, paid_minor = close("top_up=300 pay_out@B!x lose@B write_off")
+def test_a_payout_that_a_dead_till_reserved_is_not_paid_again_by_default():
+    story = "top_up=300 pay_out@B!x lose@B write_off#1"
+    plan, paid_minor = close(story)
+    assert (paid_minor, plan.entries) == (0, [])
+    plan, paid_minor = close_with(story, "paid")
+    assert (paid_minor, plan.outcomes[0].guest_minor) == (0, -30000)
+    assert close_with(story, "release")[1] == 30000
+
+
+def test_a_stolen_tills_reservation_is_released_and_named():
+    plan, paid_minor = close("top_up=300 pay_out@B!x lose@B revoke")
     assert (paid_minor, plan.risk_minor) == (30000, 30000)
 
 
-def test_a_correction_for_a_tap_that_has_arrived_since_is_cancelled():
-    assert close("top_up=50 partition@B top_up@B=20 lose@B write_off give_to_guest=20 find")[1] == 7000
+def test_a_correction_for_a_tap_that_has_arrived_since_is_cancelled_and_named():
+    with after("top_up=50 partition@B top_up@B=20 lose@B write_off give_to_guest=20 find") as event:
+        assert cancelled_as_repeats_minor(event.office.views) == 0
+        plan_closing(event.office)
+        [(_, wristband)] = event.wristbands()
+        assert event.payable(wristband).amount_minor == 7000
+        assert cancelled_as_repeats_minor(event.office.views) == 2000
 
 
 def test_a_torn_ticket_load_that_another_till_repeated_counts_once():

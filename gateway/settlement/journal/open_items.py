@@ -20,6 +20,7 @@ from mesh.payments.views.adjusting.unposted import UnpostedTaps
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import LostDevice
+from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats_minor
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 
 
@@ -28,6 +29,7 @@ class Risk(StrEnum):
     REPLACEMENTS = "replacements"
     REJECTED = "rejected"
     GUESSED = "guessed"
+    CORRECTIONS = "corrections"
     RESERVATIONS = "reservations"
 
 
@@ -42,6 +44,7 @@ def find_risks(
         Risk.REPLACEMENTS: _possible_replacements_minor(holdings, placed, sellers),
         Risk.REJECTED: sum(taps.rejected_minor(posted) for taps, posted in decided),
         Risk.GUESSED: sum(abs(posted.sales_minor) for taps, posted in decided if taps.is_party_guessed),
+        Risk.CORRECTIONS: cancelled_as_repeats_minor(holdings.views),
         Risk.RESERVATIONS: sum(approval.amount_minor for approval in released),
     }
 

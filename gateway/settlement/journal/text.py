@@ -37,6 +37,7 @@ _RISK_LABELS: Final = {
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
     Risk.REJECTED: "Rejected taps, such as a stolen device's, if they were real",
     Risk.GUESSED: "Sales and refunds whose seller is a guess",
+    Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
     Risk.RESERVATIONS: "Released reservations, if a lost device used them",
 }
 

@@ -9,13 +9,19 @@ from dataclasses import replace
 
 from mesh.core.kinds import Kind
 from mesh.office.approvals import find_open_approvals
-from mesh.office.closing.outcome import Answers, Outcome, as_entries
-from mesh.office.payouts.planning import event_config
+from mesh.office.closing.outcome import OPEN, Answers, Outcome, as_entries
+from mesh.office.payouts.planning import entry_reader, event_config
 from mesh.office.tickets.charges import draft_ticket_charge
-from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.ticket_code import ticket_number
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.stale_adjustments import is_obsolete_correction, stale_adjustments
+from mesh.payments.views.payable import assess_payable
+from mesh.payments.views.ticket_tills import lost_tills
 from mesh.payments.views.tickets.duplicates import all_duplicates
 from mesh.payments.views.wristbands.adjustments import adjustment_id, superseding
 
@@ -24,17 +30,51 @@ def reservation_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outco
     money = event_config(holdings.views).currency.format
     for reserved in find_open_approvals(holdings.views):
         approval = reserved.approval
-        release = approval.encode_release()
-        yield Outcome(
-            id=hashlib.sha256(release).hexdigest()[:12],
+        row_id = _digest(approval).hex()[:12]
+        row = Outcome(
+            id=row_id,
             topic="Reserved amounts",
             card=approval.card,
             detail=f"{reserved.device_name} reserved {money(approval.amount_minor)}, but no entry uses it.",
-            options={"release": "Release"},
+            options={"release": "Release it to the guest"},
             chosen="release",
-            entries=[(Kind.APPROVAL_RELEASE, release)],
+            entries=[(Kind.APPROVAL_RELEASE, approval.encode_release())],
             risk_minor=approval.amount_minor,
         )
+        payout = _draft_lost_payout(holdings, approval)
+        if payout is not None:
+            # Releasing it by default would let a guest who got the cash claim it again.
+            options = {OPEN: "Leave open", "paid": "The till paid it out in cash", **row.options}
+            row = replace(row, options=options, chosen=answers.changes.get(row_id, OPEN))
+            if row.chosen == "paid":
+                row = replace(row, entries=[*row.entries, *as_entries([payout])], guest_minor=payout.wristband_minor)
+            elif row.chosen == OPEN:
+                row = replace(row, entries=(), risk_minor=0)
+        yield row
+
+
+def _digest(approval: Approval) -> bytes:
+    return hashlib.sha256(approval.encode_release()).digest()[:HASH_PREFIX_BYTES]
+
+
+def _draft_lost_payout(holdings: Holdings, approval: Approval) -> ManagerAdjustment | None:
+    """Return the payout that a till may have made just before it died, if it had reserved the whole balance."""
+    views = holdings.views
+    till = next((till for till in lost_tills(views) if key_id(till.log_key) == approval.device), None)
+    if till is None or views.returns.is_missing(till.serial) or approval.is_reissue:
+        return None
+    if assess_payable(views, approval.card, entry_reader(holdings)).amount_minor != approval.amount_minor:
+        return None
+    return ManagerAdjustment(
+        reason=Reason.CORRECTION,
+        subject=_digest(approval),
+        card=approval.card,
+        wristband_minor=-approval.amount_minor,
+        serial=till.serial,
+        top_ups_minor=-approval.amount_minor,
+        night=current_night(find_nights(views)).number,
+        note="Paid out at a lost till",
+    )
 
 
 def ticket_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:

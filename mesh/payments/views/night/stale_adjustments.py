@@ -123,6 +123,17 @@ def _recovered_taps(views: DeviceViews, cards: Wristbands, correction: ManagerAd
     return recovered
 
 
+def cancelled_as_repeats_minor(views: DeviceViews) -> int:
+    """Sum the cancelled corrections that match a recovered tap. Each may have had another purpose."""
+    total_minor = 0
+    for cancellation in (signed.body for signed in views.cards.adjustments(Reason.CORRECTION)):
+        for body, *_ in signed_adjustments(views.cards.account(cancellation.card).claims):
+            is_cancelled = replace(body.cancelled(), number=body.number + 1) == cancellation
+            if is_cancelled and repeats_recovered_tap(views, views.cards, body):
+                total_minor += abs(body.wristband_minor)
+    return total_minor
+
+
 def is_stale_correction(views: DeviceViews, body: ManagerAdjustment) -> bool:
     return is_obsolete_correction(views.cards, body) or repeats_recovered_tap(views, views.cards, body)
 
