@@ -183,8 +183,8 @@ class Guest:
     name: str
     wristbands: list[Wristband] = field(default_factory=list)
     deals: list[Deal] = field(default_factory=list)
-    promised: int = 0
-    """The manager's gifts."""
+    gifts: list[int] = field(default_factory=list)
+    """What a manager has given."""
     borne_for_tills: int = 0
     """What a manager has charged to the venue, because the guest no longer had money that a till never took."""
     claims: bool = True
@@ -199,6 +199,10 @@ class Guest:
 
     def of(self, *flows: Flow) -> list[Deal]:
         return [deal for deal in self.deals if deal.flow in flows and not deal.is_cancelled]
+
+    @property
+    def promised(self) -> int:
+        return sum(self.gifts)
 
     @property
     def credit(self) -> int:
@@ -219,6 +223,12 @@ class Guest:
         """Return the thefts that no manager was told of, or that exceed the cap."""
         disputed = (-total(deal for deal in self.thefts(band) if deal.is_disputed) for band in self.wristbands)
         return -total(deal for deal in self.deals if not deal.by_owner) - sum(min(cap, one) for one in disputed)
+
+    def spent_of_forgeries(self) -> int:
+        """Return the most that was spent of credits which a stolen till wrote to the guest's own wristband."""
+        forged = [deal for deal in self.of(Flow.FORGERY) if deal.by_owner]
+        later = (deal for deal in self.deals if deal.cents < 0 and any(deal.begun > fake.begun for fake in forged))
+        return min(sum(deal.amount for deal in forged), -total(later))
 
     def spent_by_finders(self) -> int:
         """Return what others spent with wristbands after those had been replaced."""

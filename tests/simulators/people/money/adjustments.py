@@ -84,7 +84,7 @@ def assign_traders(festival: Festival) -> None:
 @action
 def give_to_guest(festival: Festival, step: Step) -> None:
     if (band := _newest(festival, step)) and _correct(festival, step.amount, _VENUE, _wristband(festival, band)):
-        festival.person(step).guest.promised += step.amount
+        festival.person(step).guest.gifts.append(step.amount)
 
 
 @action

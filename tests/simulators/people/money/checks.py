@@ -238,7 +238,7 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven
     # The cap does not apply to a thief's taps at a device that is lost or revoked.
     thefts = (one for one in guest.deals if not one.by_owner)
     uncapped = -total(one for one in thefts if not festival.truth.is_trusted(one, festival.venue.office.name))
-    granted = guest.promised + guest.reimbursable(layout.copy_cap) + uncapped + doubt
+    granted = guest.promised + guest.reimbursable(layout.copy_cap) + uncapped + doubt + guest.spent_of_forgeries()
     # Others must not decline a copy on the word of a revoked device alone.
     doubted = (one for one in guest.of(Flow.GOODS) if one.place in festival.truth.cutoffs)
     blind = guest.unforeseeable(guest.deals) + sum(

@@ -39,6 +39,20 @@ def pay_once(festival: Festival, step: Step) -> None:
 
 
 @action
+def top_up_for_free(festival: Festival, step: Step) -> None:
+    """Top up one's own wristband at a stolen till."""
+    person = festival.person(step)
+    stolen = [device for device, safe in festival.missing.items() if safe and device.is_till]
+    if not stolen or not person.chips or festival.counters.has_torn_tap(stolen[0], person.chips[-1]):
+        return
+    before = len(person.guest.deals)
+    festival.counters.order(stolen[0], person, person.chips[-1], NewOrder(Operation.TOP_UP, step.amount))
+    for deal in person.guest.deals[before:]:
+        deal.flow = Flow.FORGERY
+        deal.cents = deal.cash = 0
+
+
+@action
 def claim_every_number(festival: Festival, step: Step) -> None:
     """At the closing, the guest also claims with the wristbands that were replaced."""
     festival.person(step).guest.claims_replaced = True

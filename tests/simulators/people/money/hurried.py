@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
-from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.truth import euros
@@ -20,13 +20,23 @@ def confirm_outcomes(festival: Festival, step: Step) -> None:
     for row in plan.outcomes:
         amounts = f"guest {euros(row.guest_minor)}, cost {euros(row.cost_minor)}, risk {euros(row.risk_minor)}"
         festival.story.append(f"Office confirms '{row.chosen}' for {names.get(row.card)}: {row.detail} ({amounts})")
+    earlier = {signed.body for signed in venue.office.cards.adjustments()}
     for kind, body in plan.entries:
         venue.publish(kind, body)
     for signed in venue.office.cards.adjustments():
-        if signed.body.gap == UNFINISHED_TOP_UP and signed.body.wristband_minor:
-            festival.counters.credited.add(festival.counters.deals[signed.body.subject])
+        if signed.body not in earlier and signed.body.wristband_minor:
+            _note_acceptance(festival, signed.body)
     festival.require(not has_unsigned_outcomes(festival.office), Assertion.BOOKS_CLOSED, "one preview was not enough")
     venue.sync()
+
+
+def _note_acceptance(festival: Festival, adjustment: ManagerAdjustment) -> None:
+    if adjustment.gap == UNFINISHED_TOP_UP:
+        festival.counters.credited.add(festival.counters.deals[adjustment.subject])
+    elif adjustment.gap is not None and festival.office.views.closes.last_night() is None:
+        in_service = {reader.certificate.serial for reader in festival.venue.readers}
+        message = "a tap was accepted, although its device may still deliver or abort it"
+        festival.require(adjustment.serial not in in_service, Assertion.PAID_ONCE, message)
 
 
 @action

@@ -152,6 +152,7 @@ HURRIED: Final = {
         "partition@A pay_once@A",
         "partition@A top_up@A buy@A lose@A check_balance",
         "steal@A forge@A forge@A revoke",
+        "partition@A steal@A top_up_for_free buy revoke",
     ),
 }
 """Further themes, for the seeds with the hurried manager. Mutants have recorded the others, which must not change."""

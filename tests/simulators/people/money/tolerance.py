@@ -121,14 +121,16 @@ class NamedTolerance(Tolerance):
         self._places = {device.name for device in festival.missing if device.certificate.serial in named}
         real = (deal for deal in self._truth.deals() if deal.place in self._places and deal.flow is not Flow.FORGERY)
         self._lost = {deal for deal in real if not self._counts(deal)}
+        self._unproven = {*super().unproven(self._lost), *filter(self._could_be_forged, self._lost)}
+        rejected = self._seem_entered_again()
+        if total(rejected) <= journal.risks[Risk.REJECTED]:
+            self._unproven |= rejected
         self._clones = unreimbursed_clones(HeldCases(festival.office))
         is_named = journal.risks[Risk.CLONES] == sum(self._clones.values())
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits clones that were not reimbursed")
 
     def unproven(self, deals: Iterable[Deal]) -> list[Deal]:
-        lost = [deal for deal in deals if deal in self._lost]
-        unseen = super().unproven(lost)
-        return [deal for deal in lost if deal in unseen or self._could_be_forged(deal)]
+        return [deal for deal in deals if deal in self._unproven]
 
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
         return super().without_receipt(deal for deal in deals if deal in self._lost)
@@ -152,7 +154,11 @@ class NamedTolerance(Tolerance):
 
     def for_drawers(self) -> set[Deal]:
         """The organiser also bears the credits for which a trader's lost till took no money."""
-        return super().for_drawers() | {deal for deal in self._lost if deal.amount > 0 and deal.flow is not Flow.MONEY}
+        cashless = (deal for deal in self._lost if deal.amount > 0 and deal.flow is not Flow.MONEY)
+        return {*super().for_drawers(), *cashless, *self._hidden_in_credits(self._lost)}
+
+    def for_trader(self, trader: str) -> Bounds:
+        return super().for_trader(trader) + margin(self._hidden_in_credits(self._truth.deals_of(trader)))
 
     def may_expire(self, guest: Guest, band: Wristband) -> bool:
         """Only its disk says which wristband a lost till replaced, so later credits stay with the old number."""
@@ -178,8 +184,31 @@ class NamedTolerance(Tolerance):
         return max(0, -total(theft for theft in thefts if not all(map(theft.follows, own))))
 
     def _could_be_forged(self, deal: Deal) -> bool:
-        has_only_mac = deal.wristband is not None and not deal.wristband.is_signed
-        return deal.place in self._truth.cutoffs or (has_only_mac and bool(self._truth.cutoffs))
+        """Only a trusted signature rules that out, and a record has only that of its last writer."""
+        if not self._truth.cutoffs or deal.wristband is None:
+            return deal.place in self._truth.cutoffs
+        gap = [tap for tap in self._lost if tap is deal or tap.follows(deal)]
+        is_hidden_credit = deal.amount > 0 and any(tap.follows(deal) or deal.follows(tap) for tap in self._lost)
+        has_revoked_writer = any(tap.place in self._truth.cutoffs for tap in gap)
+        return has_revoked_writer or is_hidden_credit or not deal.wristband.is_signed
+
+    def _seem_entered_again(self) -> set[Deal]:
+        """Return the torn credits that were paid for and rejected, if their guest had another of the same amount."""
+        rejected = set()
+        for guest in self._truth.guests:
+            amounts = [*guest.gifts, *(deal.amount for deal in guest.deals)]
+            torn = (deal for deal in guest.deals if deal.moment is None and deal.cents > 0)
+            rejected |= {deal for deal in torn if amounts.count(deal.amount) > 1}
+        return rejected - self._festival.counters.credited - self._lost
+
+    def _hidden_in_credits(self, deals: Iterable[Deal]) -> list[Deal]:
+        """A lost till's void looks like a top-up. A record with only a MAC also nets credits and debits."""
+        tills = {device.name for device in self._festival.missing if device.is_till}
+        credited = {deal.wristband for deal in self._lost if deal.amount > 0 and deal.place in tills}
+        netted = {band for band in credited if band is not None and not band.is_signed}
+        lost = self.without_receipt(deals)
+        voids = [deal for deal in lost if deal.flow is Flow.GOODS and deal.cents > 0 and deal.wristband in credited]
+        return voids + [deal for deal in lost if deal.cents < 0 and deal.wristband in netted]
 
     def _taken_for_top_ups(self, deals: Iterable[Deal]) -> Bounds:
         """A lost replacement or ticket load looks like a top-up, so its money may be paid twice."""

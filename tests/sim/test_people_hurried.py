@@ -1,0 +1,73 @@
+"""The people check with a manager who confirms every default.
+
+`python -m tests.simulators.people SEED --hurried --shrink` explains a failure.
+"""
+
+import pytest
+
+from tests.simulators.people.money.search import draw_history, parse_history, run_history
+from tests.support.tiers import seed_sweep
+
+SEEDS = range(1, 1001)
+TICKET = "order_credit=30 import_list"
+OWN_TILL = "place_register#3"
+CLONED = "top_up=50 copy partition@C thief.buy@C=20 buy"
+
+STORIES = {
+    # Taps
+    "lost_top_up_is_accepted": "partition@B top_up@B=50 lose@B check_balance",
+    "tap_of_a_device_in_service_waits": "top_up partition@B top_up@B=30 buy=5 confirm_outcomes",
+    "forged_top_up_is_rejected": "top_up steal@B top_up_for_free=30 revoke",
+    "forged_top_up_hides_behind_a_lost_sale": (
+        "top_up partition@B steal@B top_up_for_free=30 partition@C buy@C=5 lose@C check_balance"
+    ),
+    "torn_top_up_is_accepted": "top_up top_up=30!bc",
+    "torn_top_up_is_paid_once": "top_up pay_once=30",
+    "torn_top_up_that_looks_repeated_is_named": "top_up top_up=30!bc top_up@B=30",
+    # Held balances
+    "reservation_is_released": "top_up=300 pay_out@B!cx lose@B",
+    "duplicate_ticket_credit_is_charged": f"{TICKET} partition load friend.load@B",
+    "valid_ticket_credit_is_given_back": f"{TICKET} load cancel_credit import_list charge_tickets pay_again",
+    # Replacements
+    "purchase_before_a_replacement_is_charged": "top_up=50 partition@C buy@C=20 lose_wristband ask_at_till",
+    "purchase_after_a_replacement_is_not": (
+        "top_up=50 partition@C lose_wristband ask_at_till thief.buy@C=20 claim_every_number"
+    ),
+    "one_of_two_replacements_is_paid": "top_up=50 partition lose_wristband ask_at_till buy replace_again@B",
+    "lost_replacement_is_a_named_loss": (
+        f"{OWN_TILL} top_up=50 partition lose_wristband ask_at_till lose buy claim_every_number"
+    ),
+    # Clones
+    "clone_is_named_and_not_reimbursed": CLONED,
+    "clone_is_reimbursed_if_ticked": f"{CLONED} tick_reimbursement",
+    "clones_cash_payout_is_never_reimbursed": "top_up=30 copy partition thief.pay_out buy@B=2 tick_reimbursement",
+    "own_purchase_arrives_after_a_reimbursement": "top_up copy partition buy=5 thief.buy@B ask_at_office ask_at_till@B",
+    # Traders
+    "trader_loses_a_till_with_top_ups": "top_up partition@B top_up@B=50 buy@B lose@B check_balance commission:10",
+    "trader_is_not_charged_for_a_replacement": "top_up@B=30 partition lose_wristband ask_at_till lose buy",
+    "trader_forges_a_sale": "top_up=50 buy@C steal@C forge=30 revoke commission:10",
+    # Drawers
+    "torn_top_up_is_in_the_drawer_once": f"{OWN_TILL} enter_float top_up top_up=20!bc count_drawer",
+    "staffs_mistakes_lose_no_cash": (
+        f"{OWN_TILL} top_up enter_float enter_card_as_cash=80 count_drawer#1 next_night top_up count_drawer"
+    ),
+    "missing_cash_is_named": f"{OWN_TILL} enter_float mistype_top_up pocket_cash=5 count_drawer",
+}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("name", STORIES)
+def test_story(name):
+    outcome = run_history(parse_history(f"{STORIES[name]} hurried"))
+    assert not outcome.violations, f"\n{outcome}"
+
+
+@pytest.mark.parametrize("seed", seed_sweep(SEEDS, quick=2, in_ci=8))
+def test_many_seeds(seed):
+    outcome = run_history(draw_history(seed, is_hurried=True))
+    assert not outcome.violations, f"\n{outcome}"
+
+
+def test_hurried_history_can_be_pasted_into_a_story():
+    history = draw_history(1, is_hurried=True)
+    assert parse_history(str(history)) == history
