@@ -9,7 +9,7 @@ from tests.simulators.people.money.coverage import REQUIRED
 from tests.simulators.people.money.festival import ACTIONS, Assertion
 from tests.simulators.people.money.search import draw_history, parse_history, run_history, shrink
 from tests.simulators.people.money.steps import parse_step
-from tests.simulators.people.money.table import HURRIED_WORDS
+from tests.simulators.people.money.table import HURRIED_WORDS, SCRIPTED
 from tests.support.tiers import seed_sweep
 
 SEEDS = range(1, 1001)
@@ -204,7 +204,7 @@ def test_many_seeds(seed):
 
 
 def test_table_has_every_action():
-    assert {parse_step(word).action for word in HURRIED_WORDS} == ACTIONS.keys()
+    assert {parse_step(word).action for word in (*HURRIED_WORDS, *SCRIPTED)} == ACTIONS.keys()
 
 
 def test_steps_can_be_pasted_into_an_episode():

@@ -19,12 +19,20 @@ STORIES = {
     "tap_of_a_device_in_service_waits": "top_up partition@B top_up@B=30 buy=5 confirm_outcomes",
     "forged_top_up_is_rejected": "top_up steal@B top_up_for_free=30 revoke",
     "forged_top_up_hides_behind_a_lost_sale": (
-        "top_up partition@B steal@B top_up_for_free=30 partition@C buy@C=5 lose@C check_balance"
+        "top_up partition@B steal@B top_up_for_free=30 partition@C buy@C=2 buy@C=2 lose@C check_balance"
     ),
     "torn_top_up_is_accepted": "top_up top_up=30!bc",
     "torn_top_up_is_paid_once": "top_up pay_once=30",
     "torn_top_up_that_looks_repeated_is_named": "top_up top_up=30!bc top_up@B=30",
+    "torn_return_costs_the_trader_nothing": "top_up return_cups!dcr",
+    "torn_return_above_the_cap_is_rejected": "top_up invent_torn_return@C=1500",
     # Held balances
+    "correction_is_cancelled_when_its_tap_arrives": (
+        "top_up=50 partition@B lose_wristband ask_at_till@B lose@B buy write_off decide_truthfully find"
+    ),
+    "credit_of_an_unknown_ticket_is_kept": (
+        f"Bob.order_credit {TICKET} partition load lose buy write_off decide_truthfully Bob.cancel_credit"
+    ),
     "reservation_is_released": "top_up=300 pay_out@B!cx lose@B",
     "duplicate_ticket_credit_is_charged": f"{TICKET} partition load friend.load@B",
     "valid_ticket_credit_is_given_back": f"{TICKET} load cancel_credit import_list charge_tickets pay_again",

@@ -22,7 +22,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from tests.simulators.people.money import adjustments, cases, devices, hurried, payouts, shop, treasurer
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.desk import Desk
-from tests.simulators.people.money.festival import Festival
+from tests.simulators.people.money.festival import Festival, action
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.truth import Flow, Wristband
 
@@ -59,8 +59,7 @@ def settle(festival: Festival) -> None:
     if festival.is_hurried:
         _overlook_mistyped_top_ups(festival)
     else:
-        adjustments.decide_missing_taps(festival)
-        _correct_drawers(festival)
+        decide_truthfully(festival, _NO_STEP)
         _confirm_corrections(festival)
     for _ in range(_ROUNDS_MAX):
         if festival.is_hurried:
@@ -81,6 +80,13 @@ def settle(festival: Festival) -> None:
         guest.refunded_as_safe += (cents := shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=True))
         shop.refund(festival, guest, cents)
     treasurer.enter_takings(festival)
+
+
+@action
+def decide_truthfully(festival: Festival, step: Step) -> None:
+    """The informed manager decides the missing taps, with the commands that override the standard outcomes."""
+    adjustments.decide_missing_taps(festival)
+    _correct_drawers(festival)
 
 
 def _overlook_mistyped_top_ups(festival: Festival) -> None:

@@ -1,4 +1,4 @@
-"""Guests who try to profit from the closing's defaults.
+"""Guests and traders who try to profit from the closing's defaults.
 
 Most frauds need no action of their own, because the logs cannot tell them from bad luck: any thief may be the guest,
 and any lost or stolen register may be with its trader. `Assertion.FRAUD_UNREWARDED` assumes so in every history.
@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from mesh.core.kinds import Operation
+from mesh.core.kinds import Kind, Lane, Operation
+from mesh.payments.entries.end import UnfinishedTap, end_bodies
 from reader.tap.commands import NewOrder
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
@@ -50,6 +51,16 @@ def top_up_for_free(festival: Festival, step: Step) -> None:
     for deal in person.guest.deals[before:]:
         deal.flow = Flow.FORGERY
         deal.cents = deal.cash = 0
+
+
+@action
+def invent_torn_return(festival: Festival, step: Step) -> None:
+    """A trader's reader lists an interrupted return of cups for a friend's wristband, which it never read."""
+    reader = festival.reader(step)
+    for band in festival.person(step).wristbands[-1:]:
+        tap = UnfinishedTap(festival.counters.nonce(), Operation.REFUND, step.amount, festival.counters.cards[band])
+        reader.publish(Kind.END, *(body.encode() for body in end_bodies(reader.head(Lane.MONEY), [tap])))
+        festival.story.append(f"{reader.name} invents a torn return of {euros(step.amount)} for {band.name}")
 
 
 @action

@@ -5,7 +5,7 @@ from __future__ import annotations
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
-from tests.simulators.people.money.festival import Assertion, Festival, action
+from tests.simulators.people.money.festival import STEP_S, Assertion, Festival, action
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.truth import euros
 
@@ -14,6 +14,7 @@ from tests.simulators.people.truth import euros
 def confirm_outcomes(festival: Festival, step: Step) -> None:
     """Sign the closing's preview as it is."""
     venue = festival.venue
+    venue.wait(STEP_S)  # A decision must be later than what it answers.
     snapshot = festival.copy_office("Office", venue.office)  # Planning changes it.
     plan = plan_closing(snapshot.as_holdings(), Answers(reimburses_clones=festival.reimburses_clones))
     names = {card: band.name for band, card in festival.counters.cards.items()}
@@ -32,7 +33,8 @@ def confirm_outcomes(festival: Festival, step: Step) -> None:
 
 def _note_acceptance(festival: Festival, adjustment: ManagerAdjustment) -> None:
     if adjustment.gap == UNFINISHED_TOP_UP:
-        festival.counters.credited.add(festival.counters.deals[adjustment.subject])
+        if deal := festival.counters.deals.get(adjustment.subject):
+            festival.counters.credited.add(deal)
     elif adjustment.gap is not None and festival.office.views.closes.last_night() is None:
         in_service = {reader.certificate.serial for reader in festival.venue.readers}
         message = "a tap was accepted, although its device may still deliver or abort it"

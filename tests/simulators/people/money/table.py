@@ -157,6 +157,8 @@ HURRIED: Final = {
 }
 """Further themes, for the seeds with the hurried manager. Mutants have recorded the others, which must not change."""
 HURRIED_AFTER: Final = ("confirm_outcomes sign export", "confirm_outcomes find", "confirm_outcomes expire")
+SCRIPTED: Final = ("decide_truthfully", "invent_torn_return")
+"""Only for fixed stories. One reads the truth, and the other is detected only above the cap on returns."""
 
 RARE: Final = {
     14: "top_up@A#1 void_top_up@A",

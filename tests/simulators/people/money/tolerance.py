@@ -125,6 +125,10 @@ class NamedTolerance(Tolerance):
         rejected = self._seem_entered_again()
         if total(rejected) <= journal.risks[Risk.REJECTED]:
             self._unproven |= rejected
+        torn = (deal for deal in festival.counters.credited if deal.flow is Flow.GOODS and not deal.deposit)
+        self._guessed = {deal for deal in torn if deal.trader}
+        """Traders' torn refunds, which the organiser bears if they look like returned cups."""
+        self._guessed_cents = journal.risks[Risk.GUESSED]
         self._clones = unreimbursed_clones(HeldCases(festival.office))
         is_named = journal.risks[Risk.CLONES] == sum(self._clones.values())
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits clones that were not reimbursed")
@@ -158,7 +162,12 @@ class NamedTolerance(Tolerance):
         return {*super().for_drawers(), *cashless, *self._hidden_in_credits(self._lost)}
 
     def for_trader(self, trader: str) -> Bounds:
-        return super().for_trader(trader) + margin(self._hidden_in_credits(self._truth.deals_of(trader)))
+        deals = self._truth.deals_of(trader)
+        guessed = min(self._guessed_cents, total(self._guessed.intersection(deals)))
+        return super().for_trader(trader) + margin(self._hidden_in_credits(deals)) + Bounds(-guessed, 0)
+
+    def for_organiser(self) -> set[Deal]:
+        return super().for_organiser() | {deal for deal in self._guessed if deal.cents <= self._guessed_cents}
 
     def may_expire(self, guest: Guest, band: Wristband) -> bool:
         """Only its disk says which wristband a lost till replaced, so later credits stay with the old number."""
