@@ -14,7 +14,7 @@ from tests.support.histories.tickets import KEY, VENUE, TicketScene
 from tests.support.tiers import seed_sweep
 
 ORDINARY = ("sell", "add", "rename", "cancel")
-CHANGES = (*ORDINARY, "move", "split", "merge", "reprice", "vanish", "refund", "check in")
+CHANGES = (*ORDINARY, "move", "rebook", "split", "merge", "reprice", "vanish", "refund", "check in")
 
 
 @dataclass
@@ -35,6 +35,7 @@ class Shop:
         self.tickets = []
         self.codes = []
         self.shown_minor = 0
+        self.paid_minor = 0
         self.loaded_minor = 0
         for _ in range(3):
             self.sell(rng.randrange(1, 30))
@@ -62,6 +63,9 @@ class Shop:
                 ticket.code = self.new_code()
             case "move":
                 self.sell(ticket.euros)
+            case "rebook":
+                ticket.status = "cancelled"
+                self.sell(ticket.euros)
             case "split":
                 ticket.euros -= part
                 self.sell(part)
@@ -75,6 +79,7 @@ class Shop:
     def export(self, *, is_partial):
         shown = self.rng.sample(self.tickets, self.rng.randint(1, len(self.tickets))) if is_partial else self.tickets
         self.shown_minor = sum(100 * ticket.euros for ticket in shown if ticket.status in {"paid", "cancelled"})
+        self.paid_minor = sum(100 * ticket.euros for ticket in shown if ticket.status == "paid")
         rows = (f"{ticket.order},1,{ticket.code},{ticket.euros},{ticket.status}" for ticket in shown)
         return "\n".join([self.headings, *rows]).encode()
 
@@ -113,11 +118,17 @@ def test_safe_refunds_never_exceed_what_the_shop_has_left(seed):
     for _ in range(8):
         shops, books = run_event(rng, is_ordinary=False)
         for shop in shops:
-            safe = (item for item in books.items if item.is_safe and item.place.order.startswith(shop.name))
+            safe = [item for item in books.items if item.is_safe and item.place.order.startswith(shop.name)]
             assert sum(item.amount_minor for item in safe) <= max(0, shop.shown_minor - shop.loaded_minor)
+            unloaded_minor = sum(item.amount_minor for item in safe if item.fate is Fate.NEVER_LOADED)
+            assert unloaded_minor <= max(0, shop.paid_minor - shop.loaded_minor)
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(200)))
-def test_ordinary_changes_withhold_no_refund(seed):
-    _, books = run_event(random.Random(seed), is_ordinary=True)
-    assert all(item.is_safe for item in books.items if item.fate is not Fate.CANCELLED)
+def test_ordinary_changes_withhold_only_what_cancelled_tickets_loaded(seed):
+    shops, books = run_event(random.Random(seed), is_ordinary=True)
+    for shop in shops:
+        items = [item for item in books.items if item.place.order.startswith(shop.name)]
+        cancelled_minor = sum(item.amount_minor for item in items if item.fate is Fate.CANCELLED)
+        withheld = [item.amount_minor for item in items if item.fate is not Fate.CANCELLED and not item.is_safe]
+        assert not withheld or sum(withheld) - max(withheld) < cancelled_minor

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from mesh.office.manager import manager_holdings
 from mesh.office.payouts.planning import event_config
-from mesh.office.tickets.evidence import choose_withheld, find_uncovered_loads
+from mesh.office.tickets.evidence import choose_rebooked, choose_withheld, find_uncovered_loads
 from mesh.office.tickets.orders import ShopOrders, load_orders
 from mesh.office.tickets.shop_list import Place
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
@@ -248,6 +248,8 @@ def _shop_items(
         obstacle = "this office lacks the shop's newest list"
     else:
         withheld = set(choose_withheld(tickets, orders, sources, refunds))
+        unloaded = {item.ticket: item.amount_minor for item in items if item.is_safe and item.fate is Fate.NEVER_LOADED}
+        withheld |= set(choose_rebooked(tickets, orders, unloaded, withheld))
         obstacle = "it may have been loaded with another ticket"
     for item in items:
         yield item._replace(shop_obstacle=obstacle) if item.is_safe and item.ticket in withheld else item

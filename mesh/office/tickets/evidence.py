@@ -6,6 +6,7 @@ another ticket, where it was imported again.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
@@ -44,16 +45,39 @@ def record_evidence(
 def find_uncovered_loads(tickets: TicketsView, orders: ShopOrders) -> Iterator[tuple[bytes, int]]:
     """Yield each ticket whose guests may have more than its shop's newest list covers, and that excess."""
     for ticket, reduction in orders.reductions.items():
-        credit = tickets.credit(ticket)
-        charges = (charge for duplicate in find_duplicates(tickets, ticket) for charge in duplicate.charges)
-        # A charge has recovered nothing of what the wristband turns out to have spent.
-        deducted_minor = sum(
-            min(0, tickets.cards.account(charge.card).balance_minor) - charge.wristband_minor for charge in charges
-        )
-        kept_minor = credit.loaded_minor - max(0, deducted_minor - credit.duplicate_minor)
-        kept_minor += sum(load.body.amount_minor for load in credit.interrupted)
+        kept_minor = _kept_minor(tickets, ticket)
         if kept_minor > reduction.covered_minor:
             yield ticket, kept_minor - reduction.covered_minor
+
+
+def _kept_minor(tickets: TicketsView, ticket: bytes) -> int:
+    credit = tickets.credit(ticket)
+    charges = (charge for duplicate in find_duplicates(tickets, ticket) for charge in duplicate.charges)
+    # A charge has recovered nothing of what the wristband turns out to have spent.
+    deducted_minor = sum(
+        min(0, tickets.cards.account(charge.card).balance_minor) - charge.wristband_minor for charge in charges
+    )
+    kept_minor = credit.loaded_minor - max(0, deducted_minor - credit.duplicate_minor)
+    return kept_minor + sum(load.body.amount_minor for load in credit.interrupted)
+
+
+def choose_rebooked(
+    tickets: TicketsView, orders: ShopOrders, unloaded: Mapping[bytes, int], withheld: Collection[bytes]
+) -> Iterator[bytes]:
+    """Yield enough unloaded tickets to pay for the loads that are no longer paid: withheld ones, then the newest.
+
+    A shop may move a ticket by cancelling and booking it again, so "cancelled" does not prove that it has the money.
+    """
+    shortfalls_minor = Counter[str | None]()
+    for ticket, reduction in orders.reductions.items():
+        shortfalls_minor[orders.shops.get(ticket)] += max(0, _kept_minor(tickets, ticket) - reduction.paid_minor)
+    candidates = (ticket for ticket in unloaded if shortfalls_minor[orders.shops.get(ticket)])
+    ranked = ((ticket in withheld, max(tickets.raised_in(ticket), default=0), ticket) for ticket in candidates)
+    for *_, ticket in sorted(ranked, reverse=True):
+        shop = orders.shops.get(ticket)
+        if shortfalls_minor[shop] > 0:
+            shortfalls_minor[shop] -= unloaded[ticket]
+            yield ticket
 
 
 def choose_withheld(
