@@ -205,7 +205,8 @@ def _status_lines(case: Fields, *, is_netted: bool) -> Iterator[str]:
         kept = f", keeping branch {decision['kept']}" if decision["kept"] else ""
         within = f" with case {decision['case']}" if decision["case"] != case["id"] else ""
         when = _time(decision["time_ms"], "%Y-%m-%d %H:%M")
-        yield f"{_PAST_TENSE[decision['action']]}{within} by {decision['manager']} at {when}{kept}."
+        result = "Reimbursement deferred" if case["is_deferred"] else _PAST_TENSE[decision["action"]]
+        yield f"{result}{within} by {decision['manager']} at {when}{kept}."
     if case["is_voided"]:
         yield "The disputed taps are not valid and were not charged, so no credit is needed."
     if case["resolution"] == "reimbursed":
@@ -356,6 +357,8 @@ def _risk(case: Fields) -> Risk:
 
 
 def _status(case: Fields) -> str:
+    if case["is_deferred"]:
+        return "deferred"
     return str(case["resolution"] or "open").replace("_", " ")
 
 

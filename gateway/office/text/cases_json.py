@@ -176,6 +176,7 @@ def _case_fields(source: CaseSource, case: DoubleSpendCase) -> Fields:
         "is_replaced": case.is_replaced,
         "is_use_after_reissue": case.is_use_after_reissue,
         "resolution": None if case.resolution is None else case.resolution.value,
+        "is_deferred": case.resolution is not None and case.is_deferred,
         "is_voided": case.conflict.basis is Basis.VOIDED,
         "decision": _decision_fields(source, case),
         "branches": [_branch_fields(source, case, branch) for branch in case.branches],

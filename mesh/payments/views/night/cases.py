@@ -124,6 +124,6 @@ def _problem(case: DoubleSpendCase, wording: Wording, remedies: Remedies) -> Pro
         bar = next(branch.taps[0].device for branch in case.branches if not branch.is_reissue)
         text = f"Wristband {number} was replaced, but also used at {bar}: {case.risk.describe(wording.money)}."
     step = "Resolve it at the office" if case.is_replaced else "Send the guest to a till, or resolve it at the office"
-    remedy = advise(f"{step}. Otherwise it is settled at closing. For details, ", remedies.show_case(number))
+    remedy = advise(f"{step}. For details, ", remedies.show_case(number))
     taps = sum(len(branch.taps) for branch in case.branches)
     return Problem("open_case", Severity.WARNING, number, text, remedy, at_risk_minor, f"{case.id} {taps}")
