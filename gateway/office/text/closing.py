@@ -32,7 +32,8 @@ def preview_lines(plan: ClosingPlan, answers: Answers) -> Iterator[str]:
             amounts = f"Guest {money(row.guest_minor)}, cost {money(row.cost_minor)}, may cost {money(row.risk_minor)}"
             yield f"  {wristband_number(row.card)}  {row.detail}" if row.card else f"  {row.detail}"
             yield f"    {row.options[row.chosen]}. {amounts}."
-            yield f"    Otherwise: --change {row.id}={'|'.join(name for name in row.options if name != row.chosen)}"
+            others = " or ".join(name for name in row.options if name != row.chosen)
+            yield f"    Otherwise: --change {row.id}={others}"
         yield ""
     if plan.outcomes:
         yield f"Cost to the organiser: {money(plan.cost_minor)}. May cost besides: {money(plan.risk_minor)}."
