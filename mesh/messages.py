@@ -39,6 +39,12 @@ class Message(str):
         return message
 
 
+class Number(str):
+    """An amount or rate, whose decimal point :func:`render` can replace."""
+
+    __slots__ = ()
+
+
 class _Composite(str):
     """Text that is assembled from `parts` after each of them has been translated."""
 
@@ -54,13 +60,15 @@ def _(message_id: str) -> Message:
     return message
 
 
-def render(text: object, catalogue: Mapping[str, str]) -> str:
+def render(text: object, catalogue: Mapping[str, str], decimal_separator: str = ".") -> str:
     """Translate a message with `catalogue`, which maps ids to templates. Other text is returned unchanged."""
     if isinstance(text, Message):
-        values = {name: render(value, catalogue) for name, value in text.values.items()}
+        values = {name: render(value, catalogue, decimal_separator) for name, value in text.values.items()}
         return catalogue.get(text.id, text.id).format_map(values)
     if isinstance(text, _Composite):
-        return text.assemble(*(render(part, catalogue) for part in text.parts))
+        return text.assemble(*(render(part, catalogue, decimal_separator) for part in text.parts))
+    if isinstance(text, Number):
+        return text.replace(".", decimal_separator)
     return str(text)
 
 

@@ -89,7 +89,7 @@ def run_doctor(
     `command` is a program with its options, such as ``("reader", "run")``. The default follows from the device.
     """
     checks: list[Diagnosis] = []
-    for check in _examine(ExaminedDevice(directory, device_path, time.time()), command, network=network):
+    for check in _examine(ExaminedDevice(directory, device_path, time.time(), may_use_network=network), command):
         checks.append(check)
         if not in_json:
             _print_check(check)
@@ -104,7 +104,7 @@ def run_doctor(
     return EXIT_STORAGE if any(check.storage for check in checks) else EXIT_LOCAL
 
 
-def _examine(examined: ExaminedDevice, command: Sequence[str], *, network: bool) -> Iterator[Diagnosis]:
+def _examine(examined: ExaminedDevice, command: Sequence[str]) -> Iterator[Diagnosis]:
     requested = [parse_invocation(command)] if command else []
     if requested and not requested[0].needs_device:
         yield from check_permissions(examined)
@@ -115,7 +115,7 @@ def _examine(examined: ExaminedDevice, command: Sequence[str], *, network: bool)
     programs = check_programs(examined, (requested or select_programs(examined)) if can_start else [])
     if programs.flags:
         examined = replace(examined, flags=programs.flags)
-    for run_check in _load_checks(examined, network=network):
+    for run_check in _load_checks(examined):
         try:
             yield from run_check(examined)
         except OSError as error:
@@ -125,7 +125,7 @@ def _examine(examined: ExaminedDevice, command: Sequence[str], *, network: bool)
     yield from programs.diagnoses
 
 
-def _load_checks(examined: ExaminedDevice, *, network: bool) -> Iterator[DoctorCheck]:
+def _load_checks(examined: ExaminedDevice) -> Iterator[DoctorCheck]:
     yield from _BUILT_IN_CHECKS
     for point in entry_points(group=CHECKS_GROUP):
         try:
@@ -136,9 +136,9 @@ def _load_checks(examined: ExaminedDevice, *, network: bool) -> Iterator[DoctorC
             yield lambda examined: [Diagnosis(name, Severity.BAD, text, "reinstall tapmesh")]  # noqa: B023
         else:
             yield loaded
-    if network and examined.is_in_mesh:
+    if examined.may_use_network and examined.is_in_mesh:
         yield check_network
-    if network:
+    if examined.may_use_network:
         yield check_phone_uplink
 
 

@@ -45,6 +45,9 @@ class Tag(StrEnum):
     CAUSE = "AF"
     CARD = "AA"
     AUTHORISATION = "AC"
+    APPLICATION = "CC"
+    ENTRY_MODE = "CI"
+    CARD_APPLICATION_ID = "AI"
 
 
 class PaymentStatus(StrEnum):

@@ -1,16 +1,16 @@
 """Classification of a card terminal's messages. The rules are the same for payments and refunds.
 
 PAID
-    Status 10 that echoes the amount, currency, action and till, has a card or authorisation number, and has no cause
-    of a decline.
+    Status 10 that echoes the amount, currency, action and till, shows that a card was read, and has no cause of a
+    decline.
 DECLINED
     Status 01, unless its cause means "authorised" or it echoes a value other than the request's.
 UNKNOWN
     Everything else, including a missing or unrecognised status and a truncated message.
 
-Status 11, and status 10 with neither number, are *interim*: some terminals send them before the card is presented. A
-later message then decides. Both numbers are optional, though, so such a 10 may also be a completed payment. Alone, an
-interim message is therefore UNKNOWN. So is any message that follows one that is not interim.
+Status 11, and status 10 with no sign of a card, are *interim*: some terminals send them before the card is presented. A
+later message then decides. All those signs are optional, though, so such a 10 may also be a completed payment. Alone,
+an interim message is therefore UNKNOWN. So is any message that follows one that is not interim.
 """
 
 from __future__ import annotations
@@ -36,6 +36,10 @@ _FILLER: Final = " 0#*"
 """A field that has only these characters has no value."""
 _ECHOED_TAGS: Final = (Tag.ACTION, Tag.CURRENCY, Tag.TILL)
 """Request fields that an approval must repeat, in addition to the amount."""
+_CARD_TAGS: Final = (Tag.CARD, Tag.AUTHORISATION, Tag.APPLICATION, Tag.ENTRY_MODE, Tag.CARD_APPLICATION_ID)
+"""Fields that show that a card was read, because no request has them. An offline approval may lack the first two."""
+_CAUSE_CHARS: Final = 2
+"""Padding or the terminal's own detail may follow the code in `AF`."""
 _DECLINE_REASONS: Final = {
     "04": _("the card was declined"),
     "05": _("this card is not accepted"),
@@ -86,7 +90,8 @@ def classify(request: _Fields, messages: Sequence[_Fields], currency: Currency) 
     *earlier, last = messages
     is_consistent = all(message.get(tag, request[tag]) == request[tag] for message in messages for tag in _ECHOED_TAGS)
     if is_consistent and all(map(_is_interim, earlier)):
-        status, cause = last.get(Tag.STATUS), last.get(Tag.CAUSE, "")
+        status = last.get(Tag.STATUS)
+        cause = last.get(Tag.CAUSE, "").lstrip()[:_CAUSE_CHARS]
         if status == PaymentStatus.NOT_DONE and cause not in _AUTHORISED:
             return declined(_DECLINE_REASONS.get(cause, _("the terminal gave no reason")))
         is_echoed = _amount(last) != "" and all(tag in last for tag in _ECHOED_TAGS)
@@ -96,9 +101,9 @@ def classify(request: _Fields, messages: Sequence[_Fields], currency: Currency) 
 
 
 def _is_interim(message: _Fields) -> bool:
-    has_number = any(message.get(tag, "").strip(_FILLER) for tag in (Tag.CARD, Tag.AUTHORISATION))
+    has_card = any(message.get(tag, "").strip(_FILLER) for tag in _CARD_TAGS)
     status = message.get(Tag.STATUS)
-    return status == PaymentStatus.UNDER_WAY or (status == PaymentStatus.DONE and not has_number)
+    return status == PaymentStatus.UNDER_WAY or (status == PaymentStatus.DONE and not has_card)
 
 
 def _amount(message: _Fields) -> str:

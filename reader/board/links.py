@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final
 
-from reader.board import radios
+from reader.board import power_cuts, radios
 from reader.board.machine import Machine, deploy_file
 
 FILE: Final = "/etc/NetworkManager/conf.d/tapmesh.conf"
@@ -83,6 +83,7 @@ def install(machine: Machine, profile: Profile | None = None) -> None:
     if profile is not Profile.BOARD:
         machine.disable([RETRY_TIMER])
         return
+    power_cuts.back_up_netplan_profiles(machine)
     machine.start(RETRY_TIMER)
     for radio in radios.radios(machine):  # NetworkManager does it only when it connects.
         machine.run_optional("iw", "dev", radio, "set", "power_save", "off")

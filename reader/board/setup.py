@@ -21,7 +21,7 @@ from mesh.payments.service.program import ACCESS_POINT
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.net.interfaces import own_addresses
 from mesh.shell.net.network import Endpoint
-from reader.board import access_point, clock, kiosk, links, mesh_radio, nfc, plan
+from reader.board import access_point, clock, kiosk, links, mesh_radio, nfc, plan, power_cuts
 from reader.board.device import BOARD_SETTINGS, BoardDevice, find_device
 from reader.board.machine import BoardError, Machine
 from reader.board.plan import Changes, Settings
@@ -104,6 +104,7 @@ class _Setup:
             raise BoardError(f"{certificate.name} is enrolled only as a manager, so it has no program to run")
         self._write_settings(certificate.roles, units[-1])
         clock.set_up(self._machine, self._device)
+        power_cuts.persist_journal(self._machine)
         self._start_network(wifi)
         if self._start_program(units):
             self._start_fiscal_agent(certificate.roles)

@@ -116,6 +116,8 @@ class Panel:
     """The waiting amount in cash, if rounding changes it."""
     pin_prompt: tuple[str, str] | None = None
     """The command that takes the PIN which a page should ask for, and the title of the keypad."""
+    receipt: str = ""
+    """A preformatted, already translated receipt, which fills the screen so that the guest can photograph it."""
 
 
 @dataclass(frozen=True, slots=True)

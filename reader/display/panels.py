@@ -14,7 +14,8 @@ from dataclasses import replace
 from typing import Final
 
 from mesh.core.kinds import Operation
-from mesh.messages import _, adapt, capitalise, sentences, with_full_stop
+from mesh.messages import _, adapt, capitalise, join, sentences, with_full_stop
+from mesh.payments.entries.sale import LineKind
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.replication.backlog import Backlog
@@ -216,7 +217,7 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
         attendee, staff = _("Please repay the refunded deposit."), _("Collect this amount from the guest.")
     elif not by_tap:
         why = limit or prompts.cannot_charge(basket.operation, abilities)
-        attendee, staff = _("Please pay."), sentences(why, products_of(basket), previous)
+        attendee, staff = _("Please pay."), sentences(why, _items_to_pay(basket, currency), previous)
     elif basket.corrects is not None:
         staff = correction_prompt(basket, currency)
     elif basket.credit is not None:
@@ -237,12 +238,22 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
         cap = currency.format(abilities.terms.per_tap_cap_minor)
         staff = sentences(_("Split into taps of up to {cap}.").format(cap=cap), previous)
     else:
-        staff = sentences(basket.note or products_of(basket), previous)
+        staff = sentences(basket.note or _items_to_pay(basket, currency), previous)
     staff = sentences(staff, prompts.uncovered_rest(basket, currency, abilities))
     staff = payment_panels.with_cash_text(staff, basket, currency)
     choices = (*payment_choices(basket, abilities), Choice.CANCEL)
     amount = _amount(basket.amount_minor, currency)
     return Panel(Light.PLAIN, title, amount, attendee, staff, choices, cash_minor=basket.cash_minor)
+
+
+def _items_to_pay(basket: Basket, currency: Currency) -> str:
+    """List the items and their deposit, without which their prices do not add up to the total."""
+    lines = () if basket.order is None else basket.order.content.lines
+    deposit_minor = sum(line.gross_minor for line in lines if line.kind is LineKind.CUP_OUT)
+    if deposit_minor <= 0:
+        return products_of(basket)
+    deposit = _("with {amount} deposit").format(amount=currency.format_plain(deposit_minor))
+    return join(", ", (products_of(basket), deposit))
 
 
 def _confirm_served(intent: Intent, currency: Currency) -> Panel:

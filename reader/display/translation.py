@@ -13,7 +13,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from mesh.messages import render
+from mesh.messages import _, render
 from mesh.translations import LANGUAGES, BadTranslation, parse_po, read_po, read_translation_file, shipped_catalogue
 from reader.display import legacy_toml
 from reader.display.reworded import carry_over
@@ -35,9 +35,14 @@ class Translator:
         """The catalogue if it is from the venue's own file, and otherwise an empty one."""
         return {} if self.is_shipped else self.catalogue
 
+    @property
+    def decimal_separator(self) -> str:
+        # Translators: write 0,00 if your language has a decimal comma.
+        return "," if "," in self.catalogue.get(_("0.00"), "") else "."
+
     def translate(self, text: str) -> str:
         """Render a :class:`mesh.messages.Message`. Plain strings, such as product names, are returned unchanged."""
-        return render(text, self.catalogue)
+        return render(text, self.catalogue, self.decimal_separator)
 
     def in_french(self) -> Translator:
         """Return the translator for receipts under French fiscal rules. A venue's own file takes precedence."""

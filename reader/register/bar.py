@@ -18,6 +18,11 @@ def own_methods(device: Device) -> frozenset[PaymentMethod]:
     return device.venue.bars().methods(device.certificate, device.bar)
 
 
+def own_trader(device: Device) -> str:
+    """Return the trader for whom this register sells now; empty for the organiser."""
+    return trader_at(device, device.night.number if device.night else 1, device.bar or "")
+
+
 def trader_at(device: Device, night: int, bar: str) -> str:
     """Return the trader whose statement has this register's sales of a night and bar; empty for the organiser."""
     last_night = device.views.closes.last_night() or NIGHTS_MAX

@@ -34,7 +34,6 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.automerge_document import FiscalCountry
 from mesh.shell.system.output import Json
-from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Light, Panel
 from reader.display.translation import ENGLISH, Translator
 from reader.payments.cash import NO_CASH
@@ -46,10 +45,10 @@ from reader.register.escpos import PAPER_COLUMNS
 from reader.register.own_sales import read_history, scan_own_entries
 from reader.register.permissions import Permissions
 from reader.register.print_queue import PrintQueue
-from reader.register.receipt import Translate
+from reader.register.receipt import CONSOLE_COLUMNS, Translate
 from reader.register.receipt_issuer import ReceiptIssuer
 from reader.register.refund_selection import RefundRequest, build_refund
-from reader.register.reply import SHEET_S, RegisterReply, notice_reply
+from reader.register.reply import SHEET_S, TAKE_A_PHOTO, RegisterReply, notice_reply
 from reader.register.reports import RegisterReports
 from reader.register.sightings import Sightings
 from reader.register.state import CONSOLE
@@ -223,14 +222,14 @@ class Register:
         if prints:
             copy = self.issuer.print(recorded, translated, self.cashiers.at(screen))
             english, translated, status = english.as_copy(copy), translated.as_copy(copy), _("Printing.")
-        receipt_id, code = self._device.certificate.receipt_id(english.number), qr_svg(translated.qr_text(), error="l")
+        receipt_id = self._device.certificate.receipt_id(english.number)
         title = _("RECEIPT {number}").format(number=receipt_id)
-        panel = Panel(Light.PLAIN, title, "", _("Scan the code for your receipt."), status, qr=code)
-        text = english.text(PAPER_COLUMNS) + (f"\n{status}" if status else "")
+        panel = Panel(Light.PLAIN, title, staff=status or TAKE_A_PHOTO, receipt=translated.text(PAPER_COLUMNS))
+        text = english.text(CONSOLE_COLUMNS) + (f"\n{status}" if status else "")
         fields: dict[str, Json] = {
             "receipt": english.number,
             "receipt_id": receipt_id,
-            "text": english.text(PAPER_COLUMNS),
+            "text": english.text(CONSOLE_COLUMNS),
         }
         return RegisterReply("receipt", text, panel, SHEET_S, fields)
 

@@ -12,7 +12,8 @@ from typing import Final
 from mesh.core.text import display_width
 from reader.register.receipt import CustomerReceipt, ReceiptRow
 
-PAPER_COLUMNS: Final = 42
+PAPER_COLUMNS: Final = 32
+"""The width of 58 mm paper. It also fits on 80 mm, so no printer needs a setting."""
 _CODE_PAGE: Final = "cp858"
 """Western European letters and the euro sign. Older printers keep PC437 instead, where most accented letters of French
 and German have the same codes."""
@@ -31,7 +32,7 @@ _CENTRE: Final = b"\x1ba\x01"
 _LEFT: Final = b"\x1ba\x00"
 _QR_MODEL_2: Final = b"\x1d(k\x04\x001A2\x00"
 _QR_DOTS: Final = b"\x1d(k\x03\x001C\x05"
-"""5 dots a module: the largest code of a receipt takes 345 of the 384 dots of narrow paper."""
+"""5 dots a module: a link of 400 bytes takes 345 of the 384 dots of narrow paper."""
 _QR_CORRECTION_L: Final = b"\x1d(k\x03\x001E0"
 _QR_PRINT: Final = b"\x1d(k\x03\x001Q0"
 _FEED: Final = b"\x1bd\x03"
@@ -41,9 +42,8 @@ _OPEN_DRAWER: Final = b"\x1bp\x00\x19\xfa"
 """Pin 2 of the drawer's socket, on for 50 ms and off for 500 ms."""
 
 
-def encode_receipt(receipt: CustomerReceipt, width: int = PAPER_COLUMNS) -> bytes:
-    """Encode a receipt for paper of `width` columns: 42 for wide paper, 32 for narrow."""
-    return encode_report(receipt.rows(width, transliterate), receipt.qr_text())
+def encode_receipt(receipt: CustomerReceipt) -> bytes:
+    return encode_report(receipt.rows(PAPER_COLUMNS, transliterate))
 
 
 def encode_report(rows: Iterable[ReceiptRow], qr_text: str = "") -> bytes:

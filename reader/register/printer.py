@@ -38,6 +38,8 @@ _QUIET_S: Final = 0.2
 _PRINTING_S: Final = 1.0
 """Time that a thermal printer needs for a receipt. Its status is read again after this delay."""
 
+_ERRORS: Final = (trio.TooSlowError, trio.BrokenResourceError, OSError, ValueError, TerminalError)
+
 _Stream: TypeAlias = trio.SocketStream | DeviceStream
 
 
@@ -74,7 +76,16 @@ class Printer:
                     if status and (fault := describe_fault(await _status_after_job(stream, status))):
                         return INTERRUPTED.format(fault=fault)
                     return None
-        except (trio.TooSlowError, trio.BrokenResourceError, OSError, ValueError, TerminalError) as error:
+        except _ERRORS as error:
+            return self._describe_error(error)
+
+    async def check(self) -> Message | None:
+        """Return why a job would fail now, if it would. Nothing is printed."""
+        try:
+            with trio.fail_after(self.patience_s):
+                async with self._lock, self._connected() as stream:
+                    return describe_fault(await self._status_before_job(stream))
+        except _ERRORS as error:
             return self._describe_error(error)
 
     def _describe_error(self, error: Exception) -> Message:

@@ -1,4 +1,4 @@
-"""The customer's receipt: as data, as fixed-width text, and as compact text for a QR code.
+"""The customer's receipt: as data, and as fixed-width text.
 
 All figures come from the SALE entry and its supplement. VAT and payments are groupings of the sale's postings, so they
 agree to the cent with every report.
@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
 from mesh.core.text import display_width
-from mesh.messages import _
+from mesh.messages import Number, _
 from mesh.payments.entries.sale import LineKind, OrderLine, SaleBody
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.sales.postings import PAYMENT_ACCOUNTS, sale_postings
@@ -28,10 +28,8 @@ _LINE_LABELS: Final = {
     LineKind.TIP: _("Tip"),
 }
 
-QR_TEXT_BYTES_MAX: Final = 400
-"""UTF-8 in the QR code: 69 modules a side at error correction L, each 1 mm on a 7-inch display."""
-_REGISTER_BYTES_MAX: Final = 64
-_SOLD_AT_BYTES_MAX: Final = 32
+CONSOLE_COLUMNS: Final = 42
+"""The width of a receipt on standard output, including its JSON event."""
 _JOINERS: Final = "\u200c\u200d"
 """Not printable by themselves, but Persian words and some emoji need them."""
 _LEFT_TO_RIGHT: Final = "\u200e"
@@ -152,34 +150,6 @@ class CustomerReceipt:
             add(text)
         return rows
 
-    def qr_text(self) -> str:
-        """Return the receipt as text for a QR code, which a phone can show offline.
-
-        If it would exceed `QR_TEXT_BYTES_MAX`, a count replaces the lines, and then the seller's details are left out.
-        English replaces a translation that is still too long.
-        """
-        heading, titles, footer = self.heading, self._titles(), self._footer()
-        total = f"{self._total()} {self._amount(self.total_minor)}"
-        vat = [f"{text}: {self._amount(vat_minor)}" for text, vat_minor in self._vat()]
-        tenders = [f"{name} {self._amount(paid_minor)}" for name, paid_minor in self._payments()]
-        items = map(self._qr_item, self.items)
-        whole = [*self._origin(), *titles, *items, total, *vat, *tenders, *footer]
-        origin = _truncate(heading.register, _REGISTER_BYTES_MAX), _truncate(heading.sold_at, _SOLD_AT_BYTES_MAX)
-        summary = [*origin, *titles, self._render(_("Items: {count}"), count=len(self.items)), total]
-        short = [*summary, *vat, *footer]
-        layouts = whole, [*heading.seller_details, *short], short, [*summary, *vat[-1:], *footer]
-        texts = ["\n".join(filter(None, rows)) for rows in layouts]
-        if fitting := [text for text in texts if len(text.encode()) <= QR_TEXT_BYTES_MAX]:
-            return fitting[0]
-        if self.translate is not str:
-            return replace(self, translate=str).qr_text()
-        return _truncate(texts[-1], QR_TEXT_BYTES_MAX)
-
-    def _qr_item(self, item: ReceiptItem) -> str:
-        details = ", ".join(self._details(item.line, net=False))
-        text = f"{item.line.quantity} {_end_right_to_left(item.name)} {self._amount(item.line.gross_minor)}"
-        return f"{text} ({details})" if details else text
-
     def _origin(self) -> tuple[str, ...]:
         heading = self.heading
         return heading.seller, *heading.seller_details, heading.register, heading.sold_at
@@ -194,14 +164,14 @@ class CustomerReceipt:
             titles.append(self._render(title, number=self.heading.receipt_id(self.corrects)))
         return titles
 
-    def _details(self, line: OrderLine, *, net: bool = True) -> Iterator[str]:
+    def _details(self, line: OrderLine) -> Iterator[str]:
         if line.quantity != 1 or line.discount_minor:
             yield self._render(_("{amount} each"), amount=self._amount(line.unit_minor))
         if line.discount_minor:
             yield self._render(_("discount {amount}"), amount=self._amount(line.discount_minor))
         if line.rate is not None:
             yield self._render(_("VAT {rate}"), rate=_percent(line.rate))
-        if net and line.net_minor is not None:
+        if line.net_minor is not None:
             yield self._render(_("net {amount}"), amount=self._amount(line.net_minor))
 
     def _total(self) -> str:
@@ -227,7 +197,7 @@ class CustomerReceipt:
         return self.translate(template.format(**values))
 
     def _amount(self, amount_minor: int) -> str:
-        return self.currency.format_plain(amount_minor)
+        return self.translate(self.currency.format_plain(amount_minor))
 
 
 def build_receipt(
@@ -283,7 +253,7 @@ def _percent(rate: int) -> str:
     >>> _percent(550)
     '5.5%'
     """
-    return f"{rate / 100:g}%"
+    return Number(f"{rate / 100:g}%")
 
 
 def _one_line(text: str) -> str:
@@ -295,10 +265,6 @@ def _end_right_to_left(name: str) -> str:
     """Append a left-to-right mark to Arabic or Hebrew, so that a following amount is not reordered."""
     is_right_to_left = any(unicodedata.bidirectional(char) in {"R", "AL"} for char in name)
     return name + _LEFT_TO_RIGHT if is_right_to_left else name
-
-
-def _truncate(text: str, bytes_max: int) -> str:
-    return text.encode()[:bytes_max].decode(errors="ignore")
 
 
 def wrap_row(text: str, amount: str, width: int) -> list[str]:

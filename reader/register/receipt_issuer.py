@@ -23,7 +23,7 @@ from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.running.device import Device
 from mesh.payments.views.config.automerge_document import FiscalCountry
 from mesh.payments.views.config.seller import seller_lines, trader_lines
-from reader.register.bar import trader_at
+from reader.register.bar import own_trader, trader_at
 from reader.register.drawer import RegisterError
 from reader.register.escpos import encode_receipt
 from reader.register.own_sales import RecordedSale, find_receipt_number, find_sales, scan_own_entries
@@ -85,7 +85,7 @@ class ReceiptIssuer:
                 await scan_own_entries(device, partial(find_receipt_number, nonce))
             )
             night, bar = self._place(recorded)
-            if trader_at(device, night, bar) != trader_at(device, device.night.number, device.bar or ""):
+            if trader_at(device, night, bar) != own_trader(device):
                 text = _("this was sold at {bar}, for another seller. Send the guest to the office for the refund")
                 raise RegisterError(text.format(bar=bar or device.certificate.name))
 
@@ -151,10 +151,10 @@ class ReceiptIssuer:
     def print(self, recorded: RecordedSale, receipt: CustomerReceipt, cashier: int) -> int:
         """Queue a print, or raise `LocalError`. Return its copy number, provided that the jobs before it succeed."""
         if self._print_queue is None:
-            raise RegisterError(_("no printer is set up here: the guest can scan the receipt on the screen"))
+            raise RegisterError(_("no printer is set up here: the guest can photograph the receipt on the screen"))
         copy = max(self._next_copy(recorded), self._print_queue.next_copy(receipt.number))
         if copy > COPY_MAX:
-            text = _("a receipt can have at most {count} copies: the guest can scan it on the screen")
+            text = _("a receipt can have at most {count} copies: the guest can photograph it on the screen")
             raise RegisterError(text.format(count=COPY_MAX))
         self._print_queue.print(ReceiptJob(receipt.number, copy, partial(self._commit_print, receipt, cashier)))
         return copy

@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
+from mesh.messages import _
 from mesh.shell.system.output import Json
 from reader.display.panel_parts import Light, Panel
 
 SHEET_S: Final = 60.0
-"""Display time of a report or a receipt's QR code."""
+"""Display time of a report or a receipt."""
 REPLY_S: Final = 5.0
+TAKE_A_PHOTO: Final = _("Take a photo of your receipt.")
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,6 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_local_time
 from mesh.payments.running.device import Device
-from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.system.output import Json
 from mesh.web.qr import qr_svg
@@ -30,9 +29,9 @@ from reader.register.escpos import PAPER_COLUMNS, encode_report, transliterate
 from reader.register.last_top_up import LastTopUp, find_last_top_up
 from reader.register.own_sales import scan_own_entries
 from reader.register.print_queue import PrintQueue, ReportJob
-from reader.register.receipt import ReceiptRow, Translate, wrap_row
+from reader.register.receipt import CONSOLE_COLUMNS, ReceiptRow, Translate, wrap_row
 from reader.register.receipt_issuer import letterhead
-from reader.register.reply import SHEET_S, RegisterReply
+from reader.register.reply import SHEET_S, TAKE_A_PHOTO, RegisterReply
 from reader.wristbands.account_usage import deduction_at
 
 _CODE: Final = _("Access code {code}")
@@ -62,7 +61,9 @@ def receipt_lines(
         (_("Keep this receipt: you need the number if you lose your wristband."), None),
         (_("Not a VAT receipt."), None),
     ]
-    return [(translate(text), "" if minor is None else format_plain_amount(minor, currency)) for text, minor in lines]
+    return [
+        (translate(text), "" if minor is None else translate(currency.format_plain(minor))) for text, minor in lines
+    ]
 
 
 class TopUpReceipts:
@@ -83,7 +84,7 @@ class TopUpReceipts:
             raise RegisterError(text.format(action=action))
 
     async def issue(self, screen: str, translate: Translate, *, prints: bool) -> RegisterReply:
-        """Show the receipt as a QR code, and with `prints` queue it for the printer or raise `LocalError`."""
+        """Show the receipt, and with `prints` queue it for the printer or raise `LocalError`."""
         if (last := await scan_own_entries(self._device, find_last_top_up)) is None:
             raise RegisterError(_("no top-up has been made at this register yet"))
         top_up, number = last.top_up, wristband_number(last.top_up.record.card)
@@ -91,25 +92,22 @@ class TopUpReceipts:
         lines = [*self._lines(last, translate), *_access_lines(access, translate)]
         if prints:
             if self._print_queue is None:
-                raise RegisterError(_("no printer is set up here: the guest can scan the receipt on the screen"))
+                raise RegisterError(_("no printer is set up here: the guest can photograph the receipt on the screen"))
             rows = map(ReceiptRow, _wrap([(transliterate(text), amount) for text, amount in lines]))
             paper = encode_report(rows, "" if access is None else access.link)
             self._print_queue.print(ReportJob(paper, screen, _failure_reply))
         status = _("Printing.") if prints else ""
-        # The QR code leaves out the letterhead, which could make it too dense for a small display.
-        code = "\n".join(f"{text} {amount}".rstrip() for text, amount in self._body(last, translate))
         caption = _("Wristband {number}").format(number=number) if access is None else access.caption
-        if access is not None:
-            code = "\n".join([code, translate(_CODE.format(code=access.code)), *([access.link] if access.page else [])])
         panel = Panel(
             Light.PLAIN,
             _("TOP-UP RECEIPT"),
-            attendee=_("Scan the code for your receipt."),
+            attendee=TAKE_A_PHOTO,
             staff=status or caption,
             offers=() if self._print_queue is None else (_PRINT_OFFER,),
-            qr=qr_svg(code, error="l"),
+            qr=qr_svg(access.link) if access is not None and access.page else "",
+            receipt="\n".join(_wrap(lines)),
         )
-        text = "\n".join(_wrap(self._lines(last, str)))
+        text = "\n".join(_wrap(self._lines(last, str), CONSOLE_COLUMNS))
         fields: dict[str, Json] = {"wristband": number, "amount_minor": top_up.amount_minor, "text": text}
         secret = "" if access is None else access.caption
         return RegisterReply("top_up_receipt", f"{text}\n{status}".rstrip(), panel, SHEET_S, fields, secret=secret)
@@ -121,17 +119,14 @@ class TopUpReceipts:
             return None  # The guest still needs a receipt.
 
     def _lines(self, last: LastTopUp, translate: Translate) -> list[tuple[str, str]]:
-        return [*((text, "") for text in letterhead(self._device, translate) if text), *self._body(last, translate)]
-
-    def _body(self, last: LastTopUp, translate: Translate) -> list[tuple[str, str]]:
         certificate = self._device.certificate
-        origin = certificate.name, format_local_time(last.top_up.time_ms)
+        origin = *letterhead(self._device, translate), certificate.name, format_local_time(last.top_up.time_ms)
         with self._device.views.changing:
             due = self._device.views.card_refunds.due(certificate.serial)
             deducted = deduction_at(self._device.views.cards, last.top_up.record)
         due_minor = sum(refund.amount_minor for _time_ms, refund in due if refund.void in last.corrections)
         lines = receipt_lines(last.top_up, self._currency(), translate, due_minor, deducted)
-        return [*((text, "") for text in origin), *lines]
+        return [*((text, "") for text in origin if text), *lines]
 
 
 def _last_wristband(entries: Iterable[Entry]) -> bytes | None:
@@ -147,8 +142,8 @@ def _access_lines(access: GuestAccess | None, translate: Translate) -> list[tupl
     return [(translate(text), "") for text in texts]
 
 
-def _wrap(lines: list[tuple[str, str]]) -> list[str]:
-    return [row for text, amount in lines for row in wrap_row(text, amount, PAPER_COLUMNS)]
+def _wrap(lines: list[tuple[str, str]], width: int = PAPER_COLUMNS) -> list[str]:
+    return [row for text, amount in lines for row in wrap_row(text, amount, width)]
 
 
 def _failure_reply(problem: str) -> RegisterReply:

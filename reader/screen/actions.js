@@ -1,6 +1,6 @@
 // The card's buttons for the reader's current state. `app` is the App of page.js.
 import { PAYMENT_LABELS } from "./catalogue.js";
-import { likelyCash, money, roundMoney } from "./money.js";
+import { likelyCash, money, roundMoney, typedMoney } from "./money.js";
 import { voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
 
@@ -13,13 +13,15 @@ const button = (label, act, isLit = false) => ({ label, act, isLit });
 export function cardActions(app) {
   const { state } = app, can = (choice) => state.choices.includes(choice);
   const command = (label, text, isLit) => button(label, () => app.do(text), isLit);
+  const done = button(TEXTS.done, () => app.dismiss());
+  if (!app.isOwn && app.showsReceipt) return { buttons: [done] };
   if (!app.isOwn) return { buttons: state.open_order ? [button(TEXTS.takeOver, () => app.takeOver())] : [] };
   if (can("not-served")) return { buttons: [command(TEXTS.yes, "served", true), command(TEXTS.no, "not-served")] };
   if (can("not-charged")) return { buttons: [command(TEXTS.yes, "charged", true), command(TEXTS.no, "not-charged")] };
   if (can("served")) return { buttons: [command(TEXTS.done, "served", true)] };
-  if (state.qr && !app.isDismissed) return { buttons: [...state.offers.map((offer) => command(...offer)), button(TEXTS.done, () => app.dismiss())] };
+  if (app.hasHandout && !app.isDismissed) return { buttons: [...state.offers.map((offer) => command(...offer)), done] };
   if (can("cancel") || can("float") || state.choices.some((choice) => PAYMENT_LABELS.has(choice))) return paymentActions(app, can, command);
-  if (state.offers.length === 1 && !state.sheet && !state.qr) return { buttons: [command(...state.offers[0], state.light !== "plain")] };
+  if (state.offers.length === 1 && !state.sheet && !app.hasHandout) return { buttons: [command(...state.offers[0], state.light !== "plain")] };
   const receipt = state.has_top_up_receipt && (state.light === "green" || !state.ms || app.isDismissed) ? [command(TEXTS.receipt, "receipt topup"), button(TEXTS.takeBack, () => voidTopUp(app))]
     : can("receipt") && !state.ms ? [command(TEXTS.receipt, "receipt")] : [];
   const [unpaid] = app.orders.unpaid;
@@ -45,7 +47,7 @@ function paymentActions(app, can, command) {
   }
 
   // The reader computes the change.
-  const tender = (label, minor) => command(label, `cash ${money(minor)}`);
+  const tender = (label, minor) => command(label, `cash ${typedMoney(minor)}`);
   const notes = can("cash") && due > 0 ? likelyCash(due).slice(0, NOTES_MAX).map((sum) => tender(roundMoney(sum), sum)) : null;
   const tenders = notes ? [tender(money(due), due), ...notes.slice(0, NOTES_SHOWN)] : [];
   if (submenu === "cash" && notes) {

@@ -22,6 +22,7 @@ export function em(text) {
   return widths.get(text);
 }
 
+const RECEIPT_PX_MAX = 24, RECEIPT_PX_MIN = 9;
 const LONG = 90, SHORT = 40; // Character counts: a long explanation, and an instruction read at a glance.
 // Non-breaking spaces keep "EUR 6.50" and "2 Beer 0.4" on one line.
 const keepTogether = (text) => text
@@ -40,7 +41,7 @@ function setSentence(element, text) {
 // payment, `notes` are reminders for staff, and `actions` is from actions.js. `root` contains the card.
 export function showCard(face, root = document) {
   const query = (selector) => root.querySelector(selector), queryAll = (selector) => [...root.querySelectorAll(selector)];
-  const { light = "plain", word = "", sum = "", guest = "", staff = "", actions = {}, night = "", notes = [], lines, table = [], qr = "", part, number = "" } = face;
+  const { light = "plain", word = "", sum = "", guest = "", staff = "", actions = {}, night = "", notes = [], lines, table = [], qr = "", receipt = "", part, number = "" } = face;
   const faces = query(".faces");
   faces.dataset.light = light;
   faces.classList.toggle("verdict", light !== "plain");
@@ -48,7 +49,8 @@ export function showCard(face, root = document) {
   faces.classList.toggle("long", staff.length > LONG);
   faces.classList.toggle("repeats", !!guest && staff.includes(guest));
   faces.classList.toggle("tells", table.length > 0);
-  faces.classList.toggle("scans", !!qr);
+  faces.classList.toggle("scans", !!(qr || receipt));
+  query(".card").classList.toggle("covers", !!receipt);
   faces.classList.toggle("parts", !!part);
   faces.classList.toggle("crowded", !!(actions.tenders?.length || actions.caption || actions.addition));
   faces.style.setProperty("--word", em(word));
@@ -78,12 +80,24 @@ export function showCard(face, root = document) {
   setText(query(".night"), night);
   setText(query(".note"), notes.join(" · "));
   showActions(query(".card .actions"), actions);
+  showReceipt(query(".receipt"), receipt);
   // Measuring forces a layout, so an order that is being entered skips it.
   faces.classList.remove("tight");
   if (!lines) faces.classList.toggle("tight", queryAll(".card .say").some(overflows));
 }
 
 const overflows = (element) => element.scrollHeight > element.clientHeight + 1;
+
+// Use the largest font at which the whole receipt fits on one photo. A very long one scrolls sideways.
+function showReceipt(element, text) {
+  element.hidden = !text;
+  setText(element, text);
+  if (!text) return;
+  for (let size = RECEIPT_PX_MAX; size >= RECEIPT_PX_MIN; size--) {
+    element.style.fontSize = `${size}px`;
+    if (element.scrollWidth <= element.clientWidth) return;
+  }
+}
 
 function showActions(element, { buttons = [], tenders = [], caption = "", addition }) {
   const button = ({ label, act, isLit }) => createElement("button", { type: "button", textContent: label, className: isLit ? "lit" : "", act });

@@ -1,6 +1,7 @@
 // The desk: the input area. It shows the selling view, or the top of a stack of `sides` (menu, keypad, report, QR code).
 import { em, createElement, query } from "./card.js";
 import { Grid } from "./grid.js";
+import { localise } from "./money.js";
 import { TEXTS } from "./texts.js";
 
 const DIGITS_MAX = 9, PIN_MAX = 12, NUMBER_DIGITS = 8, NUMBER_DIGITS_MAX = 16; // NUMBER_*: a wristband number.
@@ -50,7 +51,7 @@ function masked(mask, isValid) {
 const KINDS = {
   amount: {
     press: (typed, key) => (key !== "." || !typed.includes(".") ? (typed + key).replace(/^0+(?=\d)/, "").slice(0, DIGITS_MAX) : typed),
-    show: asAmount,
+    show: (typed, decimals) => localise(asAmount(typed, decimals)),
     value: asAmount,
     isComplete: (typed) => typed !== "",
   },
@@ -192,7 +193,7 @@ export class Desk {
     query(".keypad").classList.toggle("alphabet", kind === "code");
     query(".keypad").classList.toggle("letters", letters.length > 0);
     query(".keypad").replaceChildren(...keys.map((key) => createElement("button", {
-      type: "button", textContent: key, disabled: !key, ariaLabel: key === "⌫" ? TEXTS.delete : null, dataset: { key },
+      type: "button", textContent: localise(key), disabled: !key, ariaLabel: key === "⌫" ? TEXTS.delete : null, dataset: { key },
     })));
   }
 

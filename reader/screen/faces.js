@@ -2,7 +2,7 @@
 // `app` is the App of page.js.
 import { cardActions } from "./actions.js";
 import { query } from "./card.js";
-import { money } from "./money.js";
+import { localise, money } from "./money.js";
 import { TEXTS } from "./texts.js";
 
 // Return the argument for showCard().
@@ -34,18 +34,19 @@ export function orderLines(app) {
 const toSentenceCase = (word) => (word === word.toUpperCase() ? word.slice(0, 1) + word.slice(1).toLowerCase() : word);
 
 function readerFace(app) {
-  const { light, word, amount, attendee, staff, part, table, qr } = app.state, actions = cardActions(app);
-  if (app.isDismissed && qr) return { actions };
+  const { light, word, amount, attendee, staff, part, table, qr, receipt } = app.state, actions = cardActions(app);
+  if (app.isDismissed && app.hasHandout) return { actions };
   return {
-    light, sum: amount, guest: attendee, part, table, qr, actions,
+    light, sum: localise(amount), guest: attendee, part, qr, receipt, actions,
+    table: table.map(([time, device, ...amounts]) => [time, device, ...amounts.map(localise)]),
     word: light === "plain" ? toSentenceCase(word) : word.toUpperCase(),
-    staff: app.isOwn || qr ? staff : TEXTS.otherScreen,
+    staff: app.isOwn || app.hasHandout ? staff : TEXTS.otherScreen,
   };
 }
 
 function orderFace(app) {
   const staff = app.sells ? "" : TEXTS.otherScreen;
-  if (!app.hasPrices) return { word: TEXTS.total, sum: app.desk.amount, staff };
+  if (!app.hasPrices) return { word: TEXTS.total, sum: localise(app.desk.amount), staff };
   return { sum: money(app.order.total), lines: orderLines(app), staff };
 }
 

@@ -16,7 +16,7 @@ export class Grid {
     new ResizeObserver(() => this.layOut()).observe(element);
   }
 
-  // An item has a `name`, and optionally `data` (its price), `stockNote()`, `quantity()` and `lit()`. Showing a grid
+  // An item has a `name`, and optionally `data` (its price), `colour` (a class), `stockNote()`, `quantity()` and `lit()`. Showing a grid
   // again under the same `name` keeps its current page. `isFixed` items are never updated, so their columns may differ in width.
   show(items, name, { wide = false, rows = ROWS_MIN, isFixed = false } = {}) {
     if (name !== this.name) this.page = 0;
@@ -123,7 +123,7 @@ function key(item, size, box) {
   while (size > FONT_LEAST * box.rem && !fits(item, size, box)) size -= 0.5;
   const name = createElement("span", { textContent: item.name });
   name.style.fontSize = `${size}px`;
-  return createElement("button", { type: "button", className: "key" }, name, createElement("data", { textContent: item.data ?? "" }), createElement("i"), createElement("b"));
+  return createElement("button", { type: "button", className: `key ${item.colour ?? ""}` }, name, createElement("data", { textContent: item.data ?? "" }), createElement("i"), createElement("b"));
 }
 
 // Return the widths of a name's words in em. Some screens round each glyph up to whole pixels, so allow ROUNDED em per

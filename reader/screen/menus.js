@@ -1,7 +1,7 @@
 // The "More" menu of occasional functions. `app` is the App of page.js.
 import { unpaidActions } from "./actions.js";
 import { orderLines } from "./faces.js";
-import { likelyTopUps, money, roundMoney } from "./money.js";
+import { likelyTopUps, localise, money, roundMoney } from "./money.js";
 import { Order } from "./order.js";
 import { confirmTopUp, submitOrder, voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
@@ -16,7 +16,7 @@ export function more(app) {
   const withCashier = (act) => () => (app.about.needs_sign_in ? signIn(app) : act());
   const amount = (title, ok, command) => () => desk.ask(title, "amount", ok, (value) => app.do(`${command} ${value}`));
   const orderAction = (name, command) => () => submitOrder(app, name, command);
-  const submitAmount = (name, command, value) => submitOrder(app, `${name} ${value}`, `${command} ${value}`.trim());
+  const submitAmount = (name, command, value) => submitOrder(app, `${name} ${localise(value)}`, `${command} ${value}`.trim());
   const askTopUp = (title, name, command, options) => function ask() {
     desk.ask(title, "amount", TEXTS.ok, (value) => confirmTopUp(app, value, () => submitAmount(name, command, value), ask), options);
   };

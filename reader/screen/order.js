@@ -1,6 +1,6 @@
 // The price list and the order being entered. This module does not touch the DOM.
 
-import { money, toMinor } from "./money.js";
+import { toMinor, typedMoney } from "./money.js";
 import { isId, randomId } from "./store.js";
 import { TEXTS } from "./texts.js";
 
@@ -20,6 +20,7 @@ export class Prices {
     this.deposits = all.filter(({ number }) => uses.has(number));
     [this.commonDeposit] = [...this.deposits].sort((a, b) => uses.get(b.number) - uses.get(a.number));
     this.sold = all.filter(({ number }) => !uses.has(number));
+    this.categories = [...new Set(this.sold.map(({ kind }) => kind).filter(Boolean))];
     this.hasStaffPrices = all.some(({ staff }) => staff !== null);
     this.often = often.map((number) => this.products.get(number));
   }
@@ -154,11 +155,11 @@ export class Order {
   // Build the command for reader/screen/command_parser.py.
   command() {
     if (this.typed) return `${this.isTopUp ? "topup" : "sale"} ${this.typed}`;
-    const parts = [...this.goods].map(([{ number, price }, quantity]) => `${quantity} ${number ? `#${number}` : `amount ${money(price)}`}`);
+    const parts = [...this.goods].map(([{ number, price }, quantity]) => `${quantity} ${number ? `#${number}` : `amount ${typedMoney(price)}`}`);
     parts.push(...[...this.back].map(([{ number }, quantity]) => `${quantity} #${number} back`));
     if (this.away) parts.push("away");
     if (this.less) parts.push(this.less);
-    if (this.tip) parts.push(`tip ${money(this.tip)}`);
+    if (this.tip) parts.push(`tip ${typedMoney(this.tip)}`);
     return `order @${this.prices.list}${this.minute === null ? "" : `~${this.minute}`} ${parts.join(", ")}`;
   }
 }

@@ -1,5 +1,5 @@
 // Questions before an order is sent, which the card's buttons and the menus share. `app` is the App of page.js.
-import { toMinor } from "./money.js";
+import { localise, toMinor } from "./money.js";
 import { TEXTS } from "./texts.js";
 
 // Send a new order. If the previous guest is still paying, offer a retry instead, since sending would end their order.
@@ -44,7 +44,7 @@ export function confirmTopUp(app, amount, proceed, retype = () => {}) {
 export function voidTopUp(app) {
   const { desk } = app,
     labels = TEXTS.voidTopUp;
-  const correct = (value) => submitOrder(app, `${labels.correct} ${value}`, `correct topup ${value}`);
+  const correct = (value) => submitOrder(app, `${labels.correct} ${localise(value)}`, `correct topup ${value}`);
   const ask = () =>
     desk.ask(labels.ask, "amount", TEXTS.ok, (value) => confirmTopUp(app, value, () => correct(value), ask));
   desk.menu(

@@ -7,7 +7,7 @@ import { cardFace } from "./faces.js";
 import { DEBOUNCE_MS } from "./grid.js";
 import { watchKeyboard } from "./keyboard.js";
 import { askForProof, askSupervisor, signIn } from "./menus.js";
-import { money, setDecimals, toMinor } from "./money.js";
+import { money, setDecimals, toMinor, typedMoney } from "./money.js";
 import { Order, Prices } from "./order.js";
 import { confirmTopUp } from "./order_prompts.js";
 import { Orders } from "./orders.js";
@@ -31,13 +31,16 @@ const EMPTY_STATE = {
   decimals: 2, currency: "", is_own: true, open_order: "", cash_due: null, night: {},
 };
 
+// What determines a register's menu, besides the price list.
+const menuKey = (about) => [about.bar, about.is_trader].join();
+
 class App {
   constructor(screen) {
     this.screen = screen;
     this.state = EMPTY_STATE;
     this.about = { name: "", minute: 0, needs_sign_in: false, may: [], takes: [] };
     this.change = 0; // Of this screen's latest payment.
-    this.pricedBar = ""; // The bar whose menu is loaded.
+    this.pricedBar = ""; // The menuKey() of the loaded prices.
     this.submenu = ""; // The open payment submenu: "cash", "another" or none.
     this.isAdding = false; // True while the order being entered is to join the open one by itself.
     this.takenOver = ""; // The id of another screen's open order that staff are finishing here.
@@ -166,7 +169,7 @@ class App {
     this.isAdding = false;
     const order = this.restore(saved);
     if (this.hasPrices) this.order.join(order);
-    else this.desk.typed ||= money(order.total);
+    else this.desk.typed ||= typedMoney(order.total);
   }
 
   onDisconnect(reason) {
@@ -183,7 +186,7 @@ class App {
     this.about = about;
     drawStatus(about);
     // An order in progress keeps its price list.
-    if ((about.list !== this.prices.list || (about.list && about.bar !== this.pricedBar)) && this.order.isEmpty) await this.loadPrices();
+    if ((about.list !== this.prices.list || (about.list && menuKey(about) !== this.pricedBar)) && this.order.isEmpty) await this.loadPrices();
     else if (minuteBefore !== this.minute && this.prices.changesByTheHour && this.order.isEmpty) this.drawHome();
     if (!this.orders.key && about.list === this.prices.list) {
       this.orders.restore(`orders ${this.screen.id} ${about.name}`, this.screen.isReloaded);
@@ -196,12 +199,13 @@ class App {
   }
 
   async loadPrices() {
-    const { bar } = this.about, prices = await fetchJson("/prices"), command = this.orderCommand;
+    const bar = menuKey(this.about), prices = await fetchJson("/prices"), command = this.orderCommand;
     if (!prices || !this.order.isEmpty) return;
     this.pricedBar = bar;
     this.orders.draft = new Order(new Prices(prices));
     if (command !== this.orderCommand && !this.desk.isOpen) this.desk.typed = ""; // A top-up must not become a sale.
     this.setLook({});
+    this.sell.firstPage();
     this.drawHome(); // An unpaid order's total follows the new list.
   }
 
@@ -242,6 +246,7 @@ class App {
       this.desk.press(typed.slice(-1));
     }
     this.editedAt = performance.now();
+    if (this.showsReceipt) this.dismiss(); // It would hide what a keyboard types.
     this.amendAtStall();
     this.orders.save();
     this.drawSell();
@@ -335,7 +340,7 @@ class App {
     if (this.hasPrices) this.orders.edit(order);
     else {
       this.orders.discard(saved.id);
-      this.desk.typed = money(order.total);
+      this.desk.typed = typedMoney(order.total);
     }
     this.dismiss();
     this.sell.list();
@@ -370,6 +375,15 @@ class App {
     return this.state.ms > 0 && this.state.number === this.dismissed;
   }
 
+  // True if the state has something for the guest's phone, which stays until staff touch Done.
+  get hasHandout() {
+    return !!(this.state.qr || this.state.receipt);
+  }
+
+  get showsReceipt() {
+    return !!this.state.receipt && !this.isDismissed && !this.isFree;
+  }
+
   // The code that follows a payment must be gone once staff turn to the next guest.
   get showsGuestLink() {
     return !!(this.state.qr && this.state.paid_order);
@@ -392,13 +406,13 @@ class App {
 
   // True if the card shows nothing for this screen's guest. A message for staff yields to new input.
   get isFree() {
-    const { light, amount, ms, table, qr, offers } = this.state;
+    const { light, amount, ms, table, offers } = this.state;
     // A screen that only displays follows every order. One that sells must not seem to approve its own guest.
     if (!this.isOwn) return this.isEntering || this.orders.hasSubmitted;
     if (!this.sells) return false;
     if (this.isDismissed) return true;
     const isMessage = light === "plain" || (light === "amber" && offers.length > 0);
-    return isMessage && (ms ? !table.length && (!qr || this.showsGuestLink) && this.editedAt > this.since : !amount);
+    return isMessage && (ms ? !table.length && (!this.hasHandout || this.showsGuestLink) && this.editedAt > this.since : !amount);
   }
 
   drawCard() {

@@ -29,7 +29,7 @@ from reader.orders.item_list import AMOUNT
 from reader.orders.order_id import id_in_nonce
 from reader.payments.abilities import Abilities
 from reader.payments.table import offered_payments
-from reader.register.bar import own_names
+from reader.register.bar import own_names, own_trader
 from reader.register.commands import Register
 from reader.register.own_sales import read_log_sales, scan_own_entries, stored_predecessors
 from reader.screen.outcomes import PAID_ORDERS_MAX
@@ -70,9 +70,10 @@ class PageInfo:
         self._newest_entry_id, self._history_version = b"", 0
         self._polled = trio.Event()
 
-    def prices(self) -> tuple[Catalogue | None, tuple[int, ...], tuple[str, ...]]:
-        """Return the price list, this bar's product numbers from best to worst selling, and its names."""
-        return self._device.views.catalogue.current(), self._best_sellers, own_names(self._device)
+    def prices(self) -> tuple[Catalogue | None, tuple[int, ...], tuple[str, ...], bool]:
+        """Return the price list, this bar's best sellers in order, its names, and whether it is a trader's."""
+        device = self._device
+        return device.views.catalogue.current(), self._best_sellers, own_names(device), bool(own_trader(device))
 
     def about(self, screen: str) -> RegisterInfo:
         self._polled.set()
@@ -101,6 +102,7 @@ class PageInfo:
             scans_tickets=Role.TILL in abilities.roles or self._device.views.tickets.is_used,
             large_top_up_minor=None if config is None else config.large_top_up_minor,
             bar=own_names(self._device)[-1],
+            is_trader=bool(own_trader(self._device)),
             takes_cash=abilities.takes_cash,
             has_open_drawer=abilities.has_open_drawer,
         )

@@ -136,6 +136,7 @@ def encode_state(state: ScreenState, translate: Callable[[str], str] = str) -> s
             "open_order": checkout.open_order.hex(),
             "paid_order": checkout.paid_order.hex(),
             "sheet": panel.sheet,
+            "receipt": panel.receipt,
             "qr": panel.qr,
             "table": panel.table,
             "refuses": panel.is_rejection,
@@ -166,9 +167,9 @@ def encode_catalogue(translator: Translator) -> bytes:
     """Generate the JavaScript module that gives the page its translations and its payment buttons."""
     labels = {command: translator.translate(handler.label) for command, handler in HANDLERS_BY_COMMAND.items()}
     exports = {"TRANSLATIONS": translator.catalogue, "PAYMENT_LABELS": labels}
-    return "".join(
-        f"export const {name} = new Map({json.dumps(list(table.items()))});\n" for name, table in exports.items()
-    ).encode()
+    lines = [f"export const {name} = new Map({json.dumps(list(table.items()))});\n" for name, table in exports.items()]
+    lines.append(f'export const DECIMAL_SEPARATOR = "{translator.decimal_separator}";\n')
+    return "".join(lines).encode()
 
 
 def encode_missed(number: int) -> str:
@@ -228,6 +229,8 @@ class RegisterInfo:
     takes_cash: bool = True
     """False at a bar without cash. `takes` has `cash` only while the drawer is open too."""
     has_open_drawer: bool = False
+    is_trader: bool = False
+    """True if the register sells for a trader. The page reloads prices when it changes."""
 
     def fields(self) -> dict[str, object]:
         return {
@@ -254,6 +257,7 @@ class RegisterInfo:
             "clock_is_wrong": self.clock_is_wrong,
             "large_top_up_minor": self.large_top_up_minor,
             "bar": self.bar,
+            "is_trader": self.is_trader,
             "takes_cash": self.takes_cash,
             "has_open_drawer": self.has_open_drawer,
         }
@@ -314,22 +318,26 @@ def catalogue_id(catalogue: Catalogue | None) -> str:
     return "" if catalogue is None else catalogue.digest.hex()[:LIST_DIGITS]
 
 
-def encode_prices(catalogue: Catalogue | None, best_sellers: Sequence[int] = (), names: Sequence[str] = ()) -> str:
+def encode_prices(
+    catalogue: Catalogue | None, best_sellers: Sequence[int] = (), names: Sequence[str] = (), is_trader: bool = False
+) -> str:
     """Encode the price list, restricted to the products of a register with these `names`, and its favourites.
 
     Favourites are the top `best_sellers`, padded with unsold products. They are sent in price list order, so that
-    buttons stay roughly in place from one evening to the next.
+    buttons stay roughly in place from one evening to the next. At a trader's register, the products that name it come
+    first, and only they can be favourites.
     """
     if catalogue is None:
         return json.dumps({"list": "", "products": [], "often": []})
     # A deposit can be returned also where nothing is sold in it.
     deposits = [item.number for item in catalogue.deposits]
     catalogue = catalogue.at(*names) if names else catalogue
+    own = [item.number for item in catalogue.products if is_trader and item.bars and item.number not in deposits]
     products = [
         [item.number, item.name, item.category, item.price_minor, item.deposit, item.staff_minor, item.hours]
-        for item in catalogue.products
+        for item in sorted(catalogue.products, key=lambda item: item.number not in own)
     ]
-    for_sale = [item.number for item in catalogue.products if item.number not in deposits]
+    for_sale = own or [item.number for item in catalogue.products if item.number not in deposits]
     favourites = sorted(
         for_sale, key=lambda number: best_sellers.index(number) if number in best_sellers else len(best_sellers)
     )[:FAVOURITES]

@@ -3,11 +3,11 @@
 import { em, createElement, query, setText } from "./card.js";
 import { onButton } from "./desk.js";
 import { more, returnDeposit } from "./menus.js";
-import { likelyTopUps, money, roundMoney } from "./money.js";
+import { likelyTopUps, localise, money, roundMoney } from "./money.js";
 import { voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
 
-const FAVOURITES = 12; // Up to this many products need no tabs.
+const CATEGORY_COLOURS = 5; // As in desk.css.
 const TAB_MIN = 3, TAB_PAD = 1.1, TWO_ROWS_DESK = 28; // In rem.
 
 // The note for low stock. A sold-out product can still be sold, because staff can see the real stock.
@@ -21,19 +21,27 @@ export function sellKeys(app) {
   function pages() {
     const { sold, often, deposits } = app.prices, kinds = new Map();
     for (const product of sold) kinds.set(product.kind || TEXTS.other, [...(kinds.get(product.kind || TEXTS.other) ?? []), product]);
-    const byTab = new Map(sold.length <= FAVOURITES || kinds.size < 2 ? [[TEXTS.all, sold]] : [[TEXTS.often, often], ...kinds]);
-    if (sold.length > FAVOURITES && kinds.size < 2) byTab.set(TEXTS.often, often);
+    const all = [TEXTS.all, sold], favourites = [TEXTS.often, often];
+    const uncategorised = app.about.is_trader ? [favourites, all] : [all, favourites];
+    const byTab = new Map(often.length === sold.length ? [all] : kinds.size < 2 ? uncategorised : [favourites, ...kinds]);
     if (deposits.length > 1) byTab.set(TEXTS.backs, deposits);
     return byTab;
   }
 
   const isBacks = (name) => name === TEXTS.backs && app.prices.deposits.length > 1;
 
+  // Return the class that colours a category's buttons and tab. A single category needs none.
+  function colourOf(category) {
+    const { categories } = app.prices, index = categories.indexOf(category);
+    return index < 0 || categories.length < 2 ? "" : `category category-${index % CATEGORY_COLOURS}`;
+  }
+
   function item(product, back) {
     const { order, minute } = app;
     return {
       name: back ? TEXTS.back(product.name) : product.name,
       data: money(back ? -product.price : order.price(product, minute)),
+      colour: back ? "" : colourOf(product.kind),
       stockNote: () => (back ? "" : fewLeft(app.about.left?.[product.number])),
       quantity: () => (back ? app.order.back : app.order.goods).get(product) ?? 0,
       act: () => app.add(product, { back }),
@@ -53,7 +61,7 @@ export function sellKeys(app) {
     let shown = fitting(names, left);
     if (shown.length < names.length) shown = fitting(names, left - Math.max(wide(TEXTS.otherTabs), ...names.map(wide)));
     const rest = names.slice(shown.length);
-    const tab = (name, data, isUp) => createElement("button", { type: "button", role: "tab", textContent: name, ariaSelected: String(isUp), dataset: data });
+    const tab = (name, data, isUp) => createElement("button", { type: "button", role: "tab", className: colourOf(name), textContent: name, ariaSelected: String(isUp), dataset: data });
     const pageTab = (name) => tab(name, { page: name }, name === page), menu = tab(TEXTS.more, { more: "" }, false);
     const lower = [...shown.map(pageTab), ...(rest.length ? [tab(rest.includes(page) ? page : TEXTS.otherTabs, { rest: "" }, rest.includes(page))] : [])];
     tabs.replaceChildren(...(upper.length ? [...upper.map(pageTab), menu, createElement("hr", { role: "presentation" }), ...lower] : [...lower, menu]));
@@ -130,7 +138,7 @@ export function sellKeys(app) {
     const go = button("pay"), cup = button("cup"), place = button("place"), voidButton = button("void");
     const word = !sells && any ? TEXTS.waits : total < 0 ? TEXTS.giveBack : app.orderCommand === "topup" ? TEXTS.topUp : app.offersBoth ? TEXTS.menu.sale : TEXTS.pay;
     setText(go.firstChild, word);
-    setText(go.lastChild, !any ? "" : hasPrices ? money(Math.abs(total)) : desk.amount);
+    setText(go.lastChild, !any ? "" : hasPrices ? money(Math.abs(total)) : localise(desk.amount));
     for (const submit of [go, button("topup")].filter(Boolean)) {
       submit.disabled = !(sells && any);
       submit.classList.toggle("lit", sells && any);

@@ -5,9 +5,10 @@ import { TEXTS } from "./texts.js";
 
 export function drawStatus(about) {
   const [name, clock, test, alone, here] = [".status b", ".clock", ".test", ".alone", ".here"].map(query);
-  // Staff know their register, but may forget who is signed in, and the office may move it to another bar.
-  const bar = about.bar && about.bar !== about.name ? ` · ${about.bar}` : "";
-  setText(name, (about.cashier || about.name) + bar);
+  // A refund needs the register that its receipt names. Staff may forget who is signed in, or be moved to another bar.
+  const bar = about.bar === about.name ? "" : about.bar;
+  setText(name, about.name);
+  setText(query(".cashier"), [about.cashier, bar].filter(Boolean).join(" · "));
   setText(clock, [Math.floor(about.minute / 60), about.minute % 60].map((part) => String(part).padStart(2, "0")).join(":"));
   setText(test, TEXTS.isTest);
   test.hidden = !about.is_test;

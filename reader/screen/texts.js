@@ -1,5 +1,6 @@
 // The page's own messages. Babel extracts the _() calls (docs/TRANSLATING.md).
 import { TRANSLATIONS } from "./catalogue.js";
+import { localise } from "./money.js";
 
 const _ = (id, values = {}) =>
   (TRANSLATIONS.get(id) ?? id).replace(/\{\{|\}\}|\{(\w+)\}/g, (token, name) => (name ? values[name] : token[0]));
@@ -65,9 +66,9 @@ export const TEXTS = {
   waits: _("Waiting"),
   topUp: _("Top up"),
   largeTopUp: {
-    ask: (amount) => _("{amount} is a large top-up. Is the amount correct?", { amount }),
+    ask: (amount) => _("{amount} is a large top-up. Is the amount correct?", { amount: localise(amount) }),
     change: _("Change amount"),
-    confirm: (amount) => _("Yes, top up {amount}", { amount }),
+    confirm: (amount) => _("Yes, top up {amount}", { amount: localise(amount) }),
   },
   proof: {
     title: _("Ask the guest for the wristband's access code"),
@@ -120,7 +121,7 @@ export const TEXTS = {
     count: _("Count and close"),
     printZ: _("Print the last Z report"),
     confirm: {
-      counted: (amount) => _("You counted {amount}.", { amount }),
+      counted: (amount) => _("You counted {amount}.", { amount: localise(amount) }),
       matches: _("That is as expected."),
       short: (amount) => _("That is {amount} less than expected.", { amount }),
       over: (amount) => _("That is {amount} more than expected.", { amount }),

@@ -65,8 +65,8 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     first_link = scan_guest_link(staff, number, *camera)
     staff.choose("Receipt")
     staff.reads("access code")
-    receipt = scan(staff, *camera)
-    (code,), link = re.findall(r"Access code (\S+)", receipt), receipt.splitlines()[-1]
+    link = scan(staff, *camera)
+    (code,) = re.findall(r"Access code (\S+)", staff.text(".receipt"))
     assert link.startswith(f"{PAGE}#{number.replace('-', '')}") and parse_credentials(link)[1] == code.replace("-", "")
     staff.choose("Print")
     assert first_link == link and link in printer.paper(f"Access code {code}")

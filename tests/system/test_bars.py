@@ -119,7 +119,7 @@ def test_pages_follow_the_bar_and_a_desk_stays_on_top_ups(festival, require_prog
         festival.run("venue", "bars", "set", "Truck", "One")
         staff.reads("Taco")
         staff.reads("4 left")
-        staff.reads("One · Truck")
+        assert (staff.text(".status b"), staff.text(".cashier")) == ("One", "Truck")
         assert "Cola3.50" in staff.text(".keys") and "Beer" not in staff.text(".keys")
 
         staff = Fingers(browser.open(desk.program.first("screen")["address"], 800, 480))
@@ -134,6 +134,18 @@ def test_pages_follow_the_bar_and_a_desk_stays_on_top_ups(festival, require_prog
         staff.touch("Pay")
         desk.present()
         assert desk.program.until("green", "red")["balance_minor"] == 3700
+
+
+def test_page_turns_to_a_new_traders_own_products_and_still_sells_the_others(festival, require_program, tmp_path):
+    publish_list(festival.office, CATALOGUE, PRICES + "Water;2;\n")
+    register = festival.add("One", "--kind=bar", "--bar=Beach", options=("--screen", "0"))
+    with Chromium(require_program("chromium"), tmp_path / "profile") as browser:
+        staff = Fingers(browser.open(register.program.first("screen")["address"], 800, 480))
+        staff.reads("Water")
+        festival.run("traders", "assign", "Ben", "Beach")
+        eventually(lambda: staff.text(".keys") == "Beer5.00Cola3.00")
+        staff.touch("All", "Water", "Pay")
+        staff.sees("plain", "TO PAY")
 
 
 def test_enrolment_asks_on_a_terminal_what_the_device_is(tmp_path):

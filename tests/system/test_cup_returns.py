@@ -66,6 +66,7 @@ def test_an_offline_bar_takes_cups_back_up_to_its_cap(tmp_path, stack, require_p
     staff.touch("Cup back", "Refund")
     assert (tap("green", "REFUNDED"), staff.touches) == (["", "Your balance: EUR 12.00"], 2)
     staff.touch("Beer", "Beer", "Pay")
+    staff.reads("2 Beer, with 4.00 deposit")
     assert "Do not serve. Not enough balance: has EUR 12.00" in tap("red", "DECLINED")[0]
     staff.touch("Discard", "Beer", *["Cup back"] * 6, "Refund")
     assert tap("green", "REFUNDED")[0] == "Serve 1 Beer."

@@ -6,7 +6,7 @@ import shutil
 import socket
 import subprocess
 import sys
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 
 import apsw
 import pytest
@@ -25,6 +25,10 @@ from mesh.payments.running.device import open_device
 from mesh.payments.service.preflight import load_preflight
 from mesh.payments.service.settings import SETTING_SPECS
 from mesh.shell.identity.keys import load_identity
+from reader.program.equipment_check import check_equipment
+from reader.register.printer_status import NO_PAPER
+from tests.support.hardware.network_printer import NetworkPrinter
+from tests.support.hardware.printer import READY, STATUS_REQUEST
 from tests.support.night.closing import tapmesh
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.programs import Program, free_tcp_ports
@@ -300,3 +304,27 @@ def test_every_setting_and_every_program_is_validated():
     preflights = [load_preflight(name) for name in programs - {"payouts", "sim", "bench", "wristband"}]
     parameters = {parameter.name for preflight in preflights for parameter in preflight.command.params}
     assert {spec.parameter for spec in SETTING_SPECS} - parameters == {"ledger"}
+
+
+def test_card_terminal_and_printer_are_contacted_without_a_payment_or_a_print(home):
+    def examine(**options):
+        diagnoses = check_equipment(ExaminedDevice(home / "reader", None, 0, flags, **options))
+        return {diagnosis.name: diagnosis.todo or diagnosis.severity.value for diagnosis in diagnoses}
+
+    with ExitStack() as stack:
+        terminal = stack.enter_context(socket.socket())
+        terminal.bind(("127.0.0.1", 0))
+        status = {**READY, 4: 0x72}
+        printer = NetworkPrinter(stack, status)
+        flags = {"card_terminal": f"127.0.0.1:{terminal.getsockname()[1]}", "printer": printer.option.split("=")[1]}
+        assert examine(may_use_network=False) == {}
+        assert examine() == {"terminal": "check its power and network, or correct --card-terminal", "printer": NO_PAPER}
+
+        terminal.listen()
+        status.update(READY)
+        assert examine() == {"terminal": "ok", "printer": "ok"}
+        assert stack.enter_context(terminal.accept()[0]).recv(1) == b""
+        assert STATUS_REQUEST.sub(b"", printer.paper("").encode()) == b""
+
+    flags = {"card_terminal": "manual", "printer": "lp0"}
+    assert examine() == {}

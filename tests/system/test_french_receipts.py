@@ -53,7 +53,7 @@ def test_copy_after_the_close_and_totals_of_a_replaced_register(tmp_path):
         old.request("float 0", "drawer")
         sell(old, 12)
         original = printer.print(old, "print")
-        assert "TVA 20% sur 10.00 HT" in original and "DUPLICATA" not in original
+        assert "TVA 20% sur 10,00 HT" in original and "DUPLICATA" not in original
         assert old.request("count 12", "report")["rates"] == [{"rate": 2000, "gross_minor": 1200, "net_minor": 1000}]
         old.request("close", "closed")
         assert "DUPLICATA 1" in printer.print(old, "print 1")

@@ -83,6 +83,7 @@ class ExaminedDevice:
     now_s: float
     flags: Mapping[str, SettingValue] = field(default_factory=dict)
     """The settings that the program's command line overrides."""
+    may_use_network: bool = True
 
     @cached_property
     def identity(self) -> Identity | TapmeshError:

@@ -8,7 +8,7 @@ from typing import Final
 
 from mesh.errors import LocalError
 from mesh.limits import AMOUNT_MINOR_MAX
-from mesh.messages import _
+from mesh.messages import Number, _
 
 CURRENCY_EXPONENT_MAX: Final = 4
 _CODE: Final = re.compile(r"[A-Z]{3}")
@@ -60,12 +60,14 @@ class Currency:
         >>> Currency("EUR", 2).format(-650)
         'EUR -6.50'
         """
-        return f"{self.code} {self.format_plain(amount_minor)}"
+        return Number(f"{self.code} {self.format_plain(amount_minor)}")
 
     def format_plain(self, amount_minor: int) -> str:
         """Format an amount of minor units without the currency code."""
         sign, digits = "-" if amount_minor < 0 else "", str(abs(amount_minor)).rjust(self.exponent + 1, "0")
-        return f"{sign}{digits[: -self.exponent]}.{digits[-self.exponent :]}" if self.exponent else sign + digits
+        if self.exponent:
+            digits = f"{digits[: -self.exponent]}.{digits[-self.exponent :]}"
+        return Number(sign + digits)
 
     def parse(self, text: str, *, maximum_minor: int = AMOUNT_MINOR_MAX) -> int:
         """Parse a typed amount into minor units, or raise :class:`BadAmount`.

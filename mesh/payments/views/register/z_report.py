@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from mesh.core.text import printable
-from mesh.messages import _
+from mesh.messages import Number, _
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.definition import DisplayValue
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod
@@ -16,7 +16,7 @@ from mesh.payments.entries.sale import DiscountReason
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.register.day import BusinessDay, CashierTotal, VatTotal
 from mesh.payments.views.register.predecessors import PerpetualTotals
-from mesh.payments.views.register.sales import amount_cells, format_plain_amount
+from mesh.payments.views.register.sales import amount_cells
 from mesh.payments.views.sales.totals import SalesTotal
 
 WIDTH: Final = 48
@@ -120,9 +120,9 @@ class _Sections:
         day, translate = self.day, self.translate
         yield _row(*map(translate, (_("SALES"), _("incl. VAT"), _("net"), _("VAT"))))
         for rate, amount in _rates_descending(day):
-            cells = amount_cells(SalesTotal(0, amount.gross_minor, amount.net_minor), self.currency)
-            yield _row(_rate_label(rate, translate), *filter(None, cells))
-        yield _row(" " + translate(_("Total")), *filter(None, amount_cells(day.turnover, self.currency)))
+            cells = self._cells(SalesTotal(0, amount.gross_minor, amount.net_minor))
+            yield _row(_rate_label(rate, translate), *cells)
+        yield _row(" " + translate(_("Total")), *self._cells(day.turnover))
         if day.out or day.back or day.deposits_minor:
             cups = _("{out} sold, {back} returned").format(out=day.out, back=day.back)
             yield ReportRow(translate(_("Deposits")), (self._money(day.deposits_minor),), translate(cups))
@@ -229,7 +229,10 @@ class _Sections:
         return ReportRow(self.translate(text))
 
     def _money(self, amount_minor: int) -> str:
-        return format_plain_amount(amount_minor, self.currency)
+        return self.translate(self.currency.format_plain(amount_minor))
+
+    def _cells(self, total: SalesTotal) -> list[str]:
+        return [self.translate(Number(cell)) for cell in amount_cells(total, self.currency) if cell]
 
     def _amount(self, label: str, amount_minor: int, indent: str = " ") -> ReportRow:
         return _row(indent + self.translate(label), self._money(amount_minor))
@@ -282,7 +285,7 @@ def _rates_descending(day: BusinessDay) -> list[tuple[int | None, VatTotal]]:
 
 
 def _rate_label(rate: int | None, translate: Callable[[str], str]) -> str:
-    return " " + translate(_("No VAT rate")) if rate is None else f" {rate / 100:g} %"
+    return " " + translate(_("No VAT rate") if rate is None else Number(f"{rate / 100:g} %"))
 
 
 def z_report_fields(day: BusinessDay, heading: ReportHeading) -> dict[str, DisplayValue]:

@@ -211,9 +211,11 @@ async def test_whole_card_number_is_never_kept(changes, stored):
         {"AE": "01", "AF": "04", "CE": "840"},
         {"AE": "01", "AF": "04", "CD": "1"},
         {"AE": ""},
-        {"AA": "", "AC": ""},
-        {"AA": "#" * 16, "AC": "000000"},
-        {"AA": " " * 19, "AC": " " * 6},
+        {"AA": "", "AC": "", "CC": ""},
+        {"AA": "#" * 16, "AC": "000000", "CC": "000", "CI": "0"},
+        {"AA": " " * 19, "AC": " " * 6, "CC": " " * 3},
+        {"AE": "01", "AF": "03   "},
+        {"AF": "0451"},
     ],
 )
 async def test_answer_that_contradicts_the_request_or_itself_leaves_the_payment_unknown(changes):
@@ -289,3 +291,13 @@ async def test_unclear_response_is_reported_before_the_final_one(first, second, 
     await terminal.send_all(first)
     assert (await send_request(till, REQUEST, EUR, on_unclear)).outcome is outcome
     assert reports == [encode_message(REQUEST)]
+
+
+@pytest.mark.parametrize("sign", [{"CC": "00B"}, {"CI": "2"}, {"AI": "A0000000421010"}])
+async def test_offline_approval_without_a_card_or_authorisation_number_is_paid(sign):
+    assert await outcome_of(REQUEST | {"AE": "10"} | sign) is TerminalOutcome.PAID
+    assert await outcome_of(REQUEST | {"AE": "11"} | sign) is TerminalOutcome.UNKNOWN
+
+
+async def test_cause_with_a_detail_gives_its_reason():
+    assert (await exchange(encode_message(RED_BUTTON | {"AF": "0451"}))).reason == "the card was declined"

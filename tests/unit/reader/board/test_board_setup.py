@@ -214,3 +214,31 @@ def test_next_event_needs_retirement_and_then_only_its_code(bar, tmp_path):
         bar.tapmesh(*arguments)
     del settings["interface"]
     assert bar.enabled == bar.running == units and bar.settings == {**settings, "card_terminal": "by hand"}
+
+
+@pytest.mark.parametrize("command", ["setup", "repair"])
+@pytest.mark.parametrize("stated", ["uuid=1234\n", ""])
+def test_netplan_profile_gets_a_private_copy_that_outlives_it(bar, command, stated):
+    source = "/run/NetworkManager/system-connections/netplan-wlan0-Bar:1.nmconnection"
+    bar.programs.add("nmcli")
+    bar.write(source, f"[connection]\n{stated}[wifi-security]\npsk=secret\n")
+    bar.write("/run/lo.nmconnection", "[connection]\n")
+    listing = f"1234:{source}\n5678:/run/lo.nmconnection\n"
+    bar.outputs["nmcli --escape no --get-values UUID,FILENAME connection show"] = listing
+    bar.tapmesh(command)
+    bar.remove(source)
+    bar.tapmesh(command)
+    (copy,) = bar.path("/etc/NetworkManager/system-connections").iterdir()
+    assert copy.read_text() == "[connection]\nuuid=1234\n[wifi-security]\npsk=secret\n"
+    assert copy.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize("command", ["setup", "repair"])
+def test_journal_moves_to_the_disk_only_if_it_is_in_memory(bar, command):
+    drop_in = "/etc/systemd/journald.conf.d/60-tapmesh.conf"
+    assert not bar.path(drop_in).exists()
+    bar.write("/run/log/journal/machine/system.journal", "")
+    bar.tapmesh(command)
+    bar.tapmesh(command)
+    assert "Storage=persistent" in bar.read(drop_in)
+    assert bar.starts["systemd-journald.service"] == bar.commands.count("journalctl --flush") == 1

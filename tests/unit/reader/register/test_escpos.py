@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.payments.formats.currency import Currency
-from reader.register.escpos import encode_drawer_kick, encode_receipt, transliterate
+from reader.register.escpos import encode_drawer_kick, encode_receipt, encode_report, transliterate
 from reader.register.receipt import CustomerReceipt, ReceiptHeading, build_receipt
 
 COMMANDS: Final = re.compile(
-    rb"\x1b@|\x1c\.|\x1b[tEad].|\x1dVB.|\x1d\(k(?:\x04\x001A..|\x03\x001[CEQ].|..1P0.*?Ref. 3fa4b2c1)",
+    rb"\x1b@|\x1c\.|\x1b[tEad].|\x1dVB.",
     re.DOTALL,
 )
 
@@ -28,12 +28,8 @@ def receipt_for(name: str) -> CustomerReceipt:
     return build_receipt(sale, heading, lambda line: name, Currency("EUR", 2))
 
 
-def test_receipt_is_text_with_a_bold_total_then_a_code_then_a_cut() -> None:
-    content = (
-        "Fête\nBar 2\n2026-07-04 21:10:05\nReceipt 7\n2 Bière 9.00 (4.50 each, VAT 20%)\nTOTAL EUR 9.00\n"
-        "VAT 20% on 7.50: 1.50\nCash 9.00\nRef. 3fa4b2c1"
-    ).encode()
-    assert encode_receipt(receipt_for("Bière"), 32) == (
+def test_receipt_is_text_with_a_bold_total_then_a_cut() -> None:
+    assert encode_receipt(receipt_for("Bière")) == (
         b"\x1b@\x1c.\x1bt\x13"
         b"F\x88te\n"
         b"Bar 2\n"
@@ -48,6 +44,13 @@ def test_receipt_is_text_with_a_bold_total_then_a_code_then_a_cut() -> None:
         b"--------------------------------\n"
         b"Cash                        9.00\n"
         b"Ref. 3fa4b2c1\n"
+        b"\x1bd\x03\x1dVB\x00"
+    )
+
+
+def test_link_is_printed_as_a_centred_qr_code() -> None:
+    content = b"https://guests.example/#code"
+    assert encode_report([], content.decode()).endswith(
         b"\x1ba\x01"
         b"\x1d(k\x04\x001A2\x00\x1d(k\x03\x001C\x05\x1d(k\x03\x001E0"
         b"\x1d(k" + bytes([len(content) + 3, 0]) + b"1P0" + content + b"\x1d(k\x03\x001Q0"
@@ -76,11 +79,11 @@ def test_letter_that_the_printer_lacks_is_written_with_others_or_marked(name: st
     assert transliterate(name) == paper
 
 
-@given(st.text(max_size=60), st.sampled_from((32, 42)))
+@given(st.text(max_size=60))
 @pytest.mark.full
-def test_no_name_becomes_a_command_or_moves_an_amount(name: str, width: int) -> None:
-    text = COMMANDS.sub(b"", encode_receipt(receipt_for(name), width))
+def test_no_name_becomes_a_command_or_moves_an_amount(name: str) -> None:
+    text = COMMANDS.sub(b"", encode_receipt(receipt_for(name)))
     assert not re.search(rb"[\x00-\x09\x0b-\x1f\x7f]", text)
     rows = text.split(b"\n")
-    assert max(map(len, rows)) <= width
-    assert [len(row) for row in rows if row.endswith(b" 9.00")] == [width] * 3
+    assert max(map(len, rows)) <= 32
+    assert [len(row) for row in rows if row.endswith(b" 9.00")] == [32] * 3

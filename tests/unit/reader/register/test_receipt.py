@@ -1,9 +1,8 @@
-"""Customer receipts on paper, on screen and as QR codes."""
+"""Customer receipts on paper and on screen."""
 
 from __future__ import annotations
 
 import re
-import subprocess
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
@@ -13,13 +12,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.core.text import display_width
-from mesh.limits import AMOUNT_MINOR_MAX, SALE_LINES_MAX
+from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.register.vat import net_amounts
-from mesh.web.qr import qr_svg
-from reader.register.receipt import QR_TEXT_BYTES_MAX, CustomerReceipt, ReceiptHeading, build_receipt
+from reader.display.translation import load_translator
+from reader.register.receipt import CustomerReceipt, ReceiptHeading, build_receipt
 
 EUR: Final = Currency("EUR", 2)
 HEADING: Final = ReceiptHeading(
@@ -193,7 +192,7 @@ def test_refund_receipt_references_the_original():
 def test_copies_and_sales_without_a_network_say_so():
     assert "COPY" not in receipt_of(WORKED_EXAMPLE).text(42) and "offline" not in receipt_of(WORKED_EXAMPLE).text(42)
     second = receipt_of(WORKED_EXAMPLE, replace(HEADING, copy=2, offline=True))
-    for text in (second.text(42), second.qr_text()):
+    for text in (second.text(42), second.text(32)):
         assert "\nCOPY 2\n" in text and "\nSold offline\n" in text
 
 
@@ -227,85 +226,16 @@ def test_no_row_is_wider_than_the_paper_and_no_amount_is_broken(name, seller, re
     assert sum(row.endswith(" " + EUR.format(amount)[4:]) for row in rows) >= 3, "line, total and tender"
 
 
-def test_qr_text_contains_the_whole_receipt():
-    assert receipt_of(WORKED_EXAMPLE).qr_text() == (
-        "Forest Festival\n"
-        "B07 Main stage bar\n"
-        "2026-07-04 21:10:05\n"
-        "Receipt 31\n"
-        "1 Lager 25 cl 3.50 (VAT 20%)\n"
-        "1 Wheat 25 cl 3.50 (VAT 20%)\n"
-        "1 IPA 25 cl 3.50 (VAT 20%)\n"
-        "1 Lemonade 3.20 (VAT 10%)\n"
-        "1 Fries 4.35 (VAT 10%)\n"
-        "TOTAL EUR 18.05\n"
-        "VAT 20% on 8.75: 1.75\n"
-        "VAT 10% on 6.86: 0.69\n"
-        "Total VAT on 15.61: 2.44\n"
-        "Wristband 18.05\n"
-        "Ref. 3fa4b2c1"
-    )
-
-
-def test_order_with_too_many_lines_for_a_code_is_summed_up():
-    lines: list[LineSpec] = [(GOODS, BEER, 1, 650, 2000), (GOODS, FRIES, 1, 435, 1000)] * 20
-    assert receipt_of(sale(32, lines, {WRISTBAND: 21700})).qr_text() == (
-        "B07 Main stage bar\n"
-        "2026-07-04 21:10:05\n"
-        "Receipt 32\n"
-        "Items: 40\n"
-        "TOTAL EUR 217.00\n"
-        "VAT 20% on 108.33: 21.67\n"
-        "VAT 10% on 79.09: 7.91\n"
-        "Total VAT on 187.42: 29.58\n"
-        "Ref. 3fa4b2c1"
-    )
-
-
-def test_largest_order_still_fits_a_code():
-    lines: list[LineSpec] = [(GOODS, BEER, 1, AMOUNT_MINOR_MAX, rate) for rate in range(SALE_LINES_MAX)]
-    heading = replace(HEADING, seller="生" * 500, register="生" * 500, sold_at="生" * 500, copy=99, offline=True)
-    text = receipt_of(sale(2**32 - 1, lines, {CASH: SALE_LINES_MAX * AMOUNT_MINOR_MAX}), heading).qr_text()
-    assert len(text.encode()) <= QR_TEXT_BYTES_MAX and "Receipt 4294967295" in text and "Items: 128" in text
-
-
-def photograph(svg: str) -> bytes:
-    """A picture of the code as a display shows it (PBM, 4 dots a module), drawn from the SVG's own path."""
-    drawn = re.search(r'viewBox="0 0 (\d+) .* stroke="#000" d="([^"]+)"', svg)
-    assert drawn is not None
-    side, x, y = int(drawn[1]), 0, 0
-    dots = [["0"] * side for _ in range(side)]
-    for step, first, second in re.findall(r"([Mmh])(-?\d+)(?: (-?\d+))?", drawn[2]):
-        if step == "h":
-            dots[y][x : x + int(first)] = ["1"] * int(first)
-            x += int(first)
-        else:
-            x, y = (int(first), int(second)) if step == "M" else (x + int(first), y + int(second))
-    rows = ["".join(dot * 4 for dot in row) for row in dots for _ in range(4)]
-    return f"P1 {4 * side} {4 * side}\n{chr(10).join(rows)}\n".encode()
-
-
-@pytest.mark.parametrize(
-    "receipt",
-    [receipt_of(WORKED_EXAMPLE), receipt_named("生ビール"), receipt_named("قهوة"), receipt_named("Bière 🍺")],
-    ids=["worked example", "Japanese", "Arabic", "emoji"],
-)
-def test_phone_reads_the_receipt_from_the_screen(receipt, tmp_path, require_program):
-    picture = tmp_path / "code.pbm"
-    picture.write_bytes(photograph(qr_svg(receipt.qr_text(), error="l")))
-    command = [require_program("zbarimg"), "--quiet", "--raw", "--oneshot", "-Sbinary", str(picture)]
-    assert subprocess.run(command, capture_output=True, check=True).stdout.decode() == receipt.qr_text()
-
-
 def test_cash_rounding_has_its_own_line_and_leaves_total_and_vat_alone():
     sold = sale(7, [(GOODS, FRIES, 1, 433, 1000)], {CARD: 100, CASH: 333})
     receipt = build_receipt(sold, HEADING, name_of, EUR, rounding_minor=2)
     assert (receipt.total_minor, receipt.vat) == (433, receipt_of(sold).vat)
     assert re.search(r"Rounding +0\.02\nCard +1\.00\nCash +3\.35\n", receipt.text(42))
-    assert "Rounding 0.02" in receipt.qr_text()
 
 
-def test_qr_code_falls_back_to_english_if_the_translation_is_too_long():
-    receipt = build_receipt(WORKED_EXAMPLE, HEADING, name_of, EUR, translate=lambda text: "\u0e01" * 60 + text)
-    assert len(receipt.qr_text().encode()) <= QR_TEXT_BYTES_MAX
-    assert "\nTOTAL EUR 18.05\n" in receipt.qr_text()
+def test_amounts_and_rates_have_the_decimal_comma_but_names_keep_their_point(tmp_path):
+    sold = sale(7, [(GOODS, BEER, 2, 450, 550)], {CASH: 900})
+    german = load_translator("de", tmp_path).translate
+    text = build_receipt(sold, HEADING, lambda line: "Helles 0.50", EUR, translate=german).text(32)
+    assert re.findall(r"\d\.\d+", text) == ["0.50"]
+    assert all(number in text for number in ("4,50", "9,00", "5,5%"))

@@ -142,6 +142,6 @@ def test_paper_is_translated_and_keeps_its_columns():
         english = set(re.findall("[A-Za-z]{2,}", " ".join(paper(day, foreign().translate))))
         assert english <= {"Main", "stage", "bar", "To", "the", "safe", "EUR", "Boeuf"}
     lines = paper(closed_example(), str)
-    at = lines.index("SALES                 incl. VAT   net  VAT")
-    assert lines[at + 1] == " 20 %                     30.50 25.42 5.08"
-    assert f" DIFFERENCE{'0.50':>31}" in lines
+    at = lines.index("SALES       incl. VAT   net  VAT")
+    assert lines[at + 1] == " 20 %           30.50 25.42 5.08"
+    assert f" DIFFERENCE{'0.50':>21}" in lines

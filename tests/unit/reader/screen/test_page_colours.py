@@ -20,6 +20,7 @@ from reader.screen.live import LiveScreen
 from reader.screen.terminal_view import draw
 from reader.tap.events import Amber, CommitEntry, Green, Red, Screen
 from reader.wristbands.authorisation import DeclineReason, TapRefusal
+from tests.support.browser.contrast import Colour, contrast
 from tests.support.register.checkout import EUR, World, greens
 from tests.support.register.tap_scenarios import ALL_NOTICES
 
@@ -32,7 +33,6 @@ LOOK: Final = resources.files("mesh.web").joinpath("look.css").read_text()
 THEMES: Final = (":root", '[data-theme="light"]', '[data-theme="sun"]')
 HTML: Final = resources.files("reader.screen").joinpath("page.html").read_text()
 
-Colour = tuple[float, float, float]
 WHITE: Final[Colour] = (1.0, 1.0, 1.0)
 
 
@@ -54,18 +54,6 @@ def on_page(light: Light, theme: str) -> dict[str, Colour]:
         return tuple(int(one * (2 // len(one)), 16) / 255 for one in (red, green, blue))
 
     return {name: colour(text) for name, text in found.items()}
-
-
-def luminance(colour: Colour) -> float:
-    """Relative luminance, WCAG 2.2."""
-    red, green, blue = (one / 12.92 if one <= 0.04045 else ((one + 0.055) / 1.055) ** 2.4 for one in colour)
-    return 0.2126 * red + 0.7152 * green + 0.0722 * blue
-
-
-def contrast(one: Colour, other: Colour) -> float:
-    """From 1 (the same) to 21 (black on white)."""
-    darker, lighter = sorted((luminance(one), luminance(other)))
-    return (lighter + 0.05) / (darker + 0.05)
 
 
 def test_contrast_matches_wcag_reference_values():

@@ -20,6 +20,7 @@ from reader.display.panels import steady_panel
 from reader.display.translation import load_translator, parse_translation
 from reader.messages import type_or_touch
 from reader.payments.abilities import Abilities
+from reader.register.reply import TAKE_A_PHOTO
 from reader.screen.outcomes import Outcome
 from reader.screen.page_protocol import RegisterInfo, encode_missed
 from reader.tap.phases import Idle
@@ -59,7 +60,7 @@ PANELS: Final = (
     Panel(Light.PLAIN, _("STILL TO PAY"), "EUR 12.00", "Another wristband.", PAID, WAYS, progress=(650, 1850)),
     Panel(Light.AMBER, _("SERVED?"), "EUR 6.50", _("One moment, please."), ASKED, (Choice.SERVED, Choice.NOT_SERVED)),
     Panel(Light.PLAIN, _("BALANCE"), "EUR 14.50", "On your wristband.", NUMBER, SELLS, table=LINES),
-    Panel(Light.PLAIN, RECEIPT, "", _("Scan the code for your receipt."), "", SELLS, qr=qr_svg("x" * 400)),
+    Panel(Light.PLAIN, RECEIPT, "", "", TAKE_A_PHOTO, SELLS, qr=qr_svg("x" * 100), receipt=f"{'-' * 32}\n" * 24),
 )
 
 
