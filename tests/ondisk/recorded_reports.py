@@ -27,16 +27,28 @@ def without_clock_text(output):
     return [line.split() for line in lines if not CLOCK_TEXT.search(line)]
 
 
+def without_closing_steps(journal):
+    """Drop what the journal has gained beside its balances: the result, and the steps of the closing."""
+    journal = re.sub(r"Result, earned less lost: .*\n", "", journal)
+    return re.sub(
+        r"settle the open items \('tapmesh night finish'\); |; enter the cash and card totals \(.*?\)", "", journal
+    )
+
+
 def assert_same_reports(event):
     recorded = json.loads((event.directory / "office.json").read_bytes())
     for command, output in recorded["printed"].items():
         printed = event.print_report(command, recorded["numbers"])
         if command.endswith("--json"):
             expected = [json.loads(line, object_hook=without_clock_keys) for line in output.splitlines()]
-            assert_includes([json.loads(line) for line in printed.splitlines()], expected, command)
+            assert_includes(
+                [json.loads(without_closing_steps(line)) for line in printed.splitlines()], expected, command
+            )
         elif command.startswith(("night --dir", "settlement show")):
             corrected = output.replace("less payouts, as cash", "less payouts")  # The sum includes ticket credit.
             assert without_clock_text(printed) == without_clock_text(corrected), command
+        elif command.startswith("settlement journal"):
+            assert without_closing_steps(printed) == output, command
         else:
             assert printed == output, command
     for command, device, lines in json.loads((event.directory / "reports.json").read_bytes()):
