@@ -13,12 +13,14 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
 from gateway.office.progress import Progress, describe_failure
 from gateway.office.sales_reader import Sales, SalesReader
 from gateway.office.sync import BackgroundSync
+from gateway.settlement.journal.entries import EventJournal, build_journal
 from mesh.dashboard.feed import CPU_SHARE_MAX
 from mesh.errors import LocalError
 from mesh.office.state import NoDocument
@@ -43,7 +45,7 @@ WAL_GROWTH_BYTES_MAX: Final = 64 * 2**20
 _LOADING: Final = "Reading the event"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Replica:
     holdings: StoredHoldings
     reporter: NightReporter
@@ -54,6 +56,14 @@ class Replica:
     top_ups: TopUpIndex
     synced_at: float | None
     """The last sync before the snapshot."""
+
+    @cached_property
+    def journal(self) -> EventJournal:
+        """Built once, because Closing and Summary refresh more often than a large event's snapshot does."""
+        if isinstance(self.sales, Progress):
+            raise StillLoading(self.sales)
+        _, takings = self.sales.select("")
+        return build_journal(self.holdings, self.reporter.money, self.report, takings, self.sales.sellers)
 
 
 class StillLoading(Exception):

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from gateway.office.backup import EXPORTS_DIRECTORY
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.sales import csv_download
-from gateway.office.progress import Progress
-from gateway.office.replica import Replica, StillLoading
+from gateway.office.replica import Replica
 from gateway.office.totals import CARD_HINT, CASH_HINT, TotalsPreview, record_totals, recorded_text
 from gateway.settlement.journal import text
 from gateway.settlement.journal.accounts import (
@@ -21,9 +19,8 @@ from gateway.settlement.journal.accounts import (
     number_of,
     read_numbers,
 )
-from gateway.settlement.journal.entries import EventJournal, build_journal
-from gateway.settlement.journal.reading import read_unpaid_claims
-from mesh.errors import StorageError
+from gateway.settlement.journal.entries import EventJournal
+from gateway.settlement.journal.reading import add_claims, read_unpaid_claims
 from mesh.office.payouts.directory import prepare_directory
 from mesh.payments.formats.csv_export import escape_formula
 from mesh.shell.system.files import explain_write_errors, replace_file
@@ -35,16 +32,11 @@ routes = Routes()
 
 
 def office_journal(visit: Visit, replica: Replica) -> EventJournal:
-    if isinstance(sales := replica.sales, Progress):
-        raise StillLoading(sales)
-    _, takings = sales.select("")
-    report = replica.report
-    claims = None
-    # Until then thousands may be unpaid, and paying the guests is a remaining step anyway.
-    if report.adjusted.expired_minor or not report.owed_to_guests_minor:
-        with suppress(StorageError):  # The books need no claims, and the verdict says that it lacks them.
-            claims = read_unpaid_claims(visit.venue, replica.holdings.views, visit.office.claim_index)
-    return build_journal(replica.holdings, replica.reporter.money, report, takings, sales.sellers, claims)
+    journal = replica.journal
+    if journal.summary.owed_to_guests_minor and not journal.summary.expired_minor:
+        return journal  # Thousands of claims may be unpaid, and paying the guests is a remaining step anyway.
+    claims = read_unpaid_claims(visit.venue, replica.holdings.views, visit.office.claim_index)
+    return add_claims(journal, replica.holdings, claims)
 
 
 def _read(visit: Visit) -> tuple[EventJournal, AccountNumbers]:

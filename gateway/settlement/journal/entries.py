@@ -14,7 +14,7 @@ from typing import Final
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, local_date
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.draft import Heading, JournalDraft, JournalEntry, due_to, is_item, sum_balances
-from gateway.settlement.journal.open_items import Risk, count_unanswered, find_risks
+from gateway.settlement.journal.open_items import Risk, find_risks
 from gateway.settlement.journal.totals import TotalsCheck, cash_and_card, post_totals
 from gateway.settlement.journal.traders import TraderEntries
 from gateway.settlement.reports.sellers import Sellers, adjusted_sale
@@ -23,7 +23,6 @@ from mesh.limits import ENTRY_SEQ_MAX
 from mesh.messages import capitalise
 from mesh.office.closing.plan import has_unsigned_outcomes
 from mesh.office.payouts.planning import event_config
-from mesh.office.payouts.selection import StoredClaim
 from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.fields import SEQ, TIME_MS
@@ -58,7 +57,8 @@ class EventJournal:
     withheld_minor: int
     """From traders, until the treasurer records what their lost tills took."""
     has_unsigned_outcomes: bool
-    unanswered_claims: int | None
+    """Always False during the event, when searching every wristband would slow the office down."""
+    unanswered_claims: int | None = None
     """None if the claims were not read. Only the office has them."""
 
     def balances(self) -> Counter[str]:
@@ -66,12 +66,7 @@ class EventJournal:
 
 
 def build_journal(
-    holdings: Holdings,
-    money: EventMoney,
-    report: NightReport,
-    takings: TakingsReport,
-    sellers: Sellers,
-    claims: Sequence[StoredClaim] | None = None,
+    holdings: Holdings, money: EventMoney, report: NightReport, takings: TakingsReport, sellers: Sellers
 ) -> EventJournal:
     """Build the journal from the whole event's reports on one snapshot."""
     summary = replica_summary(holdings, event_config(holdings.views), report, money.wristbands, takings)
@@ -81,24 +76,23 @@ def build_journal(
     recorded = cash_and_card(draft)
     builder.post_adjustments()
     builder.post_corrections()
-    TraderEntries(draft, holdings, money, takings, sellers).post()
+    lost_tills = find_lost_tills(holdings.views, sellers.book)
+    TraderEntries(draft, holdings, money, takings, sellers).post(lost_tills.values())
     builder.post_payouts()
     builder.post_closing(summary)
     lost = lost_devices(holdings)
     totals = builder.post_cash_received(recorded, has_lost_device=bool(lost))
+    last_night = holdings.views.closes.last_night()
     return EventJournal(
         entries=draft.entries(),
         summary=summary,
-        last_night=holdings.views.closes.last_night(),
+        last_night=last_night,
         withdrawn_minor=sum(imported.withdrawn_minor for imported in holdings.views.tickets.imported()),
         totals=totals,
         lost_devices=lost,
-        risks=find_risks(holdings, takings.placed, sellers, lost),
-        withheld_minor=sum(
-            till.credits.withheld_minor for till in find_lost_tills(holdings.views, sellers.book).values()
-        ),
-        has_unsigned_outcomes=has_unsigned_outcomes(holdings),
-        unanswered_claims=None if claims is None else count_unanswered(holdings, claims),
+        risks=find_risks(holdings, takings.placed, sellers, lost, lost_tills),
+        withheld_minor=sum(till.credits.withheld_minor for till in lost_tills.values()),
+        has_unsigned_outcomes=last_night is not None and has_unsigned_outcomes(holdings),
     )
 
 

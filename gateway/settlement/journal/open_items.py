@@ -1,17 +1,15 @@
-"""What no account of the journal shows: the possible cost of doubts, and the claims that await an answer."""
+"""What no account of the journal shows: the possible cost of doubts."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
 
 from gateway.settlement.accounting.takings import PlacedAdjustment
 from gateway.settlement.reports.sellers import Sellers
-from mesh.office.payouts.holds import ClaimHold
-from mesh.office.payouts.planning import entry_reader, plan_run
-from mesh.office.payouts.selection import StoredClaim
-from mesh.office.traders.lost_tills import find_lost_tills
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.office.payouts.planning import entry_reader
+from mesh.office.traders.lost_tills import LostTill
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.entries.wristband_record import key_id
@@ -34,14 +32,18 @@ class Risk(StrEnum):
 
 
 def find_risks(
-    holdings: Holdings, placed: Iterable[PlacedAdjustment], sellers: Sellers, lost: Iterable[LostDevice]
+    holdings: Holdings,
+    placed: Iterable[PlacedAdjustment],
+    sellers: Sellers,
+    lost: Iterable[LostDevice],
+    at_traders: Mapping[TillNight, LostTill],
 ) -> dict[Risk, int]:
     """Return what the organiser may yet bear, beyond the losses."""
     released = holdings.views.approvals.released_unused({key_id(device.log_key) for device, _ in lost})
     decided = list(_decided_taps(holdings))
     return {
         Risk.CLONES: sum(unreimbursed_clones(HeldCases(holdings)).values()),
-        Risk.REPLACEMENTS: _possible_replacements_minor(holdings, placed, sellers),
+        Risk.REPLACEMENTS: _possible_replacements_minor(holdings, placed, sellers, at_traders),
         Risk.REJECTED: sum(taps.rejected_minor(posted) for taps, posted in decided),
         Risk.GUESSED: sum(abs(posted.sales_minor) for taps, posted in decided if taps.is_party_guessed),
         Risk.CORRECTIONS: cancelled_as_repeats_minor(holdings.views),
@@ -49,9 +51,10 @@ def find_risks(
     }
 
 
-def _possible_replacements_minor(holdings: Holdings, placed: Iterable[PlacedAdjustment], sellers: Sellers) -> int:
+def _possible_replacements_minor(
+    holdings: Holdings, placed: Iterable[PlacedAdjustment], sellers: Sellers, at_traders: Mapping[TillNight, LostTill]
+) -> int:
     """Once the treasurer has stated what arrived, a replacement is a shortage instead."""
-    at_traders = find_lost_tills(holdings.views, sellers.book)
     total_minor = 0
     for adjustment in placed:
         body = adjustment.body
@@ -69,17 +72,9 @@ def _possible_replacements_minor(holdings: Holdings, placed: Iterable[PlacedAdju
 
 def _decided_taps(holdings: Holdings) -> Iterator[tuple[UnpostedTaps, ManagerAdjustment]]:
     """An adjustment stores neither its doubt nor what it rejects, so draft its taps again."""
-    bodies = (signed.body for signed in holdings.views.cards.adjustments())
-    decided = {(body.card, body.subject): body for body in bodies if body.posts_taps}
+    bodies = (signed.body for signed in holdings.views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP))
+    decided = {(body.card, body.subject): body for body in bodies}
     search = TapSearch(holdings.views, entry_reader(holdings))
     for taps in search.find((card for card, _ in decided), with_posted=True):
         if posted := decided.get((taps.draft.card, taps.draft.subject)):
             yield taps, posted
-
-
-def count_unanswered(holdings: Holdings, claims: Iterable[StoredClaim]) -> int:
-    """Count the claimed wristbands that may be due something, also if their balance has expired."""
-    plan = plan_run(holdings, claims)
-    payable = {payment.claim.wristband for payment in plan.payments}
-    waiting = {held.wristband for held in plan.held if held.amount_minor or ClaimHold.UNKNOWN_WRISTBAND in held.reasons}
-    return len(payable | waiting)

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from gateway.settlement.checkpoint import ServiceHoldings
 from gateway.settlement.journal.entries import EventJournal, build_journal
 from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.takings_report import stored_takings
+from mesh.errors import StorageError
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.office.payouts.claims import open_claims
+from mesh.office.payouts.holds import ClaimHold
+from mesh.office.payouts.planning import plan_run
 from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.assemble import NightReporter
@@ -26,15 +30,31 @@ def read_journal(holdings: Holdings, claims: Sequence[StoredClaim] | None = None
         holdings.takings(scope=scope) if isinstance(holdings, ServiceHoldings) else stored_takings(holdings, scope)
     )
     reporter = NightReporter(holdings, unix_ms(), None, None)
-    return build_journal(holdings, reporter.money, reporter.report(), takings, Sellers(holdings), claims)
+    journal = build_journal(holdings, reporter.money, reporter.report(), takings, Sellers(holdings))
+    return add_claims(journal, holdings, claims)
 
 
-def read_unpaid_claims(venue: Path, views: DeviceViews, index: dict[bytes, bytes]) -> list[StoredClaim]:
+def add_claims(journal: EventJournal, holdings: Holdings, claims: Sequence[StoredClaim] | None) -> EventJournal:
+    """Count the claimed wristbands that may be due something, also if their balance has expired."""
+    if claims is None:
+        return journal
+    if not claims:  # Even an empty run may search every wristband for obstacles.
+        return replace(journal, unanswered_claims=0)
+    plan = plan_run(holdings, claims)
+    payable = {payment.claim.wristband for payment in plan.payments}
+    waiting = {held.wristband for held in plan.held if held.amount_minor or ClaimHold.UNKNOWN_WRISTBAND in held.reasons}
+    return replace(journal, unanswered_claims=len(payable | waiting))
+
+
+def read_unpaid_claims(venue: Path, views: DeviceViews, index: dict[bytes, bytes]) -> list[StoredClaim] | None:
     """Return all claims of the wristbands that have an unpaid one. `index` caches each claim's wristband."""
     if not (venue / CLAIMS_FILE).exists():
         return []
     paid = {payout.body.claim for payout in views.cards.payouts.all() if payout.debit_minor}
-    with open_claims(venue) as claims:
-        unpaid = claims.store.unrejected_ids() - paid
-        claims.store.load_of((), index)
-        return claims.store.load_of({index[claim] for claim in unpaid & index.keys()}, index)
+    try:
+        with open_claims(venue) as claims:
+            unpaid = claims.store.unrejected_ids() - paid
+            claims.store.load_of((), index)
+            return claims.store.load_of({index[claim] for claim in unpaid & index.keys()}, index)
+    except StorageError:
+        return None  # The books need no claims, and the verdict says that it lacks them.

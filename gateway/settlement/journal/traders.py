@@ -6,6 +6,7 @@ With them, each trader's account equals the amount due of its statement (spec/jo
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import cached_property, partial
 from typing import Final, TypeAlias
@@ -17,7 +18,7 @@ from gateway.settlement.reports.sellers import Sellers, adjusted_sale
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import payment_id
 from mesh.office.traders.figures import Figures, amount_due, group_postings, night_amounts, without_adjustments
-from mesh.office.traders.lost_tills import find_lost_tills
+from mesh.office.traders.lost_tills import LostTill
 from mesh.office.traders.top_up_credits import credit_adjustments
 from mesh.payments.entries.trader import ORGANISER, Commission
 from mesh.payments.views.night.holdings import Holdings
@@ -41,7 +42,7 @@ class TraderEntries:
         self._commission_base = defaultdict[tuple[str, int], list[Figures]](list)
         """What commission is charged on, by seller and night."""
 
-    def post(self) -> None:
+    def post(self, lost_tills: Iterable[LostTill]) -> None:
         for body, _, night, bar in self._takings.placed:
             holder = self._sellers.holder(body.serial, night, bar)
             self._commission_base[holder, night].append(group_postings({adjusted_sale(body): 1}))
@@ -49,7 +50,7 @@ class TraderEntries:
             for serial in self._takings.days:
                 self._reconcile_register(serial)
         self._post_credited_top_ups()
-        self._post_lost_tills()
+        self._post_lost_tills(lost_tills)
         self._post_commission()
         self._post_payments()
 
@@ -115,9 +116,9 @@ class TraderEntries:
                 heading = self._draft.at_end("Credited top-ups that the trader collected", night)
                 self._draft.post(heading, body.top_ups_minor, debit=due_to(holder), credit=Account.UNVERIFIED)
 
-    def _post_lost_tills(self) -> None:
+    def _post_lost_tills(self, lost_tills: Iterable[LostTill]) -> None:
         """The adjustments debit a trader with all reconstructed credits. Give back what its till did not take."""
-        for till in find_lost_tills(self._holdings.views, self._sellers.book).values():
+        for till in lost_tills:
             if till.credits.taken_minor is not None:
                 heading = self._draft.at_end("Difference at a lost till", till.night)._replace(seller=till.trader)
                 shortfall_minor = till.credits.reconstructed_minor - till.credits.taken_minor

@@ -33,7 +33,7 @@ def find_lost_tills(views: DeviceViews, book: TraderBook) -> dict[TillNight, Los
     devices: dict[int | None, DeviceCertificate] = {device.serial: device for device in views.devices.all()}
     credits_minor = Counter[TillNight]()
     bars: dict[TillNight, str] = {}
-    for night, _, _, _, body in night_adjustments(views, nights):
+    for night, _, _, _, body in night_adjustments(views, nights, Reason.MISSING_TAPS, Reason.CORRECTION):
         if (device := devices.get(body.serial)) is None:
             continue
         till = TillNight(device.serial, night)

@@ -23,12 +23,12 @@ class NightAdjustment(NamedTuple):
     body: ManagerAdjustment
 
 
-def night_adjustments(views: DeviceViews, nights: Sequence[Night]) -> list[NightAdjustment]:
+def night_adjustments(views: DeviceViews, nights: Sequence[Night], *reasons: Reason) -> list[NightAdjustment]:
     """Return the adjustments in effect, by night and position. One of a night that has not begun is in the last."""
     log_ids = views.cards.log_ids()
     return sorted(
         NightAdjustment(min(body.night, nights[-1].number), log_ids[log], seq, entry_id, body)
-        for body, entry_id, log, seq in views.cards.adjustments()
+        for body, entry_id, log, seq in views.cards.adjustments(*reasons)
     )
 
 

@@ -12,6 +12,7 @@ from gateway.settlement.journal.reading import read_journal
 from gateway.settlement.journal.text import balance_tables, journal_verdict, result_minor
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.payments.archive import archive
 from mesh.payments.archive.manifest import Manifest
 from mesh.payments.entries.end import EndBody, UnfinishedTap
@@ -136,6 +137,7 @@ def test_staffs_mistakes_are_no_loss_once_the_totals_are_in(event):
 
 def test_lost_replacement_is_a_risk_then_a_loss_and_nothing_once_its_till_turns_up(event):
     event.lose_replacement()
+    event.end()
     assert event.journal().has_unsigned_outcomes
     event.decide()
     journal = event.journal()
@@ -250,3 +252,5 @@ def test_claim_after_expiry_is_unanswered(event, tmp_path):
     assert (books["finished"], books["unanswered_claims"]) == (False, 1)
     with running_office(event.home) as browser:
         assert "pay or reject the unanswered claims: 1" in browser.get("/summary").text
+    (event.home / CLAIMS_FILE).write_bytes(b"damaged" * 1000)
+    assert json.loads(tapmesh("settlement", "journal", event.home, "--json"))["unanswered_claims"] is None
