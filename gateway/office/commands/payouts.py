@@ -20,6 +20,7 @@ from gateway.office.commands.publish import (
     sync_with_devices,
 )
 from gateway.office.payout_connections import connect_office
+from gateway.office.text import bank_outcomes
 from gateway.office.text import payouts as reports
 from gateway.office.text.claims import fetched_text
 from mesh.commands.inspection import print_json
@@ -234,7 +235,7 @@ def debited(name: str, amount: str, venue: Path, file: str) -> None:
     Banks can drop single transfers from a file. 'returned --from' makes the same check from a camt statement.
     """
     runs, currency = _read_runs(venue)
-    echo_lines(reports.debit_lines(check_amount(select_run(runs, name), file, amount, currency), currency))
+    echo_lines(bank_outcomes.debit_lines(check_amount(select_run(runs, name), file, amount, currency), currency))
 
 
 @payouts.command()
@@ -265,7 +266,7 @@ def returned(
         )
     is_reached = _fetch_entries(venue, network)
     office = _connect(venue, **network)
-    returns = record_returns(office, reported, lambda one: _review(reports.returns_preview(one), dry_run))
+    returns = record_returns(office, reported, lambda one: _review(bank_outcomes.returns_preview(one), dry_run))
     outcomes = {
         Outcome.NEW: "is recorded as returned. The guest can claim again",
         Outcome.KNOWN: "was already recorded as returned",
@@ -293,7 +294,7 @@ def cancel(name: str, venue: Path, file: str | None, *, not_submitted: bool, dry
     """
 
     def review(reversal: Reversal) -> bool:
-        return _review(reports.cancel_preview(reversal, name, file), dry_run)
+        return _review(bank_outcomes.cancel_preview(reversal, name, file), dry_run)
 
     is_reached = _fetch_entries(venue, network)
     cancelled = cancel_run(_connect(venue, **network), name, review, not_submitted=not_submitted, file=file)
@@ -315,7 +316,7 @@ def paid(names: tuple[str, ...], venue: Path, file: str | None, *, dry_run: bool
     """
     is_reached = _fetch_entries(venue, network)
     office = _connect(venue, **network)
-    corrected = record_paid(office, names, lambda one: _review(reports.paid_preview(one), dry_run), file)
+    corrected = record_paid(office, names, lambda one: _review(bank_outcomes.paid_preview(one), dry_run), file)
     line = f"Recorded {format_count(len(corrected.payouts), 'payout')} as paid."
     _finish(venue, network, [line], dry_run=dry_run, is_reached=is_reached)
 
@@ -338,7 +339,7 @@ def _read_runs(venue: Path) -> tuple[list[Run], Currency]:
         return find_runs(holdings.views), event_config(holdings.views).currency
 
 
-def _review(preview: reports.Preview, dry_run: bool) -> bool:
+def _review(preview: bank_outcomes.Preview, dry_run: bool) -> bool:
     echo_lines([*(format_table(preview.table) if preview.table else ()), *preview.lines])
     if preview.changes_anything and not dry_run and is_declined(preview.title):
         raise LocalError("not confirmed, so nothing was changed")

@@ -12,6 +12,7 @@ from gateway.office.pages.exports import download_address, export_directory, lis
 from gateway.office.pages.open_items import SETTLE_FIRST
 from gateway.office.payout_connections import connect_office
 from gateway.office.payout_steps import claims_in_no_run, payout_steps
+from gateway.office.text import bank_outcomes
 from gateway.office.text import payouts as reports
 from mesh.errors import LocalError, StorageError
 from mesh.limits import STATEMENT_BYTES_MAX
@@ -134,7 +135,7 @@ def export(form: Submission) -> Done:
     today, day = datetime.now().astimezone().date(), parse_day(form.text("day"))
     options = ExportOptions(today, payers, day, form.flag("decimal_comma"), form.text("earlier_runs"))
     if warnings := _office(form).export_warnings(options):
-        _confirm(form, "Export", reports.Preview("Export anyway?", warnings))
+        _confirm(form, "Export", bank_outcomes.Preview("Export anyway?", warnings))
     names = None if form.text("run") == _ALL_RUNS else [form.text("run")]
     directory = export_directory(form.venue, _BANK_FILES)
     exported = _office(form).export(names, options, directory, None, use_page=not form.flag("no_page"))
@@ -157,7 +158,7 @@ def debited(form: Submission) -> Done:
     with _office(form).holdings() as holdings:
         currency = event_config(holdings.views).currency
         check = check_amount(select_run(find_runs(holdings.views), name), suffix, form.text("amount"), currency)
-    return Done(*reports.debit_lines(check, currency))
+    return Done(*bank_outcomes.debit_lines(check, currency))
 
 
 @routes.action("/payouts/rejected", "Cancelling the file")
@@ -165,7 +166,7 @@ def cancel_file(form: Submission) -> Done:
     name, suffix = _chosen_file(form)
 
     def review(reversal: Reversal) -> bool:
-        return _confirm(form, "Cancel the file", reports.cancel_preview(reversal, name, suffix))
+        return _confirm(form, "Cancel the file", bank_outcomes.cancel_preview(reversal, name, suffix))
 
     cancelled = cancel_run(_office(form), name, review, not_submitted=True, file=suffix)
     return Done(f"Payouts cancelled: {len(cancelled.payouts):,}. Their claims stay in force: sign a new run.")
@@ -174,7 +175,7 @@ def cancel_file(form: Submission) -> Done:
 @routes.action("/payouts/cancel", "Cancelling the run")
 def cancel(form: Submission) -> Done:
     def review(reversal: Reversal) -> bool:
-        return _confirm(form, "Cancel the run", reports.cancel_preview(reversal, form.text("run"), None))
+        return _confirm(form, "Cancel the run", bank_outcomes.cancel_preview(reversal, form.text("run"), None))
 
     cancelled = cancel_run(_office(form), form.text("run"), review)
     return Done(f"Payouts cancelled: {len(cancelled.payouts):,}. The next run includes their claims.")
@@ -183,7 +184,7 @@ def cancel(form: Submission) -> Done:
 @routes.action("/payouts/returned", "Recording the returned transfer")
 def returned(form: Submission) -> Done:
     def review(returns: Returns) -> bool:
-        preview = reports.returns_preview(returns)
+        preview = bank_outcomes.returns_preview(returns)
         return bool(preview.table) and _confirm(form, "Record" if preview.changes_anything else "Close", preview, notes)
 
     notes = list[str]()
@@ -193,13 +194,13 @@ def returned(form: Submission) -> Done:
         reported = read_returns(data, notes.append, lambda _: form.flag("all_returned"))
     returns = record_returns(_office(form), reported, review)
     closing = ["The guests of returned transfers can claim again."] if returns.payouts(Outcome.NEW) else []
-    return Done(*reports.return_lines(returns), *closing, *notes)
+    return Done(*bank_outcomes.return_lines(returns), *closing, *notes)
 
 
 @routes.action("/payouts/paid", "Correcting the payouts")
 def paid(form: Submission) -> Done:
     def review(correction: Correction) -> bool:
-        return _confirm(form, "Record", reports.paid_preview(correction))
+        return _confirm(form, "Record", bank_outcomes.paid_preview(correction))
 
     name, _, suffix = form.text("file").removeprefix("payouts-").partition(".")
     names = [name] if suffix in FILE_METHODS else form.text("payments").replace(",", " ").split()
@@ -207,7 +208,7 @@ def paid(form: Submission) -> Done:
     return Done(f"Payouts recorded as paid: {len(corrected.payouts):,}.")
 
 
-def _confirm(form: Submission, button: str, preview: reports.Preview, notes: Sequence[str] = ()) -> bool:
+def _confirm(form: Submission, button: str, preview: bank_outcomes.Preview, notes: Sequence[str] = ()) -> bool:
     lines = [*preview.lines, *notes]
     form.confirm("text_preview.html", button=button, title=preview.title, lines=lines, table=preview.table)
     return True
