@@ -11,6 +11,7 @@ from typing import Final
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind
+from mesh.limits import TOTAL_MINOR_MAX
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config, signing_obstacle
 from mesh.payments.entries.rules import RULES_INITIAL
@@ -24,7 +25,6 @@ CASH_HINT: Final = (
     "Subtract the floats and change that you provided."
 )
 CARD_HINT: Final = "From your own card terminals' reports, less refunds and before fees. 0 if you had none."
-_TOTAL_MINOR_MAX: Final = 10**13
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,5 +87,5 @@ def recorded_text(*, is_new: bool) -> str:
 def _parse_total(text: str, currency: Currency) -> int:
     """The cash is negative if guests topped up by card, and were paid out from the floats."""
     text = text.strip()
-    amount_minor = currency.parse(text.removeprefix("-"), maximum_minor=_TOTAL_MINOR_MAX)
+    amount_minor = currency.parse(text.removeprefix("-"), maximum_minor=TOTAL_MINOR_MAX)
     return -amount_minor if text.startswith("-") else amount_minor

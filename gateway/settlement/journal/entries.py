@@ -12,7 +12,7 @@ from functools import cache, partial
 from typing import Final
 
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, local_date
-from gateway.settlement.journal.accounts import Account
+from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.draft import Heading, JournalDraft, JournalEntry, due_to, is_item, sum_balances
 from gateway.settlement.journal.open_items import Risk, find_risks
 from gateway.settlement.journal.totals import TotalsCheck, cash_and_card, post_totals
@@ -63,6 +63,10 @@ class EventJournal:
 
     def balances(self) -> Counter[str]:
         return sum_balances(self.entries)
+
+    def open_accounts(self) -> set[str]:
+        """Return the accounts that have a balance, or a subaccount with one."""
+        return {parent_of(account) for account, minor in self.balances().items() if minor}
 
 
 def build_journal(

@@ -125,7 +125,7 @@ def journal_verdict(journal: EventJournal) -> str:
 
 def _remaining_steps(journal: EventJournal) -> list[str]:
     summary = journal.summary
-    open_debts = {parent_of(account) for account, minor in journal.balances().items() if minor}
+    open_debts = journal.open_accounts()
     totals = "enter the cash and card totals"
     if journal.totals.is_outdated:
         totals += " again, because the registers' takings have changed since"

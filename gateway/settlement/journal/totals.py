@@ -18,7 +18,7 @@ class TotalsCheck:
     """That, less the top-ups that are untrusted or rejected."""
     unverified_minor: int
     """What managers have added, and the registers did not record."""
-    is_proven_by_counts: bool = False
+    is_proven_by_counts: bool
 
     @property
     def is_outdated(self) -> bool:

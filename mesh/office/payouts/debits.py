@@ -7,13 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from decimal import Decimal
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
+from mesh.limits import TOTAL_MINOR_MAX
 from mesh.office.payouts.runs import PayoutRefused, Run, total_minor
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
-
-_DEBIT_MINOR_MAX: Final = 10**12
 
 
 class Debit(NamedTuple):
@@ -43,7 +42,7 @@ def check_amount(run: Run, suffix: str, amount: str, currency: Currency) -> Debi
     """Compare a typed debit with one of a run's bank files, or raise `LocalError`."""
     if not run.in_file(suffix):
         raise PayoutRefused(f"no {suffix.upper()} file of run {run.name} was exported")
-    return _check_total(run, suffix, currency.parse(amount.removeprefix("-"), maximum_minor=_DEBIT_MINOR_MAX))
+    return _check_total(run, suffix, currency.parse(amount.removeprefix("-"), maximum_minor=TOTAL_MINOR_MAX))
 
 
 def _check_total(run: Run, suffix: str, debited_minor: int) -> DebitCheck:

@@ -98,7 +98,7 @@ class Accounts:
         issued = self._book.statements(trader, contents.night)
         bars = tuple(replace(bar, lost_credits=None) if bar.withheld_minor else bar for bar in contents.bars)
         earlier = replace(contents, bars=bars, lost_devices=())
-        if not issued or earlier.is_provisional:
+        if not issued or earlier == contents or earlier.is_provisional:
             return contents
         payments = earlier.payments
         digests = (contents_digest(replace(earlier, payments=payments[:count])) for count in range(len(payments) + 1))

@@ -93,22 +93,15 @@ def unposted_notes(contents: Contents) -> list[str]:
     notes = [message.format(bar=bar, amount=amount) for bar, amount in unposted.items()]
     withheld = _("{bar}: {amount} is withheld until the organiser records what this lost till took.")
     money = contents.currency.format
-    return [
-        *notes,
-        *(
-            withheld.format(bar=bar.bar, amount=money(bar.withheld_minor))
-            for bar in contents.bars
-            if bar.withheld_minor
-        ),
-    ]
+    lost_tills = [bar for bar in contents.bars if bar.withheld_minor]
+    return notes + [withheld.format(bar=bar.bar, amount=money(bar.withheld_minor)) for bar in lost_tills]
 
 
 def bar_notes(contents: Contents) -> Iterator[str]:
     """Yield a sentence for each register whose entries are incomplete, in doubt or not its trader's."""
     for device in contents.lost_devices:
-        yield _("{bar} was lost, revoked or copied. Its sales may be incomplete, or include deposits.").format(
-            bar=device
-        )
+        message = _("{bar} was lost, revoked or copied. Its sales may be incomplete, or include deposits.")
+        yield message.format(bar=device)
     money = contents.currency.format
     for bar in contents.bars:
         subject = join(", ", (bar.bar, period_title(contents, bar.night)))
