@@ -12,6 +12,7 @@ from mesh.office.approvals import find_open_approvals
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, as_entries
 from mesh.office.payouts.planning import entry_reader, event_config
 from mesh.office.tickets.charges import draft_ticket_charge
+from mesh.office.traders.lost_tills import LOST_PAYOUT_NOTE
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import key_id
@@ -73,7 +74,7 @@ def _draft_lost_payout(holdings: Holdings, approval: Approval) -> ManagerAdjustm
         serial=till.serial,
         top_ups_minor=-approval.amount_minor,
         night=current_night(find_nights(views)).number,
-        note="Paid out at a lost till",
+        note=LOST_PAYOUT_NOTE,
     )
 
 

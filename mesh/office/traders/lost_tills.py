@@ -6,7 +6,7 @@ Such a credit may be a top-up, whose money the trader has, or a replacement or a
 from __future__ import annotations
 
 from collections import Counter
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.office.traders.book import TraderBook
@@ -17,6 +17,9 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import night_adjustments
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.workplaces import adjusted_bar
+
+LOST_PAYOUT_NOTE: Final = "Paid out at a lost till"
+"""Marks the closing's correction for a cash payout, which takes back no credit."""
 
 
 class LostTill(NamedTuple):
@@ -40,7 +43,7 @@ def find_lost_tills(views: DeviceViews, book: TraderBook) -> dict[TillNight, Los
         if body.is_unverified and body.top_ups_minor > 0:
             credits_minor[till] += body.top_ups_minor
             bars[till] = adjusted_bar(views, device, body)
-        elif body.reason is Reason.CORRECTION and body.top_ups_minor < 0:
+        elif body.reason is Reason.CORRECTION and body.top_ups_minor < 0 and body.note != LOST_PAYOUT_NOTE:
             credits_minor[till] += body.top_ups_minor  # The trader must not get this back a second time.
     found = {}
     for till, credit_minor in (+credits_minor).items():

@@ -14,6 +14,7 @@ from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import plan_closing
 from mesh.office.traders.evidence import EVIDENCE
 from mesh.office.traders.figures import compute_figures
+from mesh.office.traders.lost_tills import LOST_PAYOUT_NOTE
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement_json import decode_statement, encode_statement
 from mesh.payments.archive.container import create_signed_zip
@@ -129,6 +130,15 @@ def test_lost_tills_credits_are_withheld_until_the_treasurer_records_what_it_too
     assert event.overview()["traders"][0]["withheld_minor"] == 300, "the record does not cover a further credit"
     event.late.clear()
     assert event.due()["Anna"] == journal_due(event) == 285
+
+
+@pytest.mark.full
+def test_recorded_payout_of_a_lost_till_does_not_lower_its_credits(event):
+    fill_gaps(event)
+    payout = {"card": event.guest.card, "serial": event.dead.serial, "wristband_minor": -50, "top_ups_minor": -50}
+    adjust(event, note=LOST_PAYOUT_NOTE, **payout)
+    event.run("taken", "Bar A", "2.00")
+    assert event.due()["Anna"] == journal_due(event) == 585 - 200 + 50
 
 
 @pytest.mark.full
