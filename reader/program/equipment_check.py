@@ -12,8 +12,8 @@ from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
 from mesh.limits import CARD_TERMINAL_DIAL_S_MAX
 from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity
+from mesh.payments.service.program import EndpointType
 from mesh.shell.net.network import Endpoint
-from reader.cli import CardTerminalType
 from reader.register.printer import Printer
 
 
@@ -24,9 +24,9 @@ def check_equipment(examined: ExaminedDevice) -> list[Diagnosis]:
         return []
     diagnoses = []
     with suppress(click.BadParameter):
-        terminal = CardTerminalType()(settings.text("card_terminal"))
-        if isinstance(terminal, Endpoint) and examined.may_use_network:
-            diagnoses.append(_check_terminal(terminal))
+        terminal = settings.text("card_terminal")
+        if terminal and terminal != "by hand" and examined.may_use_network:
+            diagnoses.append(_check_terminal(EndpointType()(terminal)))
     with suppress(LocalError):
         printer = settings.text("printer")
         if printer and (examined.may_use_network or printer.startswith("/")):
