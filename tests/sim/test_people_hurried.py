@@ -33,7 +33,9 @@ STORIES = {
     "credit_of_an_unknown_ticket_is_kept": (
         f"Bob.order_credit {TICKET} partition load lose buy write_off decide_truthfully Bob.cancel_credit"
     ),
-    "reservation_is_released": "top_up=300 pay_out@B!cx lose@B",
+    "reservation_is_released": "top_up=300 pay_out@B!cx lose@B revoke",
+    "dead_tills_payout_is_not_paid_again": "top_up=300 pay_out@B!x lose@B",
+    "gift_that_looks_repeated_is_named": "top_up partition@B top_up@B=20 lose@B write_off give_to_guest=20 find",
     "duplicate_ticket_credit_is_charged": f"{TICKET} partition load friend.load@B",
     "valid_ticket_credit_is_given_back": f"{TICKET} load cancel_credit import_list charge_tickets pay_again",
     # Replacements

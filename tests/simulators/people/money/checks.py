@@ -223,7 +223,7 @@ def _check_guest(
     message = f"the venue kept {euros(kept)} of {guest.name}'s money, and the summary has {named}; {doubt}"
     forged = margin(tolerance.forgeries(guest.deals))
     festival.require(expired + unloaded - lost - kept in doubt + forged, Assertion.DIFFERENCE_NAMED, message)
-    excused = tolerance.for_thefts(guest) - doubt.low
+    excused = tolerance.for_thefts(guest) + tolerance.for_gifts(guest) - doubt.low
     excused += _expired(festival, (band for band in guest.wristbands if tolerance.may_expire(guest, band)))
     excused += tolerance.unexpired(guest) + unloaded * any(one.is_till for one in festival.missing)
     message = f"{guest.name} is still owed {euros(guest.owed)}, of which {euros(excused)} is excused; {named}"

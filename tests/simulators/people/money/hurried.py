@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from mesh.office.closing.outcome import Answers
-from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from mesh.office.closing.outcome import OPEN, Answers
+from mesh.office.closing.plan import ClosingPlan, has_unsigned_outcomes, plan_closing
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
+from tests.simulators.people.money import treasurer
 from tests.simulators.people.money.festival import STEP_S, Assertion, Festival, action
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.truth import euros
@@ -12,11 +13,22 @@ from tests.simulators.people.truth import euros
 
 @action
 def confirm_outcomes(festival: Festival, step: Step) -> None:
-    """Sign the closing's preview as it is."""
+    """Sign the closing's preview as it is. Only the treasurer can say whether a dead till made a reserved payout."""
+    changes = {}
+    for row in _sign_preview(festival, {}).outcomes:
+        if "paid" in row.options:
+            is_paid = treasurer.confirm_lost_payout(festival, row.card)
+            if row.chosen == OPEN:
+                changes[row.id] = "paid" if is_paid else "release"
+    if changes:
+        _sign_preview(festival, changes)
+
+
+def _sign_preview(festival: Festival, changes: dict[str, str]) -> ClosingPlan:
     venue = festival.venue
     venue.wait(STEP_S)  # A decision must be later than what it answers.
     snapshot = festival.copy_office("Office", venue.office)  # Planning changes it.
-    plan = plan_closing(snapshot.as_holdings(), Answers(reimburses_clones=festival.reimburses_clones))
+    plan = plan_closing(snapshot.as_holdings(), Answers(reimburses_clones=festival.reimburses_clones, changes=changes))
     names = {card: band.name for band, card in festival.counters.cards.items()}
     for row in plan.outcomes:
         amounts = f"guest {euros(row.guest_minor)}, cost {euros(row.cost_minor)}, risk {euros(row.risk_minor)}"
@@ -29,6 +41,7 @@ def confirm_outcomes(festival: Festival, step: Step) -> None:
             _note_acceptance(festival, signed.body)
     festival.require(not has_unsigned_outcomes(festival.office), Assertion.BOOKS_CLOSED, "one preview was not enough")
     venue.sync()
+    return plan
 
 
 def _note_acceptance(festival: Festival, adjustment: ManagerAdjustment) -> None:

@@ -48,6 +48,10 @@ class Tolerance:
         """Return the invented taps that may appear as both takings and a loss, although nobody is paid for them."""
         return []  # They are among the unproven ones.
 
+    def for_gifts(self, guest: Guest) -> int:
+        """Return how much of the manager's gifts the guest may lack."""
+        return 0
+
     def may_expire(self, guest: Guest, band: Wristband) -> bool:
         return not guest.claims
 
@@ -129,6 +133,7 @@ class NamedTolerance(Tolerance):
         self._guessed = {deal for deal in torn if deal.trader}
         """Traders' torn refunds, which the organiser bears if they look like returned cups."""
         self._guessed_cents = journal.risks[Risk.GUESSED]
+        self._cancelled_cents = journal.risks[Risk.CORRECTIONS]
         self._clones = unreimbursed_clones(HeldCases(festival.office))
         is_named = journal.risks[Risk.CLONES] == sum(self._clones.values())
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits clones that were not reimbursed")
@@ -173,6 +178,10 @@ class NamedTolerance(Tolerance):
         """Only its disk says which wristband a lost till replaced, so later credits stay with the old number."""
         lost = (deal.wristband for deal in self.without_receipt(guest.of(Flow.MOVE)))
         return super().may_expire(guest, band) or band.replaced_by in lost
+
+    def for_gifts(self, guest: Guest) -> int:
+        """The closing cancels a gift that has the amount of a recovered tap."""
+        return min(guest.promised, self._cancelled_cents)
 
     def _counts(self, deal: Deal) -> bool:
         """Even before its cutoff, a revoked device's word does not prove that a wristband was copied."""

@@ -23,6 +23,17 @@ def enter_takings(festival: Festival) -> None:
     festival.venue.sync()
 
 
+def confirm_lost_payout(festival: Festival, card: bytes) -> bool:
+    """Return True if a lost till's drawer lacks a payout for this wristband. From then on, it counts as proven."""
+    taps = (
+        deal for deal in festival.truth.deals() if deal.wristband and festival.counters.cards[deal.wristband] == card
+    )
+    payouts = festival.unprovable(tap for tap in taps if tap.flow is Flow.MONEY and tap.cents < 0)
+    if payouts:
+        payouts[0].seen.append(festival.venue.knowledge.add(festival.venue.office.name))
+    return bool(payouts)
+
+
 def _enter_lost_tills(festival: Festival) -> None:
     """The informed manager has corrected the reconstructed credits already, so they only need confirming."""
     entered = set[Deal]()
