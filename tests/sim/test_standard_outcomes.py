@@ -100,11 +100,13 @@ def test_a_row_can_be_changed(story, option, euros, cost_minor):
     assert (paid_minor, plan.cost_minor) == (100 * euros, cost_minor)
 
 
-def test_an_unknown_row_or_option_is_refused():
+def test_an_unknown_option_is_refused():
     with pytest.raises(CannotAdjust, match="Choose one of: reject, accept"):
         close_with(STOLEN_READER, "acept")
-    with pytest.raises(CannotAdjust, match="no open row has the id 'abc'"):
-        close(DEAD_READER, lambda event: Answers(changes={"abc": "accept"}))
+
+
+def test_a_change_to_a_row_that_another_answer_has_removed_is_ignored():
+    assert close(DEAD_READER, lambda event: Answers(changes={"abc": "reject"}))[1] == 3000
 
 
 def test_a_payout_that_a_dead_till_reserved_is_not_paid_again_by_default():

@@ -111,6 +111,7 @@ def settle(event, user):
     user.go("Closing")
     user.type("Cart", " ")
     user.see("Was it stolen?")
+    user.type("No, it is dead", " ")
     user.tab.picture(event.directory / "dead-reader.png")
     user.go("Preview", "Confirm")
     user.see("Written off permanently: Cart")

@@ -77,6 +77,8 @@ def finish(
     )
 
     def review(plan: ClosingPlan) -> None:
+        if unknown := answers.changes.keys() - {row.id for row in plan.outcomes}:
+            raise CannotAdjust(f"no open row has the id {min(unknown)!r}. Preview it again; nothing was signed")
         if not as_json:
             echo_lines(preview_lines(plan, answers))
         if dry_run:

@@ -81,7 +81,7 @@ def closing(visit: Visit) -> Page:
             overview_warnings=[problem for problem in warnings if problem in on_overview],
             night_warnings=[problem for problem in warnings if problem not in on_overview],
             selected={str(device.serial) for device in named},
-            decision=visit.query.get("decision", "dead"),
+            decision=visit.query.get("decision", ""),
             ended={night.number for night in find_nights(views) if night.is_ended},
             last_night=views.closes.last_night(),
             archives=list_exports(visit.venue, _ARCHIVES),
@@ -93,9 +93,9 @@ def closing(visit: Visit) -> Page:
 @routes.action("/closing/sign-off", "Recording the decision")
 def decide(form: Submission) -> Done:
     night, reason, answer = parse_night(form.text("night")), form.text("reason"), form.text("decision")
-    if answer not in {*_DECISIONS, "dead", "stolen"}:
-        raise LocalError("choose a decision. Nothing was changed")
     bars = _selected_bars(form, night)
+    if answer not in {*_DECISIONS, "dead", "stolen"}:
+        raise LocalError("choose a decision under 'Was it stolen?'. Nothing was changed")
     if answer == "stolen":
         advice = "Revoke each stolen device, with the time of the theft. Then return to Closing."
         return Done(Caution(advice), to=f"/devices/remove?{urlencode({'device': next(iter(bars)).fingerprint})}")

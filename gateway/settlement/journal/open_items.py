@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from gateway.settlement.accounting.takings import PlacedAdjustment
 from gateway.settlement.reports.sellers import Sellers
+from mesh.office.closing.untrusted_sales import withheld_sales_minor
 from mesh.office.payouts.planning import entry_reader
 from mesh.office.traders.lost_tills import LostTill
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
@@ -44,7 +45,7 @@ def find_risks(
     return {
         Risk.CLONES: sum(unreimbursed_clones(HeldCases(holdings)).values()),
         Risk.REPLACEMENTS: _possible_replacements_minor(holdings, placed, sellers, at_traders),
-        Risk.REJECTED: sum(taps.rejected_minor(posted) for taps, posted in decided),
+        Risk.REJECTED: sum(taps.rejected_minor(posted) for taps, posted in decided) + withheld_sales_minor(holdings),
         Risk.GUESSED: sum(abs(posted.sales_minor) for taps, posted in decided if taps.is_party_guessed),
         Risk.CORRECTIONS: cancelled_as_repeats_minor(holdings.views),
         Risk.RESERVATIONS: sum(approval.amount_minor for approval in released),

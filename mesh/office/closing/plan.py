@@ -22,6 +22,7 @@ from mesh.office.closing.outcome import OPEN, Answers, Outcome
 from mesh.office.closing.taps import interrupted_tap_outcomes, missing_tap_outcomes
 from mesh.office.closing.untrusted_sales import untrusted_sales_outcomes
 from mesh.office.manager import append_groups, as_manager, manager_holdings
+from mesh.office.payouts.directory import restore_obstacles
 from mesh.office.payouts.planning import (
     assume_signed,
     closing_obstacles,
@@ -30,7 +31,8 @@ from mesh.office.payouts.planning import (
 )
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.currency import Currency
-from mesh.payments.remedies import advise
+from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.remedies import advise, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
@@ -80,6 +82,8 @@ def settle_doubts(venue: Path, answers: Answers, review: Callable[[ClosingPlan],
     """Sign the outcomes, unless `review` raises. Blocks."""
     with manager_holdings(venue) as holdings:
         plan = plan_closing(holdings, answers)
+    if plan.entries and (obstacles := restore_obstacles(venue)):
+        raise CannotAdjust(*obstacles)  # A default could overrule a decision that this office has forgotten.
     del holdings  # Signing loads the views again.
     review(plan)
     if plan.entries:
@@ -124,7 +128,10 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
 
 
 def _obstacle(holdings: Holdings) -> str | None:
-    return signing_obstacle(holdings, RULES_ADJUSTMENTS, "standard outcomes")
+    obstacle = signing_obstacle(holdings, RULES_ADJUSTMENTS, "standard outcomes")
+    if obstacle and not rules_of(holdings.views.money_rules()).has_adjustments:
+        return advise(obstacle, ". Or resolve each case", option(" with 'tapmesh cases resolve'", " under Cases"))
+    return obstacle
 
 
 def _drafters(*, is_complete: bool) -> Sequence[_Drafter]:
@@ -178,8 +185,6 @@ class _Planner:
 
     def finish(self) -> list[Outcome]:
         """Return the rows with their costs, which are known only once all of a wristband's outcomes are."""
-        if unknown := sorted(self._answers.changes.keys() - self._rows.keys()):
-            raise CannotAdjust(f"no open row has the id {unknown[0]!r}. Look at the preview again. Nothing was signed")
         costs_minor = dict.fromkeys(self._rows, 0)
         for card, row_id in self._last_rows.items():
             costs_minor[row_id] += (

@@ -427,7 +427,7 @@ def _check_statuses(shop: ShopList, rows: Sequence[ShopRow], note: Note) -> None
         values = sorted({row.status for row in rows if shop.status_of(row) is status})
         return format_list([quoted(mask_codes(value)) for value in values], PROBLEMS_SHOWN_MAX)
 
-    remedy = advise("Choose what each means", option(" with --paid VALUE or --void VALUE"))
+    remedy = advise("Choose what each means", option(" with --paid VALUE or --void VALUE, and name every paid status"))
     if unknown := list_values(None):
         raise BadShopList(f"the status must be paid, pending, expired or cancelled, not {unknown}. ", remedy)
     if undecided := list_values(Status.UNDECIDED):

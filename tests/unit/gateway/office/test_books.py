@@ -165,7 +165,10 @@ def test_night_is_written_off_archived_and_ended(event, tmp_path):
         waiting = re.findall(r'name="device" value="(\d+)"', page.html)
         report = command_json(event, "night", "--night", "1", code=6)
         assert waiting == [bar["serial"] for bar in report["devices"] if not bar["is_complete"]]
-        page = browser.confirm(browser.submit(page, "/closing/sign-off", device=waiting, reason="gone"))
+        assert "Choose a decision" in browser.submit(page, "/closing/sign-off", device=waiting).text
+        page = browser.confirm(
+            browser.submit(page, "/closing/sign-off", device=waiting, decision="dead", reason="gone")
+        )
         assert "Night 1: complete" in page.text and command_json(event, "night", "--night", "1")["is_complete"]
         problems = command_json(event, "night", "--night", "1")["problems"]
         assert next(one["text"] for one in problems if one["code"] == "later_sales") in page.text

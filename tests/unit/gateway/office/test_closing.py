@@ -137,7 +137,7 @@ def test_dead_reader_is_written_off_for_good_a_spare_for_the_night_and_a_stolen_
         stolen = browser.submit(page, "/closing/sign-off", device=str(event.dead.serial), decision="stolen")
         assert stolen.fields("/devices/revoke")["device"] == [event.dead.device.certificate.fingerprint]
         done = browser.confirm(
-            browser.submit(page, "/closing/sign-off", device=[str(bar.serial) for bar in event.bars])
+            browser.submit(page, "/closing/sign-off", device=[str(bar.serial) for bar in event.bars], decision="dead")
         )
         assert "Written off permanently: Bar A. Bar B has no known sales, and is written off only for" in done.text
         assert re.findall(r'name="device" value="(\d+)"', done.html) == [str(event.till.serial)]
