@@ -25,7 +25,8 @@ from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import ImportPlan, import_credit
 from mesh.office.tickets.orders import load_orders
 from mesh.office.tickets.shop_columns import CODE, IGNORED, UNCLEAR, mask_codes
-from mesh.office.tickets.shop_list import BadShopList, ShopList, Status, read_shop_list
+from mesh.office.tickets.shop_list import BadShopList, ShopList, read_shop_list
+from mesh.office.tickets.shop_status import Status
 from mesh.office.venue import read_config
 from mesh.payments.formats.csv_export import encode_csv
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority

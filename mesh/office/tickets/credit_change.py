@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from mesh.office.tickets.shop_list import ListedCredit
+from mesh.office.tickets.listed_credit import ListedCredit
 from mesh.payments.views.tickets.credit import TicketCredit
 
 

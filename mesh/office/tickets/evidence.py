@@ -10,8 +10,9 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
+from mesh.office.tickets.listed_credit import ListedCredit
 from mesh.office.tickets.orders import Reduction, ShopOrders
-from mesh.office.tickets.shop_list import ListedCredit, Place
+from mesh.office.tickets.shop_list import Place
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.tickets.duplicates import find_duplicates
 from mesh.payments.views.tickets.view import TicketsView

@@ -10,8 +10,9 @@ from collections.abc import Collection, Mapping
 
 from mesh.core.text import format_list
 from mesh.office.spreadsheets.sheet import PROBLEMS_SHOWN_MAX
+from mesh.office.tickets.listed_credit import ListedCredit
 from mesh.office.tickets.orders import ShopOrders
-from mesh.office.tickets.shop_list import BadShopList, ListedCredit
+from mesh.office.tickets.shop_list import BadShopList
 from mesh.payments.views.tickets.view import TicketsView
 
 

@@ -24,8 +24,9 @@ from mesh.office.spreadsheets.grid import quoted
 from mesh.office.tickets.credit_change import decide_credit, unlisted_minor
 from mesh.office.tickets.evidence import record_evidence
 from mesh.office.tickets.identity import identify_tickets, refuse_untraced_splits
+from mesh.office.tickets.listed_credit import ListedCredit, sum_credit
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
-from mesh.office.tickets.shop_list import BadShopList, ListedCredit, Place, ShopList, sum_credit
+from mesh.office.tickets.shop_list import BadShopList, Place, ShopList
 from mesh.payments.entries.rules import RULES_TICKETS
 from mesh.payments.entries.ticket import TicketList
 from mesh.payments.formats.currency import Currency

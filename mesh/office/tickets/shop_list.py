@@ -6,29 +6,24 @@ Codes are hashed as they are read, and no message quotes one. Of the other colum
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from enum import Enum, auto
-from functools import cache, partial
+from functools import cache
 from typing import Final, NamedTuple
 
 from mesh.core.device_name import plain_name
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
-from mesh.limits import AMOUNT_MINOR_MAX
-from mesh.office.spreadsheets.columns import match_columns, words_of
-from mesh.office.spreadsheets.grid import BadSheet, Note, Row, cell_at, quoted
+from mesh.office.spreadsheets.columns import words_of
+from mesh.office.spreadsheets.grid import BadSheet, Row, cell_at, quoted
 from mesh.office.spreadsheets.sections import lone_text, total_subject
-from mesh.office.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, format_problems, stream_table
-from mesh.office.spreadsheets.values import is_blank, is_shortened_number, parse_amount, parse_flag
+from mesh.office.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, stream_table
+from mesh.office.spreadsheets.values import is_blank, is_shortened_number, parse_flag
 from mesh.office.tickets import shop_columns
-from mesh.office.tickets.shop_columns import DATE, OPTIONAL, POSSIBLE_CODE, REQUIRED, UNCLEAR, USES, Column, mask_codes
-from mesh.payments.formats.currency import CURRENCY_SYMBOLS, Currency
+from mesh.office.tickets.shop_columns import DATE, OPTIONAL, POSSIBLE_CODE, REQUIRED, UNCLEAR, USES, Column
+from mesh.office.tickets.shop_status import Status, known_status
 from mesh.payments.formats.ticket_code import (
-    CODE_CHARS_MAX,
-    CODE_CHARS_MIN,
-    NUMERIC_CODE_CHARS_MIN,
     is_ticket_code,
     ticket_id,
 )
@@ -40,8 +35,6 @@ _DIGIT: Final = re.compile("[0-9]")
 _GUESSABLE_CHARS: Final = 12
 _NO_CODE: Final = re.compile(rf"[^@]+@[^@]+\.[A-Za-z]+|{DATE}|[0-9.,']+[.,][0-9]+|\+[0-9 ()/-]+")
 """An email address, a date, an amount or a telephone number."""
-_CURRENCY_NAMES: Final = sorted({*CURRENCY_SYMBOLS}.union(*CURRENCY_SYMBOLS.values()), reverse=True)
-_CURRENCY_NAME: Final = re.compile(rf"(?i)(?<![^\W_])(?:{'|'.join(map(re.escape, _CURRENCY_NAMES))})(?![^\W_])")
 _ROWS_PER_CODE_MAX: Final = 20
 _STATUSES_SHOWN_MAX: Final = 50
 _FILTERS: Final = {"status": "--status-column", "shop product": "--product-column", "blocked": "--blocked-column"}
@@ -53,49 +46,6 @@ class BadShopList(LocalError):
         super().__init__(advise(*problem, ". Nothing was imported"))
         self.columns = columns
         """Not empty if another choice of columns may help."""
-
-
-class Status(Enum):
-    PAID = auto()
-    UNPAID = auto()
-    """Pending or expired. An order that was paid becomes pending again when its guest adds to it."""
-    CANCELLED = auto()
-    REFUNDED = auto()
-    BLOCKED = auto()
-    TEST = auto()
-    VOID = auto()
-    """The organiser has chosen it as having no credit. That does not say where the money is."""
-    UNDECIDED = auto()
-    """Chosen neither as paid nor as void. Like a pending order, it adds nothing and withdraws nothing."""
-
-
-_PAID: Final = re.compile(
-    r"(?:paid|bezahlt|payee?|completed?)(?: in full)?(?: (?:by|via|with|in|on|per|mit|am|par|en|le))?(?: \d+ \d+ \d+)?"
-    r"(?: (?:cash|(?:credit )?card|(?:bank )?transfer|paypal|online|bar|(?:kredit)?karte|uberweisung|especes|carte))?"
-)
-"""A whole status, which may say when or how. "Paid back" and "paid (chargeback)" do not match."""
-_OTHER_SIGN: Final = re.compile(r"[^\w\s().,:!/'\u2019\u2013✓✔✅\ufe0f-]")
-"""A sign such as "?" or a cross may reverse the word beside it."""
-_QUALIFIER: Final = re.compile("partial|partiel|partly|in part|en partie|teil")
-_STATUS_WORDS: Final = {
-    **dict.fromkeys("canceled cancelled storniert annule annulee".split(), Status.CANCELLED),
-    **dict.fromkeys("refunded erstattet rembourse remboursee".split(), Status.REFUNDED),
-    **dict.fromkeys(
-        "pending approval expired unpaid ausstehend freigabe abgelaufen offen unbezahlt en approbation expire".split(),
-        Status.UNPAID,
-    ),
-}
-"""By a status's first word, as in "canceled (paid fee)"."""
-_SKIPPED: Final = {
-    Status.PAID: "priced at zero, as an add-on is if the ticket's price includes it",
-    Status.UNPAID: "not paid",
-    Status.CANCELLED: "cancelled",
-    Status.BLOCKED: "blocked in the shop",
-    Status.TEST: "ordered in the shop's test mode",
-    Status.REFUNDED: "cancelled and refunded",
-    Status.VOID: "whose status was chosen as void",
-    Status.UNDECIDED: "whose status is undecided",
-}
 
 
 class Place(NamedTuple):
@@ -125,30 +75,6 @@ class ShopRow(NamedTuple):
     """The keyed hash of the pseudonymization id, which outlasts a change of order and code. May be empty."""
 
 
-@dataclass(slots=True)
-class ListedCredit:
-    """The sums of the credit rows that belong to one ticket."""
-
-    place: Place
-    identity: bytes = b""
-    paid_minor: int = 0
-    unpaid_minor: int = 0
-    cancelled_minor: int = 0
-    refundable_minor: int = 0
-    """The part of the cancelled credit that is not refunded, blocked or void."""
-
-    def add(self, amount_minor: int, status: Status) -> None:
-        """Add a row. Any status but paid, pending and undecided counts as cancelled (spec/tickets.md, "Shop lists")."""
-        if status is Status.PAID:
-            self.paid_minor += amount_minor
-        elif status in {Status.UNPAID, Status.UNDECIDED}:
-            self.unpaid_minor += amount_minor
-        else:
-            self.cancelled_minor += amount_minor
-        if status is Status.CANCELLED:
-            self.refundable_minor += amount_minor
-
-
 class ShopChoices(NamedTuple):
     """What the organiser has chosen for lists with the same headings."""
 
@@ -159,7 +85,7 @@ class ShopChoices(NamedTuple):
 
     def read_status(self, value: str) -> Status | None:
         if value.casefold() not in self.is_paid:
-            return _read_status(value)
+            return known_status(value)
         return Status.PAID if self.is_paid[value.casefold()] else Status.VOID
 
 
@@ -207,7 +133,7 @@ class ShopList:
         is_paid = dict(self.remembered.is_paid)
         for value, status in self.statuses.items():
             is_paid.pop(value.casefold(), None)
-            if status in {Status.PAID, Status.VOID} and status is not _read_status(value):
+            if status in {Status.PAID, Status.VOID} and status is not known_status(value):
                 is_paid[value.casefold()] = status is Status.PAID
         return ShopChoices({column.letters: column.use for column in self.columns if not column.is_harmless}, is_paid)
 
@@ -261,7 +187,7 @@ def read_shop_list(
         rows = list(_skip_repeats(sheet, reader.read(records), notes))
     except BadSheet as error:
         raise BadShopList(str(error)) from error
-    shop_columns.conclude_columns(columns, lambda status: _read_status(status) is Status.PAID)
+    shop_columns.conclude_columns(columns, lambda status: known_status(status) is Status.PAID)
     _check_columns(columns, rows, reader.unlike_codes)
     if pretix:
         headings = ", ".join(quoted(sheet.headings[index]) for index in sorted(pretix.values()))
@@ -365,91 +291,3 @@ def _may_be_code(text: str, previous_code: str) -> bool:
     """A random code may lack digits. Unlike a label such as "Cancellations", it then resembles the one before."""
     is_alike = len(text) == len(previous_code) >= _GUESSABLE_CHARS and not previous_code.isdigit()
     return bool(POSSIBLE_CODE.fullmatch(text)) or (is_alike and text.isalpha() and not text.istitle())
-
-
-def _read_status(status: str) -> Status | None:
-    words = words_of(status)
-    if "?" in status or _QUALIFIER.search(words):
-        return None
-    is_paid = _PAID.fullmatch(words) and not _OTHER_SIGN.search(status)
-    return Status.PAID if is_paid else _STATUS_WORDS.get(words.partition(" ")[0])
-
-
-def sum_credit(shop: ShopList, products: Collection[str], currency: Currency, note: Note) -> dict[bytes, ListedCredit]:
-    """Return the credit of these products by the ticket that its guest shows, or raise :class:`BadShopList`."""
-    _check_currency(shop.columns, currency)
-    positions = {row.place: row for row in shop.rows if row.place.position and not row.add_on_to}
-    parse = cache(partial(_parse_credit, currency=currency))
-    listed = dict[bytes, ListedCredit]()
-    problems = list[str]()
-    skipped = defaultdict[str, list[tuple[int, int]]](list)
-    rows = [row for row in shop.rows if not shop.products or row.product in products]
-    _check_statuses(shop, [row for row in rows if not is_blank(row.amount)], note)
-    for row in rows:
-        holder = positions.get(Place(row.place.order, row.add_on_to)) if row.add_on_to else row
-        if holder is not None and is_blank(row.amount):
-            skipped["for lack of an amount"].append((row.line, 0))
-            continue
-        amount_minor = parse(row.amount)
-        status = shop.status_of(row) or Status.UNDECIDED
-        if holder is None or not holder.ticket or amount_minor is None:
-            problems.append(f"{shop.unit} {row.line}: {_explain(holder, currency)}")
-            continue
-        if status is Status.PAID and shop.status_of(holder) is Status.BLOCKED:
-            status = Status.BLOCKED
-        if status is not Status.PAID or not amount_minor:
-            skipped[_SKIPPED[status]].append((row.line, amount_minor))
-        if status is not Status.TEST:
-            credit = listed.setdefault(holder.ticket, ListedCredit(holder.place, holder.identity))
-            credit.add(amount_minor, status)
-            if credit.paid_minor > AMOUNT_MINOR_MAX:
-                problems.append(f"{shop.unit} {row.line}: the ticket's credit is too large")
-    if problems:
-        raise BadShopList(format_problems(problems))
-    for reason, amounts in skipped.items():
-        lines = format_list([f"{shop.unit} {line}" for line, _ in amounts], PROBLEMS_SHOWN_MAX)
-        total = currency.format(sum(minor for _, minor in amounts))
-        note(f"Skipped {format_count(len(amounts), 'row')} with {total}, {reason}: {lines}.")
-    return listed
-
-
-def _check_currency(columns: Sequence[Column], currency: Currency) -> None:
-    for column in columns:
-        named = _CURRENCY_NAME.findall(column.heading) if column.use == "credit" else []
-        for name in column.samples if match_columns([column.heading.lower()], ["currency"]) else named:
-            if _parse_credit(f"1 {name}", currency) is None:
-                cause = f"column {column.letters} says {quoted(name)}, but this event uses {currency.code}"
-                raise BadShopList(f"{cause}. Convert the amounts, and change that to {currency.code}")
-
-
-def _check_statuses(shop: ShopList, rows: Sequence[ShopRow], note: Note) -> None:
-    def list_values(status: Status | None) -> str:
-        values = sorted({row.status for row in rows if shop.status_of(row) is status})
-        return format_list([quoted(mask_codes(value)) for value in values], PROBLEMS_SHOWN_MAX)
-
-    remedy = advise("Choose what each means", option(" with --paid VALUE or --void VALUE, and name every paid status"))
-    if unknown := list_values(None):
-        raise BadShopList(f"the status must be paid, pending, expired or cancelled, not {unknown}. ", remedy)
-    if undecided := list_values(Status.UNDECIDED):
-        warning = Caution(f"Warning: undecided statuses neither add nor withdraw credit: {undecided}. ")
-        note(advise(warning, remedy, "."))
-
-
-def _parse_credit(text: str, currency: Currency) -> int | None:
-    try:
-        return parse_amount(text, currency)
-    except LocalError:
-        return None
-
-
-def _explain(holder: ShopRow | None, currency: Currency) -> str:
-    """Name the fault without quoting a cell, which may be a misplaced code."""
-    if holder is None:
-        return "the ticket of this add-on is missing: export all products, not only the credit"
-    if not holder.ticket:
-        return (
-            f"expected a ticket code of {CODE_CHARS_MIN} to {CODE_CHARS_MAX} characters without spaces, and at least "
-            f"{NUMERIC_CODE_CHARS_MIN} if it has no letter. If a spreadsheet has changed it, use the shop's "
-            "original file"
-        )
-    return f"expected a positive amount, such as {currency.format(1250)}"

@@ -1,8 +1,9 @@
 import pytest
 
 from mesh.limits import LONG_LIST_ROWS_MAX, WORKBOOK_CELLS_MAX
+from mesh.office.tickets.listed_credit import sum_credit
 from mesh.office.tickets.shop_columns import CODE, IGNORED, UNCLEAR
-from mesh.office.tickets.shop_list import BadShopList, read_shop_list, sum_credit
+from mesh.office.tickets.shop_list import BadShopList, read_shop_list
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.ticket_code import ticket_id
 from tests.support.memory import MemoryMeter
