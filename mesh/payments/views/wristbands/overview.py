@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 from mesh.core.kinds import Operation
 from mesh.core.tables import Tables
 from mesh.payments.entries.transaction import CREDITS, is_premature
+from mesh.payments.views.wristbands.claims import has_only_expiries
 from mesh.payments.views.wristbands.packed_transactions import PACKED
 from mesh.payments.views.wristbands.state import WristbandState
 from mesh.replication.trust import TrustView
@@ -39,13 +40,20 @@ class WristbandOverview(NamedTuple):
     """The plain wristbands in `paid_out` that still have a balance."""
 
 
-def scan_wristbands(tables: Tables, trust: TrustView, paid_out: Mapping[bytes, int], rules: int) -> WristbandOverview:
+def scan_wristbands(
+    tables: Tables, trust: TrustView, paid_out: Mapping[bytes, int], rules: int, *, ignore_expiry: bool = False
+) -> WristbandOverview:
     """Scan the state of the `WristbandsView` that uses these tables. All of its logs must be open.
 
-    `paid_out` has the sums of the bank payouts and donations, by wristband id.
+    `paid_out` has the sums of the bank payouts and donations, by wristband id. `ignore_expiry` suits a search for
+    missing taps, which needs no balances: most wristbands end with an expiry.
     """
     state = WristbandState(tables)
-    flagged, aborted = {*state.candidates, *state.claims}, set(state.aborts_by_tap)
+    flagged = set(state.claims)
+    if ignore_expiry:
+        flagged.difference_update(card for card, claims in state.claims.items() if has_only_expiries(claims))
+    flagged.update(state.candidates)
+    aborted = set(state.aborts_by_tap)
     doubtful = {
         number: log_id
         for log_id, number in state.log_numbers.items()

@@ -37,7 +37,12 @@ from mesh.payments.views.wristbands.account import (
 from mesh.payments.views.wristbands.accounting import Aborts, apply_rules
 from mesh.payments.views.wristbands.adjustments import credited_top_ups
 from mesh.payments.views.wristbands.carry import carry_over
-from mesh.payments.views.wristbands.claims import decision_claim, decode_manager_claim, has_adjustment
+from mesh.payments.views.wristbands.claims import (
+    decision_claim,
+    decode_manager_claim,
+    has_adjustment,
+    has_only_expiries,
+)
 from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.payments.views.wristbands.history import TapRecords
 from mesh.payments.views.wristbands.ingest import TapListener, WristbandIngest
@@ -334,9 +339,10 @@ class WristbandsView:
 
     def top_up_credits(self) -> list[tuple[SignedTopUpCredit, int]]:
         """Return the top-up credits that nothing supersedes, each with the amount that it still grants."""
+        cards = (card for card, claims in self._state.claims.items() if not has_only_expiries(claims))
         return [
             (signed, sum(credit.amount_minor for credit in account.borne if credit.entry_id == signed.entry_id))
-            for account in map(self.account, sorted(self._state.claims))
+            for account in map(self.account, sorted(cards))
             for signed in account.top_up_credits
         ]
 

@@ -22,7 +22,9 @@ from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
 from mesh.payments.entries.till import TillAction
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.adjusting.unposted import Verdict
+from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.shell.storage.store import REPLICA_FILE
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import Wristband
@@ -190,6 +192,32 @@ def test_surplus_is_earned_and_a_later_sale_needs_new_totals(event):
     assert "totals" not in journal_verdict(event.journal())
     event.till.order(CASH, BEER)
     assert "enter the cash and card totals again" in journal_verdict(event.journal())
+
+
+def test_journal_computes_no_expired_account_beyond_the_night_report(event, monkeypatch):
+    adjust(event.office, Reason.EXPIRY, bytes(16), card=event.guest.card, wristband_minor=-200_00)
+    event.end()
+    computed = []
+    account = WristbandsView.account
+    with event.holdings() as holdings:
+        read_journal(holdings)  # The ledger loads its views on first use.
+        monkeypatch.setattr(WristbandsView, "account", lambda view, card: computed.append(card) or account(view, card))
+        NightReporter(holdings, 0, None, None).report()
+        for_report = computed.count(event.guest.card)
+        computed.clear()
+        read_journal(holdings, [])
+    assert computed.count(event.guest.card) == for_report > 0
+
+
+def test_missing_tap_of_an_expired_wristband_is_still_found(event):
+    dead, bar = event.bars
+    adjust(event.office, Reason.EXPIRY, bytes(16), card=event.guest.card, wristband_minor=-200_00)
+    event.guest.sell(dead.log, 5_00)
+    event.guest.sell(bar.log, 1_00)
+    event.late.add(dead)
+    event.write_off(dead, without=dead.logs)
+    event.end()
+    assert event.journal().has_unsigned_outcomes
 
 
 def test_latest_totals_of_a_trusted_manager_count(event):
