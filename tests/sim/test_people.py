@@ -172,6 +172,7 @@ COVERING = (
     "finder_is_written_off",
     "untrusted_top_up_is_credited",
     "returned_top_up_is_not_spent",
+    "declined_check_reserves_nothing",
     "top_up_returned_after_a_cutoff",
     "known_duplicate_is_not_paid",
     "rejected_load_is_charged_to_the_replacement",
