@@ -64,6 +64,22 @@ def test_what_was_spent_of_a_rejected_top_up_is_the_organisers_cost():
     assert (paid_minor, plan.cost_minor) == (0, 2000)
 
 
+def test_a_claim_for_a_rejected_top_up_is_listed_as_held_back():
+    with after(STOLEN_TILL) as event:
+        closing.gather(event)
+        play(event, "claim")
+        plan_closing(event.office)
+        [held] = plan_run(event.office, event.claims).held
+        assert (held.amount_minor, held.reasons) == (3000, ("rejected_credit",))
+
+
+def test_an_open_row_and_an_undecided_clone_state_what_they_may_cost():
+    finder = "top_up=40 partition@C lose_wristband ask_at_till thief.buy@C=30"
+    assert close(finder)[0].cost_minor == close_with(finder, OPEN)[0].risk_minor == 3000
+    plan, _ = close("top_up=50 copy partition@C thief.buy@C=20 buy=5")
+    assert plan.risk_minor == plan.clones_minor == 2000
+
+
 def test_a_dead_readers_record_does_not_vouch_for_a_stolen_tills_credit():
     story = "top_up=20 partition@B top_up@B=50 lose@B partition@C buy@C buy@C revoke lose@C buy write_off#1"
     plan, paid_minor = close(story)

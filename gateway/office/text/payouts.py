@@ -73,6 +73,11 @@ _REMEDIES: Final[dict[Reason, str]] = {
         "Reject it: the guest claims with the new wristband. If money is left here, 'reissue' this number at a till, "
         "or 'choose' a claim that you know is the guest's."
     ),
+    ClaimHold.REJECTED_CREDIT: advise(
+        "If the guest did pay, ",
+        option("run 'tapmesh adjust missing-taps --wristband NUMBER --decide accept'", "accept it under Adjustments"),
+        ". Otherwise reject the claim, once any balance is paid.",
+    ),
     ClaimHold.EXPIRED: advise(
         "To pay it, ", option("run 'tapmesh adjust restore NUMBER'.", "restore it under Adjustments.")
     ),

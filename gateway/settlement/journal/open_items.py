@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 
 from gateway.settlement.accounting.takings import PlacedAdjustment
@@ -10,12 +10,10 @@ from gateway.settlement.reports.sellers import Sellers
 from mesh.office.closing.untrusted_sales import withheld_sales_minor
 from mesh.office.payouts.planning import entry_reader
 from mesh.office.traders.lost_tills import LostTill
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.entries.wristband_record import key_id
-from mesh.payments.views.adjusting.search import TapSearch
-from mesh.payments.views.adjusting.unposted import UnpostedTaps
+from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import LostDevice
@@ -41,7 +39,7 @@ def find_risks(
 ) -> dict[Risk, int]:
     """Return what the organiser may yet bear, beyond the losses."""
     released = holdings.views.approvals.released_unused({key_id(device.log_key) for device, _ in lost})
-    decided = list(_decided_taps(holdings))
+    decided = list(find_decided(holdings.views, entry_reader(holdings)))
     return {
         Risk.CLONES: sum(unreimbursed_clones(HeldCases(holdings)).values()),
         Risk.REPLACEMENTS: _possible_replacements_minor(holdings, placed, sellers, at_traders),
@@ -69,13 +67,3 @@ def _possible_replacements_minor(
         if is_open:
             total_minor += body.top_ups_minor
     return total_minor
-
-
-def _decided_taps(holdings: Holdings) -> Iterator[tuple[UnpostedTaps, ManagerAdjustment]]:
-    """An adjustment stores neither its doubt nor what it rejects, so draft its taps again."""
-    bodies = (signed.body for signed in holdings.views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP))
-    decided = {(body.card, body.subject): body for body in bodies}
-    search = TapSearch(holdings.views, entry_reader(holdings))
-    for taps in search.find((card for card, _ in decided), with_posted=True):
-        if posted := decided.get((taps.draft.card, taps.draft.subject)):
-            yield taps, posted

@@ -120,6 +120,8 @@ def journal_verdict(journal: EventJournal) -> str:
     if summary.expired_minor:
         unknown = "that the office has" if journal.unanswered_claims is None else "that you have not collected"
         verdict += f" This leaves out any claim for an expired balance {unknown}."
+    if risk_minor := sum(journal.risks.values()):
+        verdict += f" What the logs cannot prove may still cost you {summary.currency.format(risk_minor)}."
     return verdict
 
 

@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Iterator
 from dataclasses import replace
 
-from mesh.core.kinds import Kind
+from mesh.core.kinds import Kind, Operation
 from mesh.office.cases import case_entries
 from mesh.office.closing.outcome import OPEN, Answers, Outcome
 from mesh.office.payouts.planning import event_config
@@ -16,6 +16,7 @@ from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.wristbands.answers import draft_answer
+from mesh.payments.views.wristbands.cases import Branch
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
@@ -78,7 +79,7 @@ class _CaseDrafter:
         detail = "Its balance changed after it was replaced."
         if question.case is not None:
             branches = (
-                f"{money(branch.spent_minor)} {'moved' if branch.is_reissue else 'spent'} at {branch.taps[0].device}"
+                f"{money(branch.spent_minor)} {_describe_use(branch)} at {branch.taps[0].device}"
                 for branch in question.case.branches
             )
             detail = f"{'; '.join(branches)}."
@@ -126,3 +127,10 @@ class _CaseDrafter:
         subject = hashlib.sha256(f"{note} {earlier}".encode()).digest()[:HASH_PREFIX_BYTES]
         body = ManagerAdjustment(reason=Reason.CORRECTION, subject=subject, card=card, night=self._night, note=note)
         return Kind.MANAGER_ADJUSTMENT, replace(body, wristband_minor=amount_minor).encode()
+
+
+def _describe_use(branch: Branch) -> str:
+    if branch.is_reissue:
+        return "moved"
+    has_payout = any(tap.transaction.operation == Operation.PAYOUT for tap in branch.taps)
+    return "used, with a cash payout," if has_payout else "spent"

@@ -6,7 +6,7 @@ is drafted, because outcomes depend on each other: a lost reader's sale can open
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -114,10 +114,11 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
             planner.add(drafter)
         if planner.entry_count == drafted:
             break
-    outcomes = planner.finish()
+    deferred = unreimbursed_clones(HeldCases(holdings))
+    outcomes = planner.finish(deferred)
     suspects = {serial for outcome in outcomes for serial in outcome.suspects}
     early = advise("Cases, interrupted taps and ticket credit are settled later: ", join(". Also, ", awaited), ".")
-    clones = {} if awaited else reimbursed | unreimbursed_clones(HeldCases(holdings))
+    clones = {} if awaited else reimbursed | deferred
     return ClosingPlan(
         currency=event_config(views).currency,
         outcomes=outcomes,
@@ -162,10 +163,9 @@ class _Planner:
         views = self._holdings.views
         for drafted in drafter(self._holdings, self._answers):
             row = self._apply_answer(drafted)
-            if row.entries:
-                for card in holders_of(views.cards, row.card):
-                    self._last_rows[card] = row.id
-                    self._borne_before_minor.setdefault(card, _lost_minor(views, card, LossAccount.BORNE_BY_VENUE))
+            for card in holders_of(views.cards, row.card):
+                self._last_rows[card] = row.id
+                self._borne_before_minor.setdefault(card, _lost_minor(views, card, LossAccount.BORNE_BY_VENUE))
             assume_signed(self._holdings, self._log_id, row.entries)
             self.entry_count += len(row.entries)
             earlier = self._rows.get(row.id)
@@ -183,14 +183,18 @@ class _Planner:
             raise CannotAdjust(f"row {row.id} has no outcome {answer!r}. Choose one of: {', '.join(row.options)}")
         return row
 
-    def finish(self) -> list[Outcome]:
+    def finish(self, unreimbursed_minor: Mapping[bytes, int]) -> list[Outcome]:
         """Return the rows with their costs, which are known only once all of a wristband's outcomes are."""
-        costs_minor = dict.fromkeys(self._rows, 0)
+        rows = dict(self._rows)
         for card, row_id in self._last_rows.items():
-            costs_minor[row_id] += (
-                _lost_minor(self._holdings.views, card, *LossAccount) - self._borne_before_minor[card]
-            )
-        return [replace(row, cost_minor=costs_minor[row.id]) for row in self._rows.values()]
+            row = rows[row_id]
+            lost_minor = _lost_minor(self._holdings.views, card, *LossAccount) - self._borne_before_minor[card]
+            risk_minor = row.risk_minor + unreimbursed_minor.get(card, 0)
+            if row.chosen == OPEN:
+                rows[row_id] = replace(row, risk_minor=risk_minor + max(0, lost_minor))
+            else:
+                rows[row_id] = replace(row, cost_minor=row.cost_minor + lost_minor, risk_minor=risk_minor)
+        return list(rows.values())
 
 
 def _lost_minor(views: DeviceViews, card: bytes, *accounts: LossAccount) -> int:

@@ -11,6 +11,8 @@ from typing import Final, NamedTuple, TypeAlias
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.payee import find_fault
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim
+from mesh.payments.views.adjusting.search import find_decided
+from mesh.payments.views.missing_taps import ReadEntry
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.stale_adjustments import stale_adjustments
 from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable
@@ -19,7 +21,7 @@ from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
-from mesh.payments.views.wristbands.replacements import paid_again, previous_wristbands
+from mesh.payments.views.wristbands.replacements import paid_again, previous_wristbands, with_predecessors
 
 
 class ClaimHold(StrEnum):
@@ -35,6 +37,7 @@ class ClaimHold(StrEnum):
     STALE_ADJUSTMENT = "stale_adjustment"
     REISSUED_AGAIN = "reissued_again"
     UNFINISHED_TOP_UP = "unfinished_top_up"
+    REJECTED_CREDIT = "rejected_credit"
     EXPIRED = "expired"
     NAME_NOT_LATIN = "name_not_latin"
     INVALID_ACCOUNT = "invalid_account"
@@ -56,6 +59,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.STALE_ADJUSTMENT: "later entries have put an adjustment of this balance in doubt",
     ClaimHold.REISSUED_AGAIN: "an older till moved money here that the first replacement had already used",
     ClaimHold.UNFINISHED_TOP_UP: "a top-up or refund was interrupted, and the guest may be owed this amount too",
+    ClaimHold.REJECTED_CREDIT: "a stolen key could have made this credit, so it was rejected",
     ClaimHold.EXPIRED: "this amount expired before it was claimed",
     ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
     ClaimHold.INVALID_ACCOUNT: "the account number is not valid",
@@ -81,13 +85,17 @@ class Holds(NamedTuple):
 class HoldFinder:
     """Finds the holds of claimed wristbands. What needs a search of the whole event is read once."""
 
-    def __init__(self, holdings: Holdings) -> None:
+    def __init__(self, holdings: Holdings, read_entry: ReadEntry) -> None:
         views = holdings.views
         self._cards = views.cards
         self._known = views.cards.known_cards()
         self._unfinished_minor = Counter[bytes]()
         for top_up in unfinished_top_ups(views):
             self._unfinished_minor[top_up.tap.card] += top_up.tap.amount_minor
+        self._rejected_minor = Counter[bytes]()
+        for taps, posted in find_decided(views, read_entry):
+            if taps.suspects:
+                self._rejected_minor[posted.card] += taps.draft.wristband_minor - posted.wristband_minor
         stale = stale_adjustments(views, holdings.batches, views.tickets)
         self._with_stale_adjustment = {adjustment.body.card for adjustment in stale}
         self._ticket_overcharged_minor = Counter[bytes]()
@@ -135,9 +143,16 @@ class HoldFinder:
             ClaimHold.NETTED_PURCHASES: netted_minor,
             ClaimHold.TICKET_OVERCHARGED: self._ticket_overcharged_minor[wristband],
             ClaimHold.UNFINISHED_TOP_UP: self._unfinished_minor[wristband],
+            ClaimHold.REJECTED_CREDIT: self._unspent_rejected_minor(wristband),
             ClaimHold.EXPIRED: self._unspent_expiry_minor(wristband),
         }
         return [HeldBack(wristband, amount_minor, (hold,)) for hold, amount_minor in amounts.items() if amount_minor]
+
+    def _unspent_rejected_minor(self, wristband: bytes) -> int:
+        """Return what the guest would gain if the rejected taps were real."""
+        cards = with_predecessors(self._cards, wristband) if self._rejected_minor else ()
+        gains = (self._rejected_minor[card] + min(0, self._cards.account(card).balance_minor) for card in cards)
+        return max(0, sum(gains))
 
     def _unspent_expiry_minor(self, wristband: bytes) -> int:
         """Return what expired on the guest's wristbands, less the overdrafts that it would have to cover first."""

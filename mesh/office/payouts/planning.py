@@ -72,7 +72,7 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     views = holdings.views
     read_entry = entry_reader(holdings)
     currency = event_config(views).currency
-    finder = HoldFinder(holdings)
+    finder = HoldFinder(holdings, read_entry)
     claimed = by_wristband(claims)
     may_lack_taps: set[bytes] = set()
     if allow_missing_taps:

@@ -174,6 +174,15 @@ class TapSearch:
         return max(0, -balance_minor)
 
 
+def find_decided(views: DeviceViews, read_entry: ReadEntry) -> Iterator[tuple[UnpostedTaps, ManagerAdjustment]]:
+    """Draft the taps of each adjustment again, because it stores neither its doubt nor what it rejects."""
+    bodies = (signed.body for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP))
+    decided = {(body.card, body.subject): body for body in bodies}
+    for taps in TapSearch(views, read_entry).find((card for card, _ in decided), with_posted=True):
+        if posted := decided.get((taps.draft.card, taps.draft.subject)):
+            yield taps, posted
+
+
 def _deposit_prices_minor(views: DeviceViews) -> set[int]:
     if not rules_of(views.money_rules()).returns_deposits:
         return set()

@@ -167,7 +167,14 @@ def test_no_transfer_is_promised_for_what_the_office_holds_back(event, guest, re
     holds = encode_holds(plan, [StoredClaim(event.claims()[0], from_page=True)])
     event.site.store.add_to_list("holds", "1", holds.items(), is_last=True)
     assert "EUR 12.00 is held back" in guest.sign_in().text
-    beyond_the_balance = {"overcharged", "unfinished_top_up", "expired", "netted_purchases", "ticket_overcharged"}
+    beyond_the_balance = {
+        "overcharged",
+        "unfinished_top_up",
+        "expired",
+        "netted_purchases",
+        "ticket_overcharged",
+        "rejected_credit",
+    }
     assert ("will be transferred" in guest.page.text) == (reason in beyond_the_balance)
     assert ("held back" not in guest.claim().text) == (reason in {"name_not_latin", "invalid_account"})
 
