@@ -7,13 +7,11 @@ from pathlib import Path
 from typing import Final
 
 from gateway.office.payout_steps import Status, Step
-from gateway.settlement.journal.accounts import DEBTS, Account, parent_of
+from gateway.settlement.journal.accounts import DEBTS, Account
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.text import FINISHED, journal_verdict
 from mesh.messages import capitalise
-from mesh.office.traders.book import TraderBook
-from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.payments.service.night_archive import archived_figures
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
@@ -55,7 +53,7 @@ def closing_steps(
     if last_night is not None:
         steps["end"] = Step(Status.DONE, f"The event ended with night {last_night}.")
         if not awaited:
-            steps |= _money_steps(holdings, read_journal())
+            steps |= _money_steps(views, read_journal())
     if not views.tickets.is_used:
         del steps["tickets"]
     if first := next((name for name, step in steps.items() if step.status is Status.AVAILABLE), None):
@@ -71,21 +69,20 @@ def _nights_step(numbers: Collection[int], problem: str, done: str) -> Step:
     return Step(Status.AVAILABLE, f"Night {min(numbers)} {problem}.", min(numbers))
 
 
-def _money_steps(holdings: Holdings, journal: EventJournal) -> dict[str, Step]:
-    debts = {parent_of(account) for account, minor in journal.balances().items() if minor}
+def _money_steps(views: DeviceViews, journal: EventJournal) -> dict[str, Step]:
+    debts = journal.open_accounts()
     # An outcome may still create a debt.
     no_debt = Step(Status.WAITING, "") if journal.has_unsigned_outcomes else Step(Status.DONE, "Nothing is owed.")
     steps = dict.fromkeys(("traders", "tickets", "expire"), no_debt)
-    steps["settle"] = _settle_step(journal)
+    steps["settle"] = _settle_step(views, journal)
     steps["totals"] = Step(Status.DONE, "Entered." if journal.totals.stated else "The drawers' counts prove them.")
     if journal.totals.is_needed:
         steps["totals"] = Step(Status.AVAILABLE, "How much cash and how much by card really arrived?")
-    steps["guests"] = _guests_step(holdings.views, journal)
+    steps["guests"] = _guests_step(views, journal)
     for name, account in (("traders", Account.TRADERS), ("tickets", Account.UNLOADED)):
         if account in debts:
             steps[name] = Step(Status.AVAILABLE, f"{capitalise(DEBTS[account])}.")
-    lost_tills = find_lost_tills(holdings.views, TraderBook.read(holdings)).values()
-    if any(till.credits.taken_minor is None for till in lost_tills):
+    if journal.withheld_minor:
         steps["traders"] = Step(Status.AVAILABLE, "First record what each trader's lost till took.")
     if Account.GUESTS in debts:
         owed = journal.summary.currency.format(journal.summary.owed_to_guests_minor)
@@ -98,12 +95,14 @@ def _money_steps(holdings: Holdings, journal: EventJournal) -> dict[str, Step]:
     return steps
 
 
-def _settle_step(journal: EventJournal) -> Step:
+def _settle_step(views: DeviceViews, journal: EventJournal) -> Step:
     if journal.has_unsigned_outcomes:
         return Step(Status.AVAILABLE, "Each has a standard outcome. One preview shows them, and what they cost.")
     if clones_minor := journal.risks[Risk.CLONES]:
         amount = journal.summary.currency.format(clones_minor)
         return Step(Status.CHECK, f"Decide whether to reimburse {amount} for cloned wristbands.")
+    if views.approvals.all_open():
+        return Step(Status.CHECK, "Say whether a lost till paid out the amounts that it had reserved.")
     if journal.summary.at_risk_minor or journal.summary.has_unattributed:
         return Step(Status.CHECK, "Some items have no standard outcome. See the summary.")
     return Step(Status.DONE, "Nothing is left to sign.")

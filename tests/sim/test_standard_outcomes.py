@@ -2,10 +2,14 @@
 
 import pytest
 
+from gateway.office.closing_steps import closing_steps
+from gateway.office.payout_steps import Status
+from gateway.settlement.journal.reading import read_journal
 from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.outcome import OPEN, Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.office.payouts.planning import plan_run
+from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats_minor
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.scenes import TICKET, after, play
@@ -132,6 +136,14 @@ def test_a_payout_that_a_dead_till_reserved_is_not_paid_again_by_default():
     plan, paid_minor = close_with(story, "paid")
     assert (paid_minor, plan.outcomes[0].guest_minor) == (0, -30000)
     assert close_with(story, "release")[1] == 30000
+
+
+def test_settling_is_not_done_while_a_reserved_payout_awaits_an_answer(tmp_path):
+    with after("top_up=300 pay_out@B!x lose@B write_off#1") as event:
+        closing.gather(event)
+        office = event.office
+        steps = closing_steps(tmp_path, office, night_report(office, 0), lambda: read_journal(office))
+    assert steps["settle"].status is Status.CHECK
 
 
 def test_a_stolen_tills_reservation_is_released_and_named():
