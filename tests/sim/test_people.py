@@ -38,6 +38,7 @@ EPISODES = {
     "cutoff_keeps_earlier_logs": "top_up=50 restart top_up steal revoke",
     "revocation_undoes_no_payout": "top_up@B=300 partition copy thief.pay_out@B copy thief.buy lose@B revoke bars:0",
     "returned_top_up_is_not_spent": "top_up pay_out copy top_up=30!ac thief.buy copy top_up=50!ac thief.buy buy=50",
+    "returned_refund_is_not_spent": "top_up pay_out copy top_up=30!ac thief.buy copy refund=50!ac thief.buy buy=5",
     "till_posts_a_torn_credit_that_was_paid": "top_up=50 pay_out copy top_up!ac thief.buy@C buy@C=5",
     "till_reimburses_a_clone": "top_up=50 copy partition@C thief.buy@C buy connect_all ask_at_till",
     "manager_unblocks_a_wristband": "top_up=50 copy partition@C thief.buy@C buy connect_all ask_at_office#1 buy",

@@ -209,6 +209,11 @@ class Guest:
         return sum(price for price, status in self.add_ons if status == "paid")
 
     @property
+    def has_loaded_cancelled_credit(self) -> bool:
+        is_cancelled = any(status == "canceled" for _, status in self.add_ons)
+        return is_cancelled and sum(load.amount for load in self.of(Flow.TICKET)) > self.credit
+
+    @property
     def owed(self) -> int:
         """What the guest paid in or was promised, less what they bought and received."""
         return self.promised + total(deal for deal in self.deals if deal.by_owner)
@@ -231,8 +236,9 @@ class Guest:
         return min(sum(deal.amount for deal in forged), -total(later))
 
     def spent_by_finders(self) -> int:
-        """Return what others spent with wristbands after those had been replaced."""
-        return -total(deal for deal in self.deals if deal.is_after_replacement and deal.cents < 0)
+        """Return what was spent with replaced wristbands, afterwards or by taps that a manager has disputed."""
+        on_replaced = (deal for deal in self.deals if deal.cents < 0 and deal.wristband and deal.wristband.is_replaced)
+        return -total(deal for deal in on_replaced if deal.is_after_replacement or deal.is_disputed)
 
     def overdrawn_by_friends(self, deals: Iterable[Deal]) -> int:
         """Return by how much these deals may have overdrawn one wristband, while another still has a balance."""

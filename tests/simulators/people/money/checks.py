@@ -225,7 +225,11 @@ def _check_guest(
     festival.require(expired + unloaded - lost - kept in doubt + forged, Assertion.DIFFERENCE_NAMED, message)
     excused = tolerance.for_thefts(guest) + tolerance.for_gifts(guest) - doubt.low
     excused += _expired(festival, (band for band in guest.wristbands if tolerance.may_expire(guest, band)))
-    excused += tolerance.unexpired(guest) + unloaded * any(one.is_till for one in festival.missing)
+    excused += tolerance.unexpired(guest)
+    # Summary keeps such credit as owed: a lost till may have loaded it, or it may be a cancelled ticket's new booking.
+    has_lost_till = any(device.is_till for device in festival.missing)
+    if has_lost_till or any(other.has_loaded_cancelled_credit for other in festival.truth.guests):
+        excused += unloaded
     message = f"{guest.name} is still owed {euros(guest.owed)}, of which {euros(excused)} is excused; {named}"
     festival.require(guest.owed <= excused, Assertion.GUEST_WHOLE, message)
 

@@ -170,6 +170,7 @@ RARE: Final = {
     25: "top_up=10 copy partition@A buy@A=5 thief.buy@B=10 ask_at_office#0 ask_at_till@B",
     26: "top_up@A=10 partition@B lose_wristband ask_at_till@B lose@B buy=10 revoke find#0",
     27: "top_up@B=10 buy@A=5!ac top_up@B steal@B#2 top_up@A",
+    44: "top_up@A pay_out@A copy top_up@A=30#0!ac thief.buy@A#0 copy refund@A=50!ac thief.buy@A#0 buy@A=5",
 }
 """Episodes that seeds hardly reach by chance, mostly because they need a new wristband and devices in sync.
 

@@ -80,8 +80,9 @@ class Bar(Station):
         return self.node.quotas.usage(self.certificate, lane)
 
     async def open_lane(self, lane: Lane) -> None:
-        self.process.append_genesis(lane)
-        self.flush()
+        if self.head(lane) is None:
+            self.process.append_genesis(lane)
+            self.flush()
 
     def head(self, lane: Lane) -> KnownHead | None:
         return self.process.logs.heads.get(lane)
