@@ -20,7 +20,7 @@ from mesh.limits import NIGHTS_MAX
 from mesh.office.adjustments.missing_taps import sign_off_and_post
 from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.manager import as_manager
-from mesh.office.sign_off import end_event, resume_event, sign_off
+from mesh.office.sign_off import end_event, resume_event
 from mesh.payments.archive.archive import missing_lines
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formatting.night import STATE_LABELS, night_lines
@@ -94,29 +94,21 @@ def closing(visit: Visit) -> Page:
 def decide(form: Submission) -> Done:
     night, reason, answer = parse_night(form.text("night")), form.text("reason"), form.text("decision")
     bars = _selected_bars(form, night)
-    if answer not in {*_DECISIONS, "dead", "stolen"}:
+    if answer not in {*_DECISIONS, "stolen"}:
         raise LocalError("choose a decision under 'Was it stolen?'. Nothing was changed")
     if answer == "stolen":
         advice = "Revoke each stolen device, with the time of the theft. Then return to Closing."
         return Done(Caution(advice), to=f"/devices/remove?{urlencode({'device': next(iter(bars)).fingerprint})}")
-    lost = [device for device, bar in bars.items() if answer == "dead" and _is_gone_for_good(bar)]
-    spares = [device for device in bars if lost and device not in lost]
-    if answer == "dead":
-        answer = "lost" if lost else "unused"
     sign_off_type, outcome = _DECISIONS[answer]
     outcome = outcome.format(night)
-    devices = lost or list(bars)
-    notes = [f"{device.name} has no known sales, and is written off only for night {night}." for device in spares]
 
     def review(holdings: Holdings, plan: AdjustmentPlan) -> None:
-        facts = {"bars": [bars[device] for device in devices], "outcome": outcome, "decision": answer, "reason": reason}
-        form.confirm("sign_off_preview.html", button="Confirm", tables=list(plan_tables(plan)), notes=notes, **facts)
+        facts = {"bars": list(bars.values()), "outcome": outcome, "decision": answer, "reason": reason}
+        form.confirm("sign_off_preview.html", button="Confirm", tables=list(plan_tables(plan)), **facts)
 
-    results, plan = sign_off_and_post(form.venue, devices, sign_off_type, night, reason, review)
-    if spares:
-        as_manager(form.venue, lambda manager: sign_off(manager, spares, SignOffType.WRITTEN_OFF, night, reason))
+    results, plan = sign_off_and_post(form.venue, list(bars), sign_off_type, night, reason, review)
     names, posted = ", ".join(result.device.name for result in results), [signed_text(plan)] if plan.adjustments else []
-    return Done(f"{outcome.capitalize()}: {names}.", *notes, *posted, *plan_notes(plan))
+    return Done(f"{outcome.capitalize()}: {names}.", *posted, *plan_notes(plan))
 
 
 def _selected_bars(form: Submission, night: int) -> dict[DeviceCertificate, SellingDevice]:
@@ -127,13 +119,6 @@ def _selected_bars(form: Submission, night: int) -> dict[DeviceCertificate, Sell
     if not selected:
         raise LocalError("select at least one bar. Nothing was changed")
     return selected
-
-
-def _is_gone_for_good(bar: SellingDevice) -> bool:
-    """Return False for a spare, or a device that is resting tonight. Later nights must still wait for those."""
-    if bar.money.missing_minor or bar.missing_entries or bar.state in {DeviceState.RETIRED, DeviceState.REVOKED}:
-        return True
-    return bar.state is not DeviceState.NOT_OPENED and bool(bar.money.held_minor)
 
 
 @routes.action("/closing/archive", "Archiving the night")

@@ -167,7 +167,7 @@ def test_night_is_written_off_archived_and_ended(event, tmp_path):
         assert waiting == [bar["serial"] for bar in report["devices"] if not bar["is_complete"]]
         assert "Choose a decision" in browser.submit(page, "/closing/sign-off", device=waiting).text
         page = browser.confirm(
-            browser.submit(page, "/closing/sign-off", device=waiting, decision="dead", reason="gone")
+            browser.submit(page, "/closing/sign-off", device=waiting, decision="unused", reason="gone")
         )
         assert "Night 1: complete" in page.text and command_json(event, "night", "--night", "1")["is_complete"]
         problems = command_json(event, "night", "--night", "1")["problems"]

@@ -128,7 +128,7 @@ def test_revoked_device_counts_as_stolen_and_a_trader_is_paid_during_the_event(e
     assert event.balance() == 169_00
 
 
-def test_dead_reader_is_written_off_for_good_a_spare_for_the_night_and_a_stolen_one_is_revoked(event):
+def test_dead_reader_is_written_off_for_good_even_without_known_sales_and_a_stolen_one_is_revoked(event):
     event.sell_unseen(30_00)
     event.deliver()
     with running_office(event.home) as browser:
@@ -137,9 +137,9 @@ def test_dead_reader_is_written_off_for_good_a_spare_for_the_night_and_a_stolen_
         stolen = browser.submit(page, "/closing/sign-off", device=str(event.dead.serial), decision="stolen")
         assert stolen.fields("/devices/revoke")["device"] == [event.dead.device.certificate.fingerprint]
         done = browser.confirm(
-            browser.submit(page, "/closing/sign-off", device=[str(bar.serial) for bar in event.bars], decision="dead")
+            browser.submit(page, "/closing/sign-off", device=[str(bar.serial) for bar in event.bars], decision="lost")
         )
-        assert "Written off permanently: Bar A. Bar B has no known sales, and is written off only for" in done.text
+        assert "Written off permanently: Bar A, Bar B" in done.text
         assert re.findall(r'name="device" value="(\d+)"', done.html) == [str(event.till.serial)]
 
 
