@@ -598,7 +598,11 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Found": "DetectedChip",
         "KEYED_SERIAL": "mesh.payments.formats.wristband_id:KEYED_SERIAL",
     },
-    "reader.chips.radio": {"RadioAt": "LazyRadio"},
+    "reader.chips.radio": {
+        "RadioAt": "LazyRadio",
+        "RATS_TIMEOUT_S": "FRAME_TIMEOUT_S",
+        "TYPE_2_TIMEOUT_S": "FRAME_TIMEOUT_S",
+    },
     "reader.chips.timing": {"Cost": "ExchangeTime"},
 }
 """Current module path -> released name -> current name, written `module:name` if it is in another module."""

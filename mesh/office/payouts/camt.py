@@ -126,7 +126,7 @@ def _read_credits(entry: Element, direction: str) -> Iterator[Return]:
         report = Return("", _amounts(stated), _printable(stated.get("Ccy", "?")), _printable(reason), in_statement=True)
         report = report._replace(is_reversal=direction != "CRDT", is_pending=not is_booked)
         ids = set(PAYMENT_ID.findall(_text(detail, "Refs/EndToEndId").lower()))
-        text = " ".join(_text(one, ".") for one in source.iter() if one.tag in _FREE_TEXT)
+        text = " ".join(_text(element, ".") for element in source.iter() if element.tag in _FREE_TEXT)
         quoted_ids = set(PAYMENT_ID.findall(text.lower())) - ids
         is_marked = detail.find("RtrInf") is not None and len(ids or quoted_ids) <= 1
         for payment in ids:
@@ -147,7 +147,7 @@ def _transactions(entry: Element, direction: str) -> Iterator[tuple[Element, Ele
         paths.append(instructed)
     for detail in (one for one in details if _text(one, "CdtDbtInd") in {"", direction}):
         source = detail if is_batch else entry
-        yield detail, source, next((one for path in paths for one in source.findall(path)), Element("Amt"))
+        yield detail, source, next((amount for path in paths for amount in source.findall(path)), Element("Amt"))
 
 
 def _ids(element: Element) -> frozenset[str]:
