@@ -38,7 +38,10 @@ def unexplained_records(
     # Another reader's sighting will not do: a cutoff may yet remove it.
     own = cards.sightings.records(card, lambda entry: cards.log_id(entry) in own_logs)
     known.update(record_hash(sealed)[:HASH_PREFIX_BYTES] for sealed in own)
-    return [sealed for record, sealed in by_hash.items() if record not in known and not cards.given_up_by(record)]
+    # An aborted write before a missing one is logged too. Otherwise its amount would be posted as a part of that gap.
+    if cards.given_up_by(current):
+        known.update(filter(cards.given_up_by, by_hash))
+    return [sealed for record, sealed in by_hash.items() if record not in known]
 
 
 def balance_at_reader(cards: WristbandsView, current: WristbandRecord) -> WristbandBalance:

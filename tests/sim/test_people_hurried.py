@@ -23,6 +23,8 @@ STORIES = {
     ),
     "torn_top_up_is_accepted": "top_up top_up=30!bc",
     "torn_top_up_is_paid_once": "top_up pay_once=30",
+    "torn_first_top_up_is_paid_once": "partition pay_once",
+    "cancelled_sale_is_no_part_of_a_gap": "top_up=30 buy@C!ac partition top_up=5 lose check_balance@B",
     "torn_top_up_that_looks_repeated_is_named": "top_up top_up=30!bc top_up@B=30",
     "torn_return_costs_the_trader_nothing": "top_up return_cups!dcr",
     "torn_return_above_the_cap_is_rejected": "top_up invent_torn_return@C=1500",

@@ -185,6 +185,8 @@ class Guest:
     deals: list[Deal] = field(default_factory=list)
     gifts: list[int] = field(default_factory=list)
     """What a manager has given."""
+    credited_back: int = 0
+    """The wrong debits that a manager undoes with a second correction."""
     borne_for_tills: int = 0
     """What a manager has charged to the venue, because the guest no longer had money that a till never took."""
     claims: bool = True

@@ -110,6 +110,8 @@ def debit_wrong_guest(festival: Festival, step: Step) -> None:
         plan := _correct(festival, step.amount, _wristband(festival, band), _VENUE)
     ):
         credit = partial(_correct, festival, step.amount, _VENUE, _wristband(festival, band))
+        if step.choice % 2:
+            festival.person(step).guest.credited_back += step.amount
         festival.mistakes.append(credit if step.choice % 2 else partial(_cancel, festival, plan.adjustments[0]))
 
 

@@ -145,7 +145,8 @@ class NamedTolerance(Tolerance):
         return super().without_receipt(deal for deal in deals if deal in self._lost)
 
     def for_guest(self, guest: Guest) -> Bounds:
-        return super().for_guest(guest) + self._taken_for_top_ups(guest.deals)
+        cancelled = min(guest.credited_back, self._cancelled_cents)  # Either of the two may match a recovered tap.
+        return super().for_guest(guest) + self._taken_for_top_ups(guest.deals) + Bounds(-cancelled, cancelled)
 
     def for_thefts(self, guest: Guest) -> int:
         """Where the logs show that a clone has bought something, the guest bears only what Summary names."""
