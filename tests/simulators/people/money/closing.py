@@ -72,6 +72,9 @@ def settle(festival: Festival) -> None:
         if not any(one.is_returned for one in festival.bank.transfers[before:]):
             break
         payouts.reconcile(festival, desk)
+    for held in plan_run(festival.office, festival.claims).held:
+        if held.reasons == (ClaimHold.REJECTED_CREDIT,):  # The balance is paid, and nobody can prove the rest.
+            payouts.dismiss_claims(festival, held.wristband)
     adjustments.expire(festival, _NO_STEP)
     venue.sync()
     shop.refund_cancelled(festival, _NO_STEP)

@@ -208,7 +208,8 @@ class Counters:
         """Answer any question, and note the outcome of each tap that the reader no longer shows as unfinished."""
         if screens and isinstance(question := screens[-1], Amber) and question.notice is TapNotice.ASK_SERVED:
             deal = self.deals[question.tap_id]
-            screens += station.enter(events.Served() if deal.states or deal.amount > 0 else events.NotServed())
+            is_paid_credit = deal.cents > 0 if deal.flow is Flow.MONEY else deal.amount > 0
+            screens += station.enter(events.Served() if deal.states or is_paid_credit else events.NotServed())
         machine = station.checkout.machine
         posted = {one.intent.tap_id for one in screens if isinstance(one, Green)}
         posted |= {one.tap_id for one in screens if isinstance(one, Amber) and one.notice in _POSTED}
