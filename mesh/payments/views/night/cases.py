@@ -111,7 +111,10 @@ def _summarise(case: DoubleSpendCase) -> Case:
         if tap.time_ms is not None
     )
     resolution = None if case.resolution is None else case.resolution.value
-    return Case(case.id, wristband_number(case.card), case.at_risk_minor, resolution, taps, case.risk.lost_minor)
+    is_deferred = resolution is not None and case.is_deferred
+    return Case(
+        case.id, wristband_number(case.card), case.at_risk_minor, resolution, taps, case.risk.lost_minor, is_deferred
+    )
 
 
 def _problem(case: DoubleSpendCase, wording: Wording, remedies: Remedies) -> Problem:

@@ -297,6 +297,8 @@ class Case:
     """None while the case is open."""
     taps: tuple[CaseTap, ...]
     lost_minor: int = 0
+    is_deferred: bool = False
+    """True if a write-off leaves the reimbursement undecided."""
 
     @property
     def risk(self) -> Risk:

@@ -91,7 +91,7 @@ _KEYS: Final[dict[type, tuple[str, ...]]] = {
     ),
     report.Drawer: ("device", "serial", "expected_minor", "z", "counted_minor", "difference_minor"),
     report.Loss: ("account", "reason", "text", "amount_minor", "wristband", "device"),
-    report.Case: ("id", "wristband", "at_risk_minor", "resolution", "taps", "lost_minor"),
+    report.Case: ("id", "wristband", "at_risk_minor", "resolution", "taps", "lost_minor", "is_deferred"),
     report.CaseTap: ("device", "time_ms", "operation", "amount_minor", "is_top_up_void"),
     report.TapLatency: ("taps", "p50_ms", "p90_ms", "p99_ms", "p999_ms", "slowest_device"),
     report.ZoneBacklog: ("zone", "bars", "updates"),
