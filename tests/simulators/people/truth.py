@@ -304,6 +304,7 @@ class Truth:
         """By register name, the moment at which the manager sent it to each bar."""
         self.stands_at: dict[str, str] = {}
         """The bar of each device, or its register's name if it is in none."""
+        self.is_manager_revoked = False
         self.cutoffs: dict[str, int] = {}
         """The last moment of each revoked device that the manager trusts."""
         self.last_readings: dict[str, int] = {}

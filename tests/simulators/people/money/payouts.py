@@ -165,6 +165,7 @@ def revoke_manager(festival: Festival, step: Step) -> None:
     enrolled, venue = festival.venue.enrolled["Manager A"], festival.venue
     if enrolled.certificate.serial not in venue.office.trust.revocations:
         festival.story.append("Office runs 'venue revoke \"Manager A\" --cut none --exclude-payouts'")
+        festival.truth.is_manager_revoked = True
         venue.publish(Kind.REVOCATION, enrolled.venue.revoke(enrolled, {}))
         venue.sync()
 

@@ -204,12 +204,14 @@ class NamedTolerance(Tolerance):
 
     def _could_be_forged(self, deal: Deal) -> bool:
         """Only a trusted signature rules that out, and a record has only that of its last writer."""
+        if deal.wristband is not None and not deal.wristband.is_signed:
+            return bool(self._truth.cutoffs) or self._truth.is_manager_revoked  # Each of them has the MAC key.
         if not self._truth.cutoffs or deal.wristband is None:
             return deal.place in self._truth.cutoffs
         gap = [tap for tap in self._lost if tap is deal or tap.follows(deal)]
         is_hidden_credit = deal.amount > 0 and any(tap.follows(deal) or deal.follows(tap) for tap in self._lost)
         has_revoked_writer = any(tap.place in self._truth.cutoffs for tap in gap)
-        return has_revoked_writer or is_hidden_credit or not deal.wristband.is_signed
+        return has_revoked_writer or is_hidden_credit
 
     def _seem_entered_again(self) -> set[Deal]:
         """Return the torn credits that were paid for and rejected, if their guest had another of the same amount."""
