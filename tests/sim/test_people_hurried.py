@@ -46,6 +46,7 @@ STORIES = {
     "purchase_after_a_replacement_is_not": (
         "top_up=50 partition@C lose_wristband ask_at_till thief.buy@C=20 claim_every_number"
     ),
+    "cash_payout_after_a_replacement_is_charged": "top_up=50 partition@B lose_wristband ask_at_till thief.pay_out@B",
     "one_of_two_replacements_is_paid": "top_up=50 partition lose_wristband ask_at_till buy replace_again@B",
     "lost_replacement_is_a_named_loss": (
         f"{OWN_TILL} top_up=50 partition lose_wristband ask_at_till lose buy claim_every_number"

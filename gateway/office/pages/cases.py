@@ -22,7 +22,7 @@ from gateway.office.text.cases import (
 )
 from gateway.office.text.cases_find import search_top_ups
 from gateway.office.text.cases_json import Fields, show_document, tap_fields
-from gateway.office.text.charges import charge_lines, replacement_rows
+from gateway.office.text.charges import charge_lines, replacement_rows, with_late_cash
 from gateway.office.text.claims import claim_documents
 from gateway.office.wristband_search import search_wristband
 from mesh.core.kinds import Role
@@ -120,7 +120,7 @@ def show_case(visit: Visit) -> Page:
     with visit.replica() as replica:
         source = stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings)
         document = show_document(source, visit.query.get("case", ""))
-        replacement = document.get("replacement")
+        replacement = with_late_cash(source, document["replacement"]) if document.get("replacement") else None
         questions = questions_of(source, bytes.fromhex((replacement or document["cases"][0])["card"]))
     context = {"cases": document["cases"], "questions": {question.id: question for question in questions}}
     return Page("case.html", replacement=replacement, rows=replacement_rows, **context, **_WORDING)

@@ -9,6 +9,7 @@ from mesh.payments.formatting.labels import format_time
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.wristbands.cases import CaseSource
 from mesh.payments.views.wristbands.charges import ChargeDraft, awaits_unblock
+from mesh.payments.views.wristbands.late_cash import assess_late_cash
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import assess_replaced
 
@@ -45,6 +46,20 @@ def replacement_fields(source: CaseSource, card: bytes) -> dict[str, Any] | None
         "full_charge_minor": replaced.maximum_minor + replaced.netted_minor,
         "needs_decision": replaced.needs_decision,
     }
+
+
+def with_late_cash(source: CaseSource, fields: dict[str, Any]) -> dict[str, Any]:
+    """Suggest what the page's standard answer charges. Unlike the command's, it includes later cash payouts."""
+    cards = source.wristband_source().cards
+    replaced = assess_replaced(cards, bytes.fromhex(fields["card"]))
+    assert replaced is not None
+    cash = assess_late_cash(cards, replaced)
+    purchases = [
+        {**listed, "is_own": purchase.is_own or purchase.record in cash.records}
+        for listed, purchase in zip(fields["purchases"], replaced.purchases, strict=True)
+    ]
+    suggested_minor = min(replaced.maximum_minor, replaced.suggested_minor + cash.due_minor)
+    return {**fields, "purchases": purchases, "suggested_minor": suggested_minor, "has_late_cash": bool(cash.records)}
 
 
 def replacement_rows(fields: dict[str, Any], money: Callable[[int], str]) -> list[tuple[str, str, str, str]]:

@@ -19,11 +19,13 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import LostDevice
 from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats_minor
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
+from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 
 
 class Risk(StrEnum):
     CLONES = "clones"
     REPLACEMENTS = "replacements"
+    CASH_PAYOUTS = "cash_payouts"
     REJECTED = "rejected"
     GUESSED = "guessed"
     CORRECTIONS = "corrections"
@@ -40,9 +42,11 @@ def find_risks(
     """Return what the organiser may yet bear, beyond the losses."""
     released = holdings.views.approvals.released_unused({key_id(device.log_key) for device, _ in lost})
     decided = list(find_decided(holdings.views, entry_reader(holdings)))
+    cards = holdings.views.cards
     return {
         Risk.CLONES: sum(unreimbursed_clones(HeldCases(holdings)).values()),
         Risk.REPLACEMENTS: _possible_replacements_minor(holdings, placed, sellers, at_traders),
+        Risk.CASH_PAYOUTS: sum(charged_cash_minor(cards, card) for card in cards.case_candidates()),
         Risk.REJECTED: sum(taps.rejected_minor(posted) for taps, posted in decided) + withheld_sales_minor(holdings),
         Risk.GUESSED: sum(abs(posted.sales_minor) for taps, posted in decided if taps.is_party_guessed),
         Risk.CORRECTIONS: cancelled_as_repeats_minor(holdings.views),

@@ -17,6 +17,8 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.wristbands.answers import draft_answer
 from mesh.payments.views.wristbands.cases import Branch
+from mesh.payments.views.wristbands.charges import ChargeDraft
+from mesh.payments.views.wristbands.late_cash import cash_in_charge_minor, charged_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
@@ -55,8 +57,19 @@ class _CaseDrafter:
             except CannotResolve as refusal:
                 yield replace(row, chosen=OPEN, detail=f"{row.detail} It stays open: {refusal}.")
                 return
+            if answer.charge is not None:
+                row = self._name_cash(row, answer.charge)
             entries = case_entries(answer.decision, answer.charge, self._night)
             yield replace(row, entries=entries, guest_minor=answer.guest_minor)
+
+    def _name_cash(self, row: Outcome, charge: ChargeDraft) -> Outcome:
+        cash_minor = cash_in_charge_minor(self._cards, charge.replaced, charge.amount_minor)
+        added_minor = cash_minor - charged_cash_minor(self._cards, charge.replaced.card)
+        if added_minor <= 0:
+            return row
+        amount = self._config.currency.format(added_minor)
+        note = f"The guest is charged {amount} for a cash payout after the replacement, which may have been a finder's."
+        return replace(row, detail=f"{row.detail} {note}", risk_minor=added_minor)
 
     def _next_question(self, card: bytes, asked: set[str]) -> Question | None:
         for question in questions_of(self._source, card):

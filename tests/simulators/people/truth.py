@@ -242,6 +242,9 @@ class Guest:
         on_replaced = (deal for deal in self.deals if deal.cents < 0 and deal.wristband and deal.wristband.is_replaced)
         return -total(deal for deal in on_replaced if deal.is_after_replacement or deal.is_disputed)
 
+    def payouts_after_replacement(self) -> list[Deal]:
+        return [deal for deal in self.of(Flow.MONEY) if deal.cents < 0 and deal.is_after_replacement]
+
     def overdrawn_by_friends(self, deals: Iterable[Deal]) -> int:
         """Return by how much these deals may have overdrawn one wristband, while another still has a balance."""
         has_several = sum(not band.is_replaced for band in self.wristbands) > 1

@@ -11,6 +11,7 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import Basis, WristbandAccount
 from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, build_case, select_branch
 from mesh.payments.views.wristbands.charges import ChargeDraft, draft_transfers
+from mesh.payments.views.wristbands.late_cash import LateCash, assess_late_cash
 from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
 from mesh.payments.views.wristbands.reimbursements import net_debit
@@ -109,31 +110,35 @@ def _decide_replacement(
     source: CaseSource, case: DoubleSpendCase, choice: str, config: VenueConfig
 ) -> DecisionDraft | None:
     """Return None if a charge alone resolves the case."""
-    replaced = assess_replaced(source.wristband_source().cards, case.card)
+    cards = source.wristband_source().cards
+    replaced = assess_replaced(cards, case.card)
+    cash = assess_late_cash(cards, replaced)
     if case.is_double_reissue:
-        disputed = _finders_taps(case, replaced) | {reissue.written for reissue in case.conflict.reissues}
+        disputed = _finders_taps(case, replaced, cash) | {reissue.written for reissue in case.conflict.reissues}
         return draft_decision(source, case, CaseAction.UNBLOCK, select_branch(choice, case), config, disputed)
     reissue = next(branch for branch in case.branches if branch.is_reissue)
-    if choice == Choice.FINDER and (replaced is None or replaced.netted_minor):
+    if choice == Choice.FINDER and (replaced is None or replaced.netted_minor or _known_own_taps(case.account)):
         return draft_decision(source, case, CaseAction.CREDIT, reissue, config)
     if replaced is None or (choice == Choice.GUEST and case.credited_minor):
         return draft_decision(source, case, CaseAction.WRITE_OFF, None, config)
     # Without a credit, a finder's purchases come out of a late top-up, or out of another case's reimbursement.
-    may_cost_guest = replaced.undecided_netted_minor > 0 or len(case.account.conflicts) > 1
-    if choice == Choice.BY_TIME and may_cost_guest and (disputed := _finders_taps(case, replaced)):
+    may_cost_guest = replaced.undecided_netted_minor > 0 or cash.netted_minor > 0 or len(case.account.conflicts) > 1
+    if choice == Choice.BY_TIME and may_cost_guest and (disputed := _finders_taps(case, replaced, cash)):
         return draft_decision(source, case, CaseAction.CREDIT, reissue, config, disputed)
     if replaced.rejected and case.resolution is None:
         return draft_closure(case, config, is_deferred=False)
     return None
 
 
-def _finders_taps(case: DoubleSpendCase, replaced: ReplacedAccount | None) -> frozenset[bytes]:
+def _finders_taps(case: DoubleSpendCase, replaced: ReplacedAccount | None, cash: LateCash) -> frozenset[bytes]:
     """Return the taps after the replacement, with top-ups: what those paid for has cost the guest nothing."""
     if replaced is None:
         return case.account.disputed
     taps = (tap for branch in case.branches if not branch.is_reissue for tap in branch.taps)
     later = (tap.transaction for tap in taps if (tap.time_ms or 0) >= replaced.replaced_ms)
     records = {tap.written for tap in later if not tap.voided}  # A void follows its sale.
+    if cash.unwaived_minor:
+        records -= cash.records
     return case.account.disputed | (records - _known_own_taps(case.account) - replaced.accepted_purchases)
 
 
@@ -150,8 +155,11 @@ def _add_charge(
     replaced = assess_replaced(wristbands.cards, card, account)
     if replaced is None:
         return AnswerDraft(decision, None, {card: preview_balance(wristbands, card, {card: account})})
+    cash = assess_late_cash(wristbands.cards, replaced)
+    cash_before = assess_late_cash(wristbands.cards, assess_replaced(wristbands.cards, card))
+    cash_minor = min(cash.due_minor, cash_before.unwaived_minor)
     if choice == Choice.FINDER:
-        if decision is None and replaced.netted_minor:
+        if decision is None and (replaced.netted_minor or cash.netted_minor):
             raise CannotResolve("a late credit pays for these purchases. Reimburse them in the old wristband's history")
         charge_minor = min(replaced.maximum_minor, replaced.due_minor(with_purchases=False))
     elif choice == Choice.GUEST and question.topic is Topic.REPLACEMENT:
@@ -159,9 +167,13 @@ def _add_charge(
     elif question.is_open or question.is_deferred:
         # Only an earlier decision can have waived purchases. This one must not.
         as_decided_before = replace(account, decisions=source.account(card).decisions)
-        charge_minor = replace(replaced, account=as_decided_before).standard_minor
+        standard_minor = replace(replaced, account=as_decided_before).standard_minor
+        without_cash_minor = min(standard_minor, replaced.suggested_minor)
+        charge_minor = max(standard_minor, min(replaced.maximum_minor, without_cash_minor + cash_minor))
     else:
-        charge_minor = replaced.suggested_minor
+        if choice == Choice.BY_TIME:
+            cash_minor = cash.due_minor  # This answer replaces any waiver.
+        charge_minor = min(replaced.maximum_minor, replaced.suggested_minor + cash_minor)
     accepted_minor = replaced.netted_minor
     if question.topic is not Topic.REPLACEMENT:
         accepted_minor -= replaced.undecided_netted_minor

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
+from mesh.core.kinds import Operation
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import decode_record
@@ -25,6 +26,10 @@ class LatePurchase(NamedTuple):
     is_in_doubt: bool = False
     """True if it may be a finder's, and nobody has decided whose it was. It can be presumed the guest's meanwhile."""
     record: bytes = b""
+
+    @property
+    def is_payout(self) -> bool:
+        return self.tap is not None and self.tap.operation == Operation.PAYOUT
 
 
 def find_late_purchases(

@@ -9,6 +9,7 @@ from typing import Final
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, cases_of
 from mesh.payments.views.wristbands.decisions import unblocking_decisions
+from mesh.payments.views.wristbands.late_cash import assess_late_cash, charged_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import assess_replaced, replacements, with_successors
 from mesh.payments.views.wristbands.witnesses import Wristbands
@@ -33,7 +34,7 @@ class Choice(StrEnum):
 
 
 _REPLACEMENT_OPTIONS: Final[dict[str, str]] = {
-    Choice.BY_TIME: "The guest's before the replacement, and a finder's after it",
+    Choice.BY_TIME: "The guest's, except purchases after the replacement",
     Choice.GUEST: "All the guest's: charge the replacement",
     Choice.FINDER: "All a finder's: the venue bears them",
 }
@@ -71,7 +72,8 @@ def questions_of(source: CaseSource, card: bytes) -> list[Question]:
     """Return a wristband's questions, answered or not. A case comes before those within its branches."""
     cards = source.wristband_source().cards
     replaced = assess_replaced(cards, card)
-    needs_charge = replaced is not None and replaced.needs_decision
+    has_undecided_cash = assess_late_cash(cards, replaced).undecided_minor > 0
+    needs_charge = replaced is not None and (replaced.needs_decision or has_undecided_cash)
     cases = sorted(cases_of(source, card), key=lambda case: -sum(len(branch.records) for branch in case.branches))
     questions = [_ask_which_replacement(cards, case) for case in cases if case.is_double_reissue]
     if any(question.is_open for question in questions):
@@ -82,7 +84,9 @@ def questions_of(source: CaseSource, card: bytes) -> list[Question]:
             questions.append(Question(Topic.REPLACEMENT, card, case, _REPLACEMENT_OPTIONS, is_open))
     questions += [_ask_about_clone(case) for case in cases if not (case.is_double_reissue or case.is_use_after_reissue)]
     is_overdrawn_without_case = replaced is not None and replaced.shortfall_minor > 0 and not cases
-    if (needs_charge or is_overdrawn_without_case) and not any(question.is_open for question in questions):
+    can_refund_cash = charged_cash_minor(cards, card) > 0 and not any(case.is_use_after_reissue for case in cases)
+    needs_question = needs_charge or is_overdrawn_without_case or can_refund_cash
+    if needs_question and not any(question.is_open for question in questions):
         questions.append(Question(Topic.REPLACEMENT, card, None, _REPLACEMENT_OPTIONS, needs_charge))
     return questions
 

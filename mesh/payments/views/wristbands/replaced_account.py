@@ -116,11 +116,27 @@ class ReplacedAccount:
         """The purchases that a charge took for the guest's. It records only their sum, so these are the earliest."""
         records = set()
         left_minor = max(self.charged_minor, self._review.accepted_minor) if self._review.accepted_minor else 0
-        for purchase in self.purchases:
+        # After the replacement, the standard outcome charges only cash payouts.
+        for purchase in sorted(self.purchases, key=lambda purchase: not (purchase.is_own or purchase.is_payout)):
             left_minor -= purchase.amount_minor
             if left_minor >= 0:
                 records.add(purchase.record)
         return records
+
+    @property
+    def unseen_purchases(self) -> list[LatePurchase]:
+        """The purchases that no manager has decided about. After a charge, the latest explain a larger shortfall."""
+        decisions = (signed.body for signed in self.account.decisions if not signed.body.is_deferred)
+        seen = {record for decision in decisions for record in decision.seen}
+        candidates = [purchase for purchase in self.purchases if purchase.record not in seen]
+        if latest_review(self.account) is None:
+            return candidates
+        unseen = []
+        growth_minor = self.shortfall_minor + self.undecided_netted_minor - self._review.shortfall_minor
+        while candidates and growth_minor > self.undecided_minor:
+            unseen.append(candidates.pop())
+            growth_minor -= unseen[-1].amount_minor
+        return unseen
 
     @property
     def undecided_minor(self) -> int:

@@ -80,6 +80,9 @@ def check_rewards(festival: Festival, tolerance: Tolerance) -> None:
         allowed = guest.reimbursable(festival.venue.layout.copy_cap) + tolerance.for_ticked_box(guest)
         # A replacement is not charged for a finder's purchases, nor one friend for another's overdraft.
         allowed += guest.spent_by_finders() + guest.overdrawn_by_friends(guest.deals)
+        # It is charged for a cash payout, unless the guest has disputed that.
+        payouts = (deal for deal in guest.payouts_after_replacement() if not deal.wristband.is_disputed)
+        allowed += total(deal for deal in payouts if festival.truth.is_trusted(deal, festival.venue.office.name))
         allowed += tolerance.for_guest(guest).high
         received = -total(transfers)
         message = f"the closing paid {euros(received)} to {guest.name}, of {euros(left)}; {euros(allowed)} is excused"

@@ -8,6 +8,7 @@ from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.open_items import Risk
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
+from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, Wristband, margin, total
 
@@ -137,6 +138,8 @@ class NamedTolerance(Tolerance):
         self._clones = unreimbursed_clones(HeldCases(festival.office))
         is_named = journal.risks[Risk.CLONES] == sum(self._clones.values())
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits clones that were not reimbursed")
+        is_named = journal.risks[Risk.CASH_PAYOUTS] == sum(map(self._charged_cash, self._truth.guests))
+        festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits cash payouts that were charged")
 
     def unproven(self, deals: Iterable[Deal]) -> list[Deal]:
         return [deal for deal in deals if deal in self._unproven]
@@ -151,7 +154,8 @@ class NamedTolerance(Tolerance):
     def for_thefts(self, guest: Guest) -> int:
         """Where the logs show that a clone has bought something, the guest bears only what Summary names."""
         evident = sum(min(self._cap, self._evident_purchases(guest, band)) for band in guest.wristbands)
-        return super().for_thefts(guest) - max(0, evident - self._unreimbursed(guest))
+        cash = min(self._charged_cash(guest), -total(guest.payouts_after_replacement()))
+        return super().for_thefts(guest) + cash - max(0, evident - self._unreimbursed(guest))
 
     def forgeries(self, deals: Iterable[Deal]) -> list[Deal]:
         return [deal for deal in deals if deal.flow is Flow.FORGERY and deal.place in self._places]
@@ -188,6 +192,10 @@ class NamedTolerance(Tolerance):
         """Even before its cutoff, a revoked device's word does not prove that a wristband was copied."""
         accuses = deal.place in self._truth.cutoffs and deal.wristband is not None and deal.wristband.is_copied
         return self._truth.is_trusted(deal, self._office) and not accuses
+
+    def _charged_cash(self, guest: Guest) -> int:
+        cards = self._festival.venue.office.cards
+        return sum(charged_cash_minor(cards, self._festival.counters.cards[band]) for band in guest.wristbands)
 
     def _unreimbursed(self, guest: Guest) -> int:
         return sum(self._clones.get(self._festival.counters.cards[band], 0) for band in guest.wristbands)

@@ -5,6 +5,7 @@ import hashlib
 import pytest
 
 from mesh.core.kinds import Operation, Role
+from mesh.office.cases import case_entries
 from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.outcome import Answers
 from mesh.payments.entries.case_decision import CaseAction
@@ -12,9 +13,11 @@ from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.views.payable import Hold, assess_payable
 from mesh.payments.views.wristbands import view
-from mesh.payments.views.wristbands.answers import unreimbursed_clones
+from mesh.payments.views.wristbands.answers import draft_answer, unreimbursed_clones
 from mesh.payments.views.wristbands.cases import branch_name
+from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.other_hands import select_dispute
+from mesh.payments.views.wristbands.questions import questions_of
 from mesh.payments.views.wristbands.reissues import record_after_reissue
 from mesh.payments.views.wristbands.replacements import paid_again
 from mesh.payments.views.wristbands.resolution import draft_decision
@@ -64,6 +67,87 @@ def test_the_guest_pays_only_for_purchases_before_the_replacement(late_minor, ch
 def top_up_offline(scene, amount_minor, time_ms):
     scene.till.time_ms = time_ms
     scene.old.top_up(scene.till, amount_minor)
+
+
+def cash_out(scene, amount_minor):
+    scene.till.time_ms = scene.bar_b.time_ms + HOUR_MS
+    scene.old.tap(scene.till, Operation.PAYOUT, amount_minor)
+    scene.bar_b.time_ms += 2 * HOUR_MS
+
+
+def named_cash(scene):
+    return charged_cash_minor(scene.replica().views.cards, scene.old.card)
+
+
+def answer_finder(scene):
+    source = scene.replica().source
+    answer = draft_answer(source, questions_of(source, scene.old.card)[-1], "finder", source.document())
+    for kind, body in case_entries(answer.decision, answer.charge, night=1):
+        scene.office.append(kind, body)
+
+
+@pytest.mark.parametrize("late_minor", [0, 500, 6000, 12000])
+@pytest.mark.parametrize("bought_minor", [0, 1000])
+def test_a_later_cash_payout_is_charged_and_named_until_it_is_called_a_finders(late_minor, bought_minor):
+    scene = Scene(sales=1)
+    if late_minor:
+        top_up_offline(scene, late_minor, scene.bar_a.time_ms)
+    if bought_minor:
+        scene.old.sell(scene.bar_b, bought_minor)
+    cash_out(scene, 4000)
+    [row] = [row for row in sign_outcomes(scene) if row.card == scene.old.card]
+    assert row.risk_minor == named_cash(scene) == 4000 and "a finder's" in row.detail
+    assert not sign_outcomes(scene)
+    assert close(scene, scene.new) == 6500 + late_minor
+    answer_finder(scene)
+    assert (close(scene, scene.new), named_cash(scene)) == (15000 + late_minor, 0)
+
+
+def test_a_cash_payout_is_charged_only_as_far_as_the_balance_goes():
+    scene = Scene(sales=0)
+    scene.new.sell(scene.bar_b, 14000)
+    cash_out(scene, 4000)
+    assert (close(scene, scene.new), named_cash(scene)) == (0, 1000)
+
+
+@pytest.mark.parametrize(("cash_minor", "charged_minor"), [(5000, 0), (8000, 3000)])
+def test_a_later_top_up_offsets_a_cash_payout(cash_minor, charged_minor):
+    scene = Scene(sales=0)
+    top_up_offline(scene, 5000, scene.bar_b.time_ms)
+    cash_out(scene, cash_minor)
+    scene.old.sell(scene.bar_b, 2000)
+    assert (close(scene, scene.new), named_cash(scene)) == (15000 - charged_minor, charged_minor)
+
+
+@pytest.mark.parametrize(
+    ("decide", "left_minor"),
+    [
+        (sign_outcomes, 11000),
+        (answer_finder, 15000),
+        (Scene.charge, 15000),
+        (lambda scene: scene.resolve(CaseAction.WRITE_OFF, scene.reissue), 15000),
+    ],
+)
+def test_a_decision_about_a_cash_payout_outlasts_further_taps(decide, left_minor):
+    scene = Scene(sales=0)
+    cash_out(scene, 4000)
+    decide(scene)
+    sale = scene.old.sell(scene.bar_b, 800)
+    assert close(scene, scene.new) == left_minor
+    scene.old.void(scene.bar_b, sale)
+    assert close(scene, scene.new) == left_minor
+    cash_out(scene, 300)
+    assert close(scene, scene.new) == left_minor - 300
+
+
+def test_a_cash_payout_after_two_replacements_is_charged_and_can_be_refunded():
+    scene = Scene(sales=0)
+    scene.other.reissue(scene.till, scene.old, 15000)
+    cash_out(scene, 4000)
+    scene.new.sell(scene.bar_b, 1000)
+    assert (close(scene, scene.new), named_cash(scene)) == (10000, 4000)
+    answer_finder(scene)
+    assert close(scene, scene.new) == 14000
 
 
 def test_what_the_old_wristband_tops_up_and_spends_later_is_not_reimbursed():
