@@ -84,7 +84,7 @@ def _money_steps(views: DeviceViews, journal: EventJournal) -> dict[str, Step]:
     for name, account in (("traders", Account.TRADERS), ("tickets", Account.UNLOADED)):
         if account in debts:
             steps[name] = Step(Status.AVAILABLE, f"{capitalise(DEBTS[account])}.")
-    if journal.withheld_minor:
+    if journal.awaits_lost_tills:
         steps["traders"] = Step(Status.AVAILABLE, "First record what each trader's lost till took.")
     if Account.GUESTS in debts:
         owed = journal.summary.currency.format(journal.summary.owed_to_guests_minor)

@@ -44,7 +44,7 @@ def traders(visit: Visit) -> Page:
         book, nights = TraderBook.read(replica.holdings), replica.report.nights
         registers = [device for device in replica.holdings.views.devices.all() if device.roles & SELLING]
         alone = [device for device in registers if drafts.is_outlet(replica.holdings.views, book.bars, device)]
-        lost = find_lost_tills(replica.holdings.views, book).values()
+        lost = find_lost_tills(replica.holdings, book).values()
     labels, bars = register_labels(registers), defaultdict[str | None, list[str]](list)
     choices = {bar.name: bar.name for bar in book.bars.records} | {
         device.fingerprint: labels[device.serial] for device in alone
@@ -98,8 +98,11 @@ def pay(form: Submission) -> Done:
 
 @routes.action("/traders/taken", "Recording what the till took")
 def record_taken(form: Submission) -> Done:
+    def review(lines: list[str]) -> None:
+        form.confirm("text_preview.html", button="Record", title="Record what this till took?", lines=lines)
+
     work = partial(actions.record_taken, name=form.text("till"), amount=form.text("amount"), night=chosen_night(form))
-    return Done(*_at_office(form, work))
+    return Done(*_at_office(form, partial(work, review=review)))
 
 
 @routes.action("/traders/cancel-payment", "Cancelling the payment")

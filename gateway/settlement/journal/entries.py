@@ -54,8 +54,8 @@ class EventJournal:
     totals: TotalsCheck
     lost_devices: Sequence[LostDevice]
     risks: Mapping[Risk, int]
-    withheld_minor: int
-    """From traders, until the treasurer records what their lost tills took."""
+    awaits_lost_tills: bool
+    """True until the treasurer has recorded what traders' lost tills took."""
     has_unsigned_outcomes: bool
     """Always False during the event, when searching every wristband would slow the office down."""
     unanswered_claims: int | None = None
@@ -80,7 +80,7 @@ def build_journal(
     recorded = cash_and_card(draft)
     builder.post_adjustments()
     builder.post_corrections()
-    lost_tills = find_lost_tills(holdings.views, sellers.book)
+    lost_tills = find_lost_tills(holdings, sellers.book)
     TraderEntries(draft, holdings, money, takings, sellers).post(lost_tills.values())
     builder.post_payouts()
     builder.post_closing(summary)
@@ -95,7 +95,7 @@ def build_journal(
         totals=totals,
         lost_devices=lost,
         risks=find_risks(holdings, takings.placed, sellers, lost, lost_tills),
-        withheld_minor=sum(till.credits.withheld_minor for till in lost_tills.values()),
+        awaits_lost_tills=any(till.credits.awaits_takings for till in lost_tills.values()),
         has_unsigned_outcomes=last_night is not None and has_unsigned_outcomes(holdings),
     )
 

@@ -65,7 +65,7 @@ def _possible_replacements_minor(
             continue
         if body.serial and sellers.holder(body.serial, adjustment.night, adjustment.bar) != ORGANISER:
             till = at_traders.get(TillNight(body.serial, adjustment.night))
-            is_open = till is not None and till.credits.withheld_minor > 0
+            is_open = till is not None and till.credits.awaits_takings
         else:
             is_open = holdings.views.takings.latest() is None
         if is_open:

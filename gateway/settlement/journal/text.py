@@ -142,7 +142,7 @@ def _remaining_steps(journal: EventJournal) -> list[str]:
         "resolve the open cases": summary.at_risk_minor and not journal.has_unsigned_outcomes,
         "decide the payouts in doubt": summary.in_doubt_minor,
         _step(claims, ListClaims()): journal.unanswered_claims,
-        _step("record what traders' lost tills took", RecordTaken()): journal.withheld_minor,
+        _step("record what traders' lost tills took", RecordTaken()): journal.awaits_lost_tills,
         **{step: account in open_debts for account, step in DEBTS.items()},
         _step(totals, EnterTotals()): journal.totals.is_needed and journal.last_night is not None,
     }

@@ -47,7 +47,7 @@ class Accounts:
         self._book = book
         self._last_night = current_night(reader.nights).number
         self._lost_serials = lost_serials(reader.holdings.views, reader.nights)
-        self._lost_tills = find_lost_tills(reader.holdings.views, book)
+        self._lost_tills = find_lost_tills(reader.holdings, book)
         self.own_bars: list[BarNight] = []
         """The organiser's. Incomplete if only some traders were read."""
         self.namesakes: list[UnassignedNamesake] = []
@@ -96,7 +96,7 @@ class Accounts:
     def _keep_final(self, trader: Trader, contents: Contents) -> Contents:
         """A final statement of a release that withheld nothing stands, until more than its payments change."""
         issued = self._book.statements(trader, contents.night)
-        bars = tuple(replace(bar, lost_credits=None) if bar.withheld_minor else bar for bar in contents.bars)
+        bars = tuple(replace(bar, lost_credits=None) if bar.awaits_takings else bar for bar in contents.bars)
         earlier = replace(contents, bars=bars, lost_devices=())
         if not issued or earlier == contents or earlier.is_provisional:
             return contents

@@ -131,13 +131,19 @@ async def cancel_payment(
     return [f"{'Cancelled' if is_new else 'Already cancelled:'} {described}."]
 
 
-async def record_taken(office: TraderOffice, name: str, amount: str, night: int | None) -> list[str]:
-    """Record the money that a trader's lost till took for its reconstructed credits, and describe the result."""
+async def record_taken(
+    office: TraderOffice,
+    name: str,
+    amount: str,
+    night: int | None,
+    review: Callable[[list[str]], None] = lambda _: None,
+) -> list[str]:
+    """Record the money that a trader's lost till took for its unsynced credits. `review` gets the effect first."""
     office.require_adjustments()
     views = office.sales.views
     currency = office.config.currency
     serials = {register.serial for register in drafts.find_registers(office.registers, [name])}
-    tills = find_lost_tills(views, office.book)
+    tills = find_lost_tills(office.sales, office.book)
     keys = [key for key in tills if key.serial in serials and night in {None, key.night}]
     if not keys:
         raise drafts.Refused(f"{name} has no reconstructed credits for a trader in this period. Nothing was changed")
@@ -146,12 +152,16 @@ async def record_taken(office: TraderOffice, name: str, amount: str, night: int 
         raise drafts.Refused(f"{name} is ambiguous, so nothing was changed. Give one of: {choices}")
     till = tills[keys[0]]
     taken_minor = currency.parse(amount, maximum_minor=TOTAL_MINOR_MAX)
-    credit_minor = till.credits.reconstructed_minor
+    credit_minor = till.credits.total_minor
     takings = views.takings.draft(keys[0], CashAndCard(taken_minor), CashAndCard(credit_minor), unix_ms())
-    await office.sign(filter(None, [takings]))
     lines = [f"{till.trader} is charged {currency.format(taken_minor)} for credits of {currency.format(credit_minor)}."]
-    if taken_minor < credit_minor:
-        lines.append(f"The organiser bears the other {currency.format(credit_minor - taken_minor)}.")
+    shortfall_minor = till.credits.reconstructed_minor - taken_minor
+    if shortfall_minor > 0:
+        lines.append(f"The organiser bears the other {currency.format(shortfall_minor)}.")
+    if taken_minor > credit_minor:
+        lines.append("That is more than wristbands show. Check that it leaves out sales, the float and synced top-ups.")
+    review(lines)
+    await office.sign(filter(None, [takings]))
     return [*lines, "Issue a new statement. To correct the amount, record it again."]
 
 

@@ -90,11 +90,16 @@ def provisional_reasons(contents: Contents) -> list[str]:
 def unposted_notes(contents: Contents) -> list[str]:
     unposted = {bar.bar: contents.currency.format(bar.unposted_minor) for bar in contents.bars if bar.unposted_minor}
     message = _("{bar}: wristbands show at least {amount} in taps that are not posted yet.")
-    notes = [message.format(bar=bar, amount=amount) for bar, amount in unposted.items()]
+    notes: list[str] = [message.format(bar=bar, amount=amount) for bar, amount in unposted.items()]
     withheld = _("{bar}: {amount} is withheld until the organiser records what this lost till took.")
     money = contents.currency.format
-    lost_tills = [bar for bar in contents.bars if bar.withheld_minor]
-    return notes + [withheld.format(bar=bar.bar, amount=money(bar.withheld_minor)) for bar in lost_tills]
+    unrecorded = _("{bar}: the organiser has yet to record what this lost till took.")
+    for bar in contents.bars:
+        if bar.withheld_minor:
+            notes.append(withheld.format(bar=bar.bar, amount=money(bar.withheld_minor)))
+        elif bar.awaits_takings:
+            notes.append(unrecorded.format(bar=bar.bar))
+    return notes
 
 
 def bar_notes(contents: Contents) -> Iterator[str]:
@@ -110,7 +115,7 @@ def bar_notes(contents: Contents) -> Iterator[str]:
             yield message.format(bar=subject, count=bar.close.missing)
         if (lost := bar.lost_credits) is not None and lost.taken_minor is not None:
             message = _("{bar}: the organiser recorded {taken} as taken for credits of {amount}.")
-            yield message.format(bar=subject, taken=money(lost.taken_minor), amount=money(lost.reconstructed_minor))
+            yield message.format(bar=subject, taken=money(lost.taken_minor), amount=money(lost.total_minor))
         if bar.is_given_up and bar.adjustments:
             message = _(
                 "{bar}: the device was written off or revoked. "

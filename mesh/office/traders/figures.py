@@ -118,10 +118,20 @@ class LostCredits:
 
     reconstructed_minor: int
     taken_minor: int | None
+    rejected_minor: int = 0
+    """Further credits, which a manager has rejected. They may be forged, so they are not withheld."""
+
+    @property
+    def total_minor(self) -> int:
+        return self.reconstructed_minor + self.rejected_minor
+
+    @property
+    def awaits_takings(self) -> bool:
+        return self.taken_minor is None
 
     @property
     def withheld_minor(self) -> int:
-        return self.reconstructed_minor if self.taken_minor is None else 0
+        return self.reconstructed_minor if self.awaits_takings else 0
 
     def apply_to(self, figures: Figures) -> Figures:
         """Move the credits from the adjusted top-ups to a line of their own, or replace them by what was taken."""

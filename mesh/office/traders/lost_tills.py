@@ -6,15 +6,21 @@ Such a credit may be a top-up, whose money the trader has, or a replacement or a
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.kinds import Operation, Role
+from mesh.office.payouts.planning import entry_reader
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.figures import LostCredits
-from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.takings import CashAndCard, TillNight
+from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import night_adjustments
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.workplaces import adjusted_bar
 
@@ -30,8 +36,11 @@ class LostTill(NamedTuple):
     credits: LostCredits
 
 
-def find_lost_tills(views: DeviceViews, book: TraderBook) -> dict[TillNight, LostTill]:
-    """Return the nights of traders' tills that have reconstructed credits."""
+def find_lost_tills(holdings: Holdings, book: TraderBook) -> dict[TillNight, LostTill]:
+    """Return the nights of traders' tills that have reconstructed or rejected credits."""
+    if not book.traders():
+        return {}
+    views = holdings.views
     nights = find_nights(views)
     devices: dict[int | None, DeviceCertificate] = {device.serial: device for device in views.devices.all()}
     credits_minor = Counter[TillNight]()
@@ -45,12 +54,42 @@ def find_lost_tills(views: DeviceViews, book: TraderBook) -> dict[TillNight, Los
             bars[till] = adjusted_bar(views, device, body)
         elif body.reason is Reason.CORRECTION and body.top_ups_minor < 0 and body.note != LOST_PAYOUT_NOTE:
             credits_minor[till] += body.top_ups_minor  # The trader must not get this back a second time.
+    credits_minor = +credits_minor
+    rejected_minor = Counter[TillNight]()
+    for draft in _rejected_credits(holdings):
+        device = devices[draft.serial]
+        till = TillNight(device.serial, min(draft.night, nights[-1].number))
+        rejected_minor[till] += draft.top_ups_minor
+        bars.setdefault(till, adjusted_bar(views, device, draft))
     found = {}
-    for till, credit_minor in (+credits_minor).items():
+    for till, total_minor in (credits_minor + rejected_minor).items():
         if trader := book.holder(till.serial, till.night, current_night(nights).number, bars[till]):
-            lost = LostCredits(credit_minor, _taken_minor(views, till, credit_minor))
+            lost = LostCredits(credits_minor[till], _taken_minor(views, till, total_minor), rejected_minor[till])
             found[till] = LostTill(devices[till.serial], till.night, bars[till], trader, lost)
     return found
+
+
+def _rejected_credits(holdings: Holdings) -> Iterator[ManagerAdjustment]:
+    """Draft the tills' rejected credits again, because a rejection stores no amounts."""
+    views = holdings.views
+    tills = {device.serial for device in views.devices.all() if Role.TILL in device.roles}
+    bodies = (signed.body for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP))
+    decided = {(body.card, body.subject): body for body in bodies if body.serial in tills and not body.top_ups_minor}
+    for taps in TapSearch(views, entry_reader(holdings)).find((card for card, _ in decided), with_posted=True):
+        draft = taps.draft
+        posted = decided.get((draft.card, draft.subject))
+        if posted is None or not taps.rejected_minor(posted):
+            continue
+        if draft.is_unverified and draft.top_ups_minor > 0:
+            yield replace(draft, serial=posted.serial, night=posted.night)
+        elif _is_top_up_after_cutoff(views, draft):
+            yield replace(posted, top_ups_minor=draft.wristband_minor)
+
+
+def _is_top_up_after_cutoff(views: DeviceViews, draft: ManagerAdjustment) -> bool:
+    """A statement leaves such a top-up out unless it is accepted, although its entry has arrived."""
+    taps = (txn for txn in views.cards.account(draft.card).uncounted if txn.written == draft.subject)
+    return any(txn.operation is Operation.TOP_UP and views.trust.is_revoked(views.cards.log_id(txn)) for txn in taps)
 
 
 def _taken_minor(views: DeviceViews, till: TillNight, credit_minor: int) -> int | None:

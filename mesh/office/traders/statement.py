@@ -83,6 +83,10 @@ class BarNight:
     def withheld_minor(self) -> int:
         return 0 if self.lost_credits is None else self.lost_credits.withheld_minor
 
+    @property
+    def awaits_takings(self) -> bool:
+        return self.lost_credits is not None and self.lost_credits.awaits_takings
+
 
 @dataclass(frozen=True, slots=True)
 class AppliedPayment:
@@ -126,7 +130,7 @@ class Contents:
     @property
     def is_provisional(self) -> bool:
         return self.is_event_open or any(
-            not bar.is_complete or bar.unposted_minor or bar.obsolete_corrections or bar.withheld_minor
+            not bar.is_complete or bar.unposted_minor or bar.obsolete_corrections or bar.awaits_takings
             for bar in self.bars
         )
 

@@ -66,7 +66,7 @@ _SCHEMA: Final[dict[type, dict[str, Any]]] = {
         "obsolete_corrections": tuple[str, ...],
         "lost_credits": LostCredits | None,
     },
-    LostCredits: {"reconstructed_minor": int, "taken_minor": int | None},
+    LostCredits: {"reconstructed_minor": int, "taken_minor": int | None, "rejected_minor": int},
     LogRange: {"log": str, "first_seq": int, "last_seq": int, "digest": str, "excluded": tuple[str, ...]},
     CloseReference: {"log": str, "seq": int, "id": str, "missing": int},
     Figures: {"lines": tuple[Line, ...], "owed_minor": int},
@@ -85,7 +85,15 @@ _SCHEMA: Final[dict[type, dict[str, Any]]] = {
 }
 """The keys of each JSON object in order, with their types. A key is also the name of its attribute."""
 _OPTIONAL_KEYS: Final = frozenset(
-    {"adjustments", "unposted_minor", "corrections", "obsolete_corrections", "lost_credits", "lost_devices"}
+    {
+        "adjustments",
+        "unposted_minor",
+        "corrections",
+        "obsolete_corrections",
+        "lost_credits",
+        "rejected_minor",
+        "lost_devices",
+    }
 )
 """These are left out while empty, so that such a statement has the same bytes and digest in every release."""
 

@@ -275,8 +275,8 @@ def _remedies(statements: Sequence[Contents]) -> Iterator[str]:
         yield advise(Caution("Warning: a correction counts twice. To cancel it, "), SettleDoubts())
     if any(bar.untrusted_minor > 0 for bar in bars):
         yield advise("Before you pay for a revoked or copied device, ", SettleDoubts(), ", unless you already have.")
-    if any(bar.withheld_minor for bar in bars):
-        yield advise(Caution("Warning: a lost till's credits are withheld. To settle them, "), RecordTaken())
+    if any(bar.awaits_takings for bar in bars):
+        yield advise(Caution("Warning: a lost till's takings are unknown. Before you pay, "), RecordTaken())
 
 
 def verification_fields(verified: VerifiedStatement, files: Sequence[str]) -> dict[str, Json]:

@@ -37,13 +37,15 @@ def confirm_lost_payout(festival: Festival, card: bytes) -> bool:
 def _enter_lost_tills(festival: Festival) -> None:
     """The informed manager has corrected the reconstructed credits already, so they only need confirming."""
     entered = set[Deal]()
-    for till_night, till in find_lost_tills(festival.office.views, TraderBook.read(festival.office)).items():
+    for till_night, till in find_lost_tills(festival.office, TraderBook.read(festival.office)).items():
         top_ups = _unrecorded_top_ups(festival, till) - entered  # Cash does not show in which night it was taken.
         entered |= top_ups
         reconstructed = till.credits.reconstructed_minor
         taken = total(top_ups) if festival.is_hurried else reconstructed
-        festival.story.append(f"{till.device.name} took {euros(taken)} for credits of {euros(reconstructed)}")
-        _sign(festival, till_night, CashAndCard(taken), CashAndCard(reconstructed))
+        festival.story.append(
+            f"{till.device.name} took {euros(taken)} for credits of {euros(till.credits.total_minor)}"
+        )
+        _sign(festival, till_night, CashAndCard(taken), CashAndCard(till.credits.total_minor))
 
 
 def _unrecorded_top_ups(festival: Festival, till: LostTill) -> set[Deal]:

@@ -60,13 +60,14 @@ def adjust(event, reason=Reason.CORRECTION, subject=bytes(16), **fields):
     event.office.append(Kind.MANAGER_ADJUSTMENT, ManagerAdjustment(reason=reason, subject=subject, **fields).encode())
 
 
-def fill_gaps(event):
+def fill_gaps(event, top_ups_minor=200):
     event.upload()
     with open_holdings(event.ledger) as holdings:
         source, card = TapReader(holdings).source, event.guest.card
         sale, top_up = find_gaps(source.cards, card, source.witnesses(card))
-    for gap, amounts in (sale, {"sales_minor": 650}), (top_up, {"top_ups_minor": 200}):
-        parties = {"card": card, "wristband_minor": gap.change_minor, "serial": event.dead.serial}
+    for gap, amounts in (sale, {"sales_minor": 650}), (top_up, {"top_ups_minor": top_ups_minor}):
+        change_minor = gap.change_minor if any(amounts.values()) else 0
+        parties = {"card": card, "wristband_minor": change_minor, "serial": event.dead.serial}
         adjust(event, Reason.MISSING_TAPS, gap.record.hash, gap=gap.extent, **parties, **amounts)
 
 
@@ -133,6 +134,24 @@ def test_lost_tills_credits_are_withheld_until_the_treasurer_records_what_it_too
 
 
 @pytest.mark.full
+def test_rejected_credits_keep_a_statement_provisional_until_the_takings_are_recorded(event):
+    event.office = event.open(event.office.device, Lane.CONTROL, [])
+    fill_gaps(event, top_ups_minor=0)
+    issued = event.issue()["Anna"]
+    assert issued["provisional"] and "has yet to record" in event.verify(issued["evidence"])
+    assert event.due()["Anna"] == journal_due(event) == 585
+    with open_holdings(event.ledger) as holdings:
+        assert read_journal(holdings).awaits_lost_tills
+    store_logs(event.home / "manager", event.office, *event.till.logs)
+    with running_office(event.home) as browser:
+        page = browser.get("/traders")
+        assert "EUR 2.00 was rejected" in page.text
+        browser.confirm(browser.submit(page, "/traders/taken", amount="2"))
+    assert event.due()["Anna"] == journal_due(event) == 385
+    assert "whole event, final" in event.verify(event.issue()["Anna"]["evidence"])
+
+
+@pytest.mark.full
 def test_recorded_payout_of_a_lost_till_does_not_lower_its_credits(event):
     fill_gaps(event)
     payout = {"card": event.guest.card, "serial": event.dead.serial, "wristband_minor": -50, "top_ups_minor": -50}
@@ -149,8 +168,9 @@ def test_what_a_lost_till_took_is_recorded_on_the_page(event):
     with running_office(event.home) as browser:
         page = browser.get("/traders")
         assert "EUR 2.00 is withheld" in browser.submit(page, "/traders/due").text
+        assert "more than wristbands show" in browser.submit(page, "/traders/taken", amount="250").text
         assert "You recorded" not in browser.submit(page, "/traders/taken").text
-        page = browser.submit(page, "/traders/taken", amount="0,50")
+        page = browser.confirm(browser.submit(page, "/traders/taken", amount="0,50"))
         assert "bears the other EUR 1.50" in page.text and "You recorded EUR 0.50" in page.text
     assert event.due() == {"Anna": 535}
 
