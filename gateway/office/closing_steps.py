@@ -6,12 +6,13 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Final
 
+from gateway.office.bank_debits import debit_warnings
 from gateway.office.payout_steps import Status, Step
 from gateway.settlement.journal.accounts import DEBTS, Account
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.text import FINISHED, journal_verdict
-from mesh.messages import capitalise
+from mesh.messages import capitalise, join
 from mesh.payments.service.night_archive import archived_figures
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
@@ -56,6 +57,12 @@ def closing_steps(
         steps["end"] = Step(Status.DONE, f"The event ended with night {last_night}.")
         if not awaited:
             steps |= _money_steps(views, read_journal())
+    if warnings := list(debit_warnings(venue, views)):
+        guests = steps["guests"]
+        if guests.status is Status.AVAILABLE:
+            steps["guests"] = guests._replace(text=join(" ", [guests.text, *warnings]))
+        else:
+            steps["guests"] = Step(Status.CHECK, join(" ", warnings))
     if not views.tickets.is_used:
         del steps["tickets"]
     if first := next((name for name, step in steps.items() if step.status is Status.AVAILABLE), None):

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import click
 
+from gateway.office.bank_debits import save_debit, save_statement
 from gateway.office.commands import claims as cli_claims
 from gateway.office.commands.claims import page_options
 from gateway.office.commands.printed_codes import codes
@@ -230,12 +231,14 @@ def list_command(name: str | None, venue: Path, *, as_json: bool) -> None:
 @venue_option
 @click.option("--file", type=_BANK_FILE, default="xml", show_default=True, help="The file that the bank executed.")
 def debited(name: str, amount: str, venue: Path, file: str) -> None:
-    """Compare the bank's debit with a run. This changes nothing.
+    """Compare the bank's debit with a run. A difference stays as a warning.
 
     Banks can drop single transfers from a file. 'returned --from' makes the same check from a camt statement.
     """
     runs, currency = _read_runs(venue)
-    echo_lines(bank_outcomes.debit_lines(check_amount(select_run(runs, name), file, amount, currency), currency))
+    check = check_amount(select_run(runs, name), file, amount, currency)
+    save_debit(venue, check)
+    echo_lines(bank_outcomes.debit_lines(check, currency))
 
 
 @payouts.command()
@@ -267,6 +270,8 @@ def returned(
     is_reached = _fetch_entries(venue, network)
     office = _connect(venue, **network)
     returns = record_returns(office, reported, lambda one: _review(bank_outcomes.returns_preview(one), dry_run))
+    if not dry_run:
+        save_statement(venue, returns)
     outcomes = {
         Outcome.NEW: "is recorded as returned. The guest can claim again",
         Outcome.KNOWN: "was already recorded as returned",

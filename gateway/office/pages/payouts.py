@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from datetime import date, datetime
 from typing import Any, Final
 
+from gateway.office.bank_debits import debit_warnings, save_debit, save_statement
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
 from gateway.office.pages.open_items import SETTLE_FIRST
@@ -59,6 +60,7 @@ def payouts(visit: Visit) -> Page:
     with visit.replica() as replica:
         runs = find_runs(replica.holdings.views)
         obstacles = [*restore_obstacles(visit.venue), *run_obstacles(replica.holdings)]
+        warnings = list(debit_warnings(visit.venue, replica.holdings.views))
         with_balance = replica.reporter.money.wristbands.not_emptied
     names = {f"payouts-{run.name}.{suffix}": (run, suffix) for run in runs for suffix in FILE_METHODS}
     cancelled = {name for name, (run, suffix) in names.items() if run.is_file_cancelled(suffix)}
@@ -78,6 +80,7 @@ def payouts(visit: Visit) -> Page:
             claims, runs, [path.name for path in files], with_balance, can_sign=not obstacles, nothing_due=nothing_due
         ),
         obstacles=obstacles,
+        debit_warnings=warnings,
         runs=[reports.run_fields(run) | {"name": run.name} for run in runs],
         files=files,
         rejectable={
@@ -158,6 +161,7 @@ def debited(form: Submission) -> Done:
     with _office(form).holdings() as holdings:
         currency = event_config(holdings.views).currency
         check = check_amount(select_run(find_runs(holdings.views), name), suffix, form.text("amount"), currency)
+    save_debit(form.venue, check)
     return Done(*bank_outcomes.debit_lines(check, currency))
 
 
@@ -193,6 +197,7 @@ def returned(form: Submission) -> Done:
         data = form.upload("list", csv_bytes_max=STATEMENT_BYTES_MAX)
         reported = read_returns(data, notes.append, lambda _: form.flag("all_returned"))
     returns = record_returns(_office(form), reported, review)
+    save_statement(form.venue, returns)
     closing = ["The guests of returned transfers can claim again."] if returns.payouts(Outcome.NEW) else []
     return Done(*bank_outcomes.return_lines(returns), *closing, *notes)
 

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.office.backup import EXPORTS_DIRECTORY
+from gateway.office.bank_debits import debit_warnings
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.sales import csv_download
 from gateway.office.replica import Replica
@@ -49,11 +50,14 @@ def _read(visit: Visit) -> tuple[EventJournal, AccountNumbers]:
 @routes.page("/summary")
 def summary_page(visit: Visit) -> Page:
     journal, numbers = _read(visit)
+    with visit.replica() as replica:
+        warnings = list(debit_warnings(visit.venue, replica.holdings.views))
     verdict = text.journal_verdict(journal)
     return Page(
         "summary.html",
         journal=journal,
         verdict=verdict,
+        debit_warnings=warnings,
         is_finished=verdict.startswith(text.FINISHED),
         result_minor=text.result_minor(journal),
         tables=text.balance_tables(journal),

@@ -1,6 +1,6 @@
 """Compare the bank's debits with the runs, because banks drop single transfers (spec/payout-runs.md, "Debits").
 
-Nothing is recorded: many transfers have the same amount, so a difference cannot tell whose was dropped. No I/O.
+Nothing is signed: many transfers have the same amount, so a difference cannot tell whose was dropped. No I/O.
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ def check_amount(run: Run, suffix: str, amount: str, currency: Currency) -> Debi
     """Compare a typed debit with one of a run's bank files, or raise `LocalError`."""
     if not run.in_file(suffix):
         raise PayoutRefused(f"no {suffix.upper()} file of run {run.name} was exported")
-    return _check_total(run, suffix, currency.parse(amount.removeprefix("-"), maximum_minor=TOTAL_MINOR_MAX))
+    return check_total(run, suffix, currency.parse(amount.removeprefix("-"), maximum_minor=TOTAL_MINOR_MAX))
 
 
-def _check_total(run: Run, suffix: str, debited_minor: int) -> DebitCheck:
+def check_total(run: Run, suffix: str, debited_minor: int) -> DebitCheck:
     transfers = [payout for payout in run.in_file(suffix) if payout.state is not PayoutState.CANCELLED]
     return DebitCheck(f"payouts-{run.name}.{suffix}", transfers, debited_minor)
 
@@ -61,7 +61,7 @@ def check_debits(runs: Sequence[Run], debits: Sequence[Debit], currency: Currenc
         itemised_minor = _sum_minor([debit for debit in of_run if debit.ids & payment_ids], currency)
         batch_minor = _sum_minor(of_run, currency) - itemised_minor
         # A camt.054 itemises the batch of a camt.053, so the two are the same money.
-        check = _check_total(run, "xml", max(batch_minor, itemised_minor))
+        check = check_total(run, "xml", max(batch_minor, itemised_minor))
         yield check if batch_minor > itemised_minor else _find_missing(check, of_run)
 
 

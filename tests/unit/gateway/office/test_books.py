@@ -314,6 +314,28 @@ def test_run_of_a_revoked_manager_is_cancelled_from_the_page(desk):
 
 
 @pytest.mark.full
+def test_short_debit_stays_as_a_warning_until_it_is_explained(desk):
+    def warnings(browser):
+        return sum("less than 1 transfer" in browser.get(path).text for path in ("/payouts", "/closing", "/summary"))
+
+    desk.receive_logs()
+    desk.import_rows(f"Ann,{IBAN}")
+    with running_office(desk.venue) as browser:
+        page = browser.confirm(browser.submit(browser.get("/payouts"), "/payouts/run"))
+        page = browser.confirm(browser.submit(page, "/payouts/export", holder="Fest", iban=IBAN, earlier_runs="none"))
+        for amount, expected in ("3.70", 3), ("37", 0), ("0", 3):
+            page = browser.submit(page, "/payouts/debited", amount=amount)
+            assert warnings(browser) == expected
+    payment = desk.claims()["3000"]["payment_ids"][0]
+    with running_office(desk.venue) as browser:
+        assert warnings(browser) == 3
+        page = browser.confirm(browser.submit(browser.get("/payouts"), "/payouts/returned", payment=payment))
+        assert warnings(browser) == 0
+        browser.confirm(browser.submit(page, "/payouts/returned", list=statement(single(payment, "37.00", "AC04"))))
+        assert warnings(browser) == 3, "a transfer that came back was not dropped"
+
+
+@pytest.mark.full
 def test_wrong_returns_and_cancellations_are_corrected_on_the_page(desk):
     desk.receive_logs()
     desk.import_rows(f"Ann,{IBAN}")
