@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.kinds import Operation, Role
+from mesh.core.kinds import Role
 from mesh.office.payouts.planning import entry_reader
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.figures import LostCredits
@@ -22,6 +22,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import night_adjustments
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
+from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
 from mesh.payments.views.workplaces import adjusted_bar
 
 LOST_PAYOUT_NOTE: Final = "Paid out at a lost till"
@@ -89,7 +90,7 @@ def _rejected_credits(holdings: Holdings) -> Iterator[ManagerAdjustment]:
 def _is_top_up_after_cutoff(views: DeviceViews, draft: ManagerAdjustment) -> bool:
     """A statement leaves such a top-up out unless it is accepted, although its entry has arrived."""
     taps = (txn for txn in views.cards.account(draft.card).uncounted if txn.written == draft.subject)
-    return any(txn.operation is Operation.TOP_UP and views.trust.is_revoked(views.cards.log_id(txn)) for txn in taps)
+    return any(txn.operation in CASH_IN_OPERATIONS and views.trust.is_revoked(views.cards.log_id(txn)) for txn in taps)
 
 
 def _taken_minor(views: DeviceViews, till: TillNight, credit_minor: int) -> int | None:

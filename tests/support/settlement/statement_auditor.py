@@ -109,8 +109,12 @@ def _lost_tills(records, adjustments, newest):
         own = [entry for entry in adjustments if (entry.serial, min(entry.night, newest)) == (serial, night)]
         gaps = [entry for entry in own if entry.reason == MISSING_TAPS and entry.top_ups > 0 and entry.gap[1]]
         repaid = [entry for entry in own if entry.reason == CORRECTION and entry.top_ups < 0]
-        if gaps and sum(entry.top_ups for entry in gaps + repaid) == recorded[0]:
-            yield serial, night, _bar_serial(gaps[-1].trader.casefold())[:3], {"held": sum(taken) - recorded[0]}
+        rejected = [entry for entry in own if entry.reason in {MISSING_TAPS, UNTRUSTED_TAP} and not entry.balance]
+        posted = sum(entry.top_ups for entry in gaps + repaid)
+        # A rejection stores no amounts, so that part of the record rests on its signer's word.
+        if (gaps and posted == recorded[0]) or (rejected and posted < recorded[0]):
+            bar = (gaps or rejected)[-1].trader
+            yield serial, night, _bar_serial(bar.casefold())[:3], {"held": sum(taken) - posted}
 
 
 def _register_names(logs, root_key):

@@ -218,6 +218,19 @@ def test_sales_with_a_revoked_key_earn_nothing_until_they_are_accepted(tmp_path,
         assert event.due() == {"Anna": 900}
 
 
+@pytest.mark.full
+def test_trader_is_charged_what_it_took_for_a_rejected_top_up_after_the_cutoff(tmp_path):
+    event = TraderEvent(tmp_path, "A")
+    (bar,) = event.bars
+    event.run("assign", "Anna", "Bar A", "--commission", "10")
+    event.guest.top_up(bar.log, 2500)
+    event.office.append(Kind.REVOCATION, event.venue.revocation(bar.device))
+    settle_all(event)
+    assert event.due() == {"Anna": 0}
+    event.run("taken", "Bar A", "25")
+    assert event.due()["Anna"] == journal_due(event) == -2500
+
+
 def test_earlier_rules_have_no_remedy_to_wait_for(tmp_path):
     event = event_with_dead_bar(tmp_path, rules=4)
     credit_top_up(event, event.dead, 200)
