@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesh.office.payouts.planning import entry_reader
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.night.assemble import night_report
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
 from mesh.payments.views.wristbands.payouts import PayoutState
 

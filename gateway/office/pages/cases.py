@@ -30,9 +30,9 @@ from mesh.errors import LocalError, TapmeshError
 from mesh.messages import message_of
 from mesh.office.cases import RecordedAnswer, RecordedDecision, record_answer, record_charge, record_decision
 from mesh.office.payouts.claims import open_claims
-from mesh.office.payouts.planning import entry_reader
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.service.cases import stored_cases
+from mesh.payments.views.night.holdings import entry_reader
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
 from mesh.payments.views.wristbands.cases import (

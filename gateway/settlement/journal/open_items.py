@@ -8,14 +8,13 @@ from enum import StrEnum
 from gateway.settlement.accounting.takings import PlacedAdjustment
 from gateway.settlement.reports.sellers import Sellers
 from mesh.office.closing.untrusted_sales import withheld_sales_minor
-from mesh.office.payouts.planning import entry_reader
 from mesh.office.traders.lost_tills import LostTill
 from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.night.cases import HeldCases
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.lost_devices import LostDevice
 from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats_minor
 from mesh.payments.views.wristbands.answers import unreimbursed_clones

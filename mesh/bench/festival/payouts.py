@@ -21,9 +21,9 @@ from mesh.bench.machine import describe_machine
 from mesh.core.kinds import SELLING
 from mesh.core.text import format_count
 from mesh.demo.event import LOOPBACK
-from mesh.office.payouts.planning import entry_reader
 from mesh.office.registry_recovery import confirm_moved
 from mesh.payments.service.night import open_holdings
+from mesh.payments.views.night.holdings import entry_reader
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.payable import assess_payable
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority

@@ -11,13 +11,13 @@ from mesh.messages import join
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, adjust, make_plan
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.guest_page import page_errors
-from mesh.office.payouts.planning import closing_obstacles, entry_reader, event_config
+from mesh.office.payouts.planning import closing_obstacles, event_config
 from mesh.office.payouts.selection import Decision, StoredClaim
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.remedies import SettleDoubts, advise
 from mesh.payments.views.night.cases import HeldCases
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.account import SignedAdjustment

@@ -11,14 +11,14 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
 from mesh.core.kinds import SELLING
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, make_plan
-from mesh.office.payouts.planning import entry_reader, event_config
+from mesh.office.payouts.planning import event_config
 from mesh.office.sign_off import check_reason
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import find_registers
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.remedies import Caution, SettleMissingTaps, ShowCase, option
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.night.stale_adjustments import is_stale_correction, repeats_recovered_tap

@@ -12,7 +12,6 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.text import format_list
 from mesh.office.adjustments.plan import AdjustmentPlan, make_plan
 from mesh.office.manager import append_entries, as_manager, manager_holdings
-from mesh.office.payouts.planning import entry_reader
 from mesh.office.sign_off import SignedOff, check_reason, sign_off
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
@@ -24,7 +23,7 @@ from mesh.payments.running.device import Device
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.unfinished_top_ups import listed_top_ups

@@ -10,7 +10,7 @@ from dataclasses import replace
 from mesh.core.kinds import Kind
 from mesh.office.approvals import find_open_approvals
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, as_entries
-from mesh.office.payouts.planning import entry_reader, event_config
+from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.charges import draft_ticket_charge
 from mesh.office.traders.lost_tills import LOST_PAYOUT_NOTE
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
@@ -18,7 +18,7 @@ from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.ticket_code import ticket_number
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.stale_adjustments import is_obsolete_correction, stale_adjustments
 from mesh.payments.views.payable import assess_payable

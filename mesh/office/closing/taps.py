@@ -8,12 +8,12 @@ from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.office.closing.outcome import OPEN, Answers, Outcome, as_entries
-from mesh.office.payouts.planning import closing_obstacles, entry_reader, event_config
+from mesh.office.payouts.planning import closing_obstacles, event_config
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.sign_off import lost_serials
 from mesh.payments.views.unfinished_top_ups import is_entered_again, unfinished_top_ups

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.holds import REASON_TEXTS
-from mesh.office.payouts.planning import entry_reader, plan_run
+from mesh.office.payouts.planning import plan_run
 from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.payable import assess_payable
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
 from mesh.core.kinds import Kind, Lane
@@ -26,9 +25,8 @@ from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.missing_taps import ReadEntry
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
-from mesh.payments.views.night.holdings import Holdings, has_ledger
+from mesh.payments.views.night.holdings import Holdings, entry_reader, has_ledger
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.payable import Payable, assess_payable
 from mesh.payments.views.ticket_tills import lost_tills
@@ -164,15 +162,6 @@ def event_config(views: DeviceViews) -> VenueConfig:
     if (config := views.venue.document()) is None:
         raise PayoutRefused(f"the office has no readable venue configuration: {views.venue.problem()}")
     return config
-
-
-def entry_reader(holdings: Holdings) -> ReadEntry:
-    return partial(_read_entry, holdings)
-
-
-def _read_entry(holdings: Holdings, log_id: bytes, seq: int) -> list[bytes]:
-    batches = holdings.batches(log_id, seq, seq) if log_id in holdings.geneses else ()
-    return [entry for batch in batches for entry in batch.entries]
 
 
 def signing_obstacle(holdings: Holdings, rules: int = RULES_BANK_PAYOUTS, subject: str = "bank payouts") -> str | None:

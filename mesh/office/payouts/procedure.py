@@ -19,7 +19,7 @@ from mesh.messages import join
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.debits import Debit
 from mesh.office.payouts.holds import HeldBack
-from mesh.office.payouts.planning import Plan, entry_reader, event_config, signing_obstacle
+from mesh.office.payouts.planning import Plan, event_config, signing_obstacle
 from mesh.office.payouts.release import BankFiles, Exporter
 from mesh.office.payouts.returns import Outcome, Return, Returns, match_returns
 from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id, select_run
@@ -28,7 +28,7 @@ from mesh.payments.entries.rules import RULES_BANK_PAYOUTS, RULES_PAYOUT_CORRECT
 from mesh.payments.formats.currency import Currency
 from mesh.payments.remedies import CancelRun, SignRun, option
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.tickets.duplicates import left_with_holders
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 

@@ -19,7 +19,7 @@ from mesh.office.payouts.first_terms import as_released
 from mesh.office.payouts.holds import ClaimHold, HeldBack, Reason, payee_holds
 from mesh.office.payouts.payee import Payee
 from mesh.office.payouts.payer import Payer, require_complete
-from mesh.office.payouts.planning import entry_reader, event_config
+from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import FILE_METHODS, PayoutRefused, Run, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.payments.entries.bank_payout import (
@@ -32,7 +32,7 @@ from mesh.payments.entries.bank_payout import (
 )
 from mesh.payments.remedies import FetchClaims, SetPayer, option
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.payable import release_holds, released_rivals
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout

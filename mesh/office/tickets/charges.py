@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Iterator
 
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, make_plan
-from mesh.office.payouts.planning import entry_reader, event_config
+from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.formats.ticket_code import ticket_number
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.tickets.duplicates import Duplicate, all_duplicates, holders_of

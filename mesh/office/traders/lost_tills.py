@@ -12,7 +12,6 @@ from typing import Final, NamedTuple
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
-from mesh.office.payouts.planning import entry_reader
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.figures import LostCredits
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
@@ -20,7 +19,7 @@ from mesh.payments.entries.takings import CashAndCard, TillNight
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import night_adjustments
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
 from mesh.payments.views.workplaces import adjusted_bar

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import partial
 from typing import Protocol
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Role
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.missing_taps import ReadEntry
 
 
 class LogExtents(Protocol):
@@ -54,3 +56,12 @@ def has_ledger(views: DeviceViews) -> bool:
     return any(
         Role.SETTLEMENT in one.roles and one.serial not in views.trust.revocations for one in views.devices.all()
     )
+
+
+def entry_reader(holdings: Holdings) -> ReadEntry:
+    return partial(_read_entry, holdings)
+
+
+def _read_entry(holdings: Holdings, log_id: bytes, seq: int) -> list[bytes]:
+    batches = holdings.batches(log_id, seq, seq) if log_id in holdings.geneses else ()
+    return [entry for batch in batches for entry in batch.entries]

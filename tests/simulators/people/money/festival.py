@@ -14,9 +14,9 @@ from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import LocalError
 from mesh.office.adjustments.plan import AdjustmentPlan
-from mesh.office.payouts.planning import entry_reader
 from mesh.office.payouts.selection import StoredClaim
 from mesh.office.tickets.orders import ShopOrders
+from mesh.payments.views.night.holdings import entry_reader
 from mesh.payments.views.payable import Payable, assess_payable
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.simulators.people.bank import Bank

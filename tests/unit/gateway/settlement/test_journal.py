@@ -11,7 +11,6 @@ from gateway.settlement.journal.reading import read_journal
 from gateway.settlement.journal.text import balance_tables, journal_verdict, number_warnings
 from mesh.core.kinds import Kind, Operation
 from mesh.office.adjustments.missing_taps import plan_missing_taps
-from mesh.office.payouts.planning import entry_reader
 from mesh.office.spreadsheets.grid import BadSheet
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.night_mark import NightEvent
@@ -21,6 +20,7 @@ from mesh.payments.entries.ticket import TicketList
 from mesh.payments.entries.till import TillAction
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.adjusting.unposted import Verdict
+from mesh.payments.views.night.holdings import entry_reader
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE

@@ -8,7 +8,6 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.office.adjustments.missing_taps import plan_missing_taps
-from mesh.office.payouts.planning import entry_reader
 from mesh.office.tickets.books import Fate, read_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.exposure import ticket_exposure
@@ -26,6 +25,7 @@ from mesh.payments.entries.ticket import CreditPart, TicketList, TicketLoad
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
 from mesh.payments.views.adjusting.unposted import Doubt, Verdict
 from mesh.payments.views.monitoring.urgent_updates import UpdateType
+from mesh.payments.views.night.holdings import entry_reader
 from mesh.payments.views.night.sign_off import draft_sign_off, sign_off_entries
 from mesh.payments.views.payable import Hold, assess_payable
 from mesh.payments.views.ticket_tills import lost_tills, may_have_unseen_duplicate
