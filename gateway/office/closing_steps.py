@@ -126,5 +126,5 @@ def _guests_step(views: DeviceViews, journal: EventJournal) -> Step:
     if not (summary.owed_to_guests_minor or journal.has_unsigned_outcomes):
         return Step(Status.DONE, "Nothing is owed, once the bank has paid any exported files.")
     if summary.expired_minor or any(payout.debit_minor for payout in views.cards.payouts.all()):
-        return Step(Status.CHECK, "Later claims, and any that were held back or returned, need another run.")
+        return Step(Status.CHECK, "Later claims, and any that were held back, need another run.")
     return Step(Status.AVAILABLE, "Collect their claims, sign a run, and submit its files to your bank.")

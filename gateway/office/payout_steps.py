@@ -47,7 +47,7 @@ def payout_steps(
     left = len(claims_in_no_run(claims, runs)) - nothing_due
     latest = {one.body.card: one for one in signed if one.body.card in with_balance}.values()
     failed = {one.body.claim for one in signed if one.state is PayoutState.RETURNED}
-    returned = sum(one.body.claim in failed for one in latest)
+    returned = sum(one.body.claim in failed and one.body.claim in claims for one in latest)
     credited = sum(one.state is not PayoutState.IN_DOUBT for one in latest if one.body.claim not in failed)
     exported = [run.name for run in runs if run.in_state(PayoutState.RELEASED) or run.in_state(PayoutState.RETURNED)]
     steps = {
@@ -62,7 +62,7 @@ def payout_steps(
         else Step(Status.WAITING, "Export a run first."),
     }
     if returned:  # Claims are encrypted, so it is unknown whether those in no run are the new ones.
-        text = f"Returned transfers to pay again: {returned:,}. Each needs a new claim."
+        text = f"Returned transfers to pay again: {returned:,}. Each needs a new claim, or 'Pay again' under Claims."
         steps["claims"] = Step(Status.CHECK if left else Status.AVAILABLE, text)
     name = next((name for name in ("close", "export", *steps) if steps[name].status is Status.AVAILABLE), None)
     # The files may have been submitted long ago, so that step is next only if nothing else is left.

@@ -1,4 +1,4 @@
-"""The `tapmesh payouts` commands about claims: `fetch`, `import`, `claims`, `choose`, `reject`, `contacts`, `erase`."""
+"""The `tapmesh payouts` commands that collect, list, decide and erase claims."""
 
 from __future__ import annotations
 
@@ -90,10 +90,23 @@ def claims_command(number: str | None, venue: Path, *, competing: bool, show_acc
 def choose(name: str, venue: Path, page: str | None, *, no_page: bool) -> None:
     """Choose which of a wristband's claims is paid, and reject the others.
 
-    CLAIM is an id from 'payouts claims'. Ask to see the wristband first.
+    CLAIM is an id from 'payouts claims'. Ask to see the wristband first. A claim with a replaced number then also
+    applies to the replacement.
     """
     with open_with_views(venue, page, use_page=not no_page) as (claims, views):
-        echo_lines(reports.chosen_lines(*claims.choose(views, name)))
+        echo_lines(reports.chosen_lines(views, *claims.choose(views, name)))
+
+
+@click.command()
+@click.argument("name", metavar="CLAIM")
+@venue_option
+def retry(name: str, venue: Path) -> None:
+    """Pay a returned transfer to the same account in the next run.
+
+    CLAIM is an id from 'payouts claims'.
+    """
+    with open_with_views(venue, use_page=True) as (claims, views):
+        echo(reports.retried_text(claims.retry(views, name)))
 
 
 @click.command()

@@ -66,6 +66,7 @@ for _command in (
     cli_claims.import_command,
     cli_claims.claims_command,
     cli_claims.choose,
+    cli_claims.retry,
     cli_claims.reject,
     cli_claims.contacts,
     cli_claims.erase,
@@ -273,7 +274,7 @@ def returned(
     if not dry_run:
         save_statement(venue, returns)
     outcomes = {
-        Outcome.NEW: "is recorded as returned. The guest can claim again",
+        Outcome.NEW: "is recorded as returned. The guest can claim again, or use 'payouts retry' or 'payouts reject'",
         Outcome.KNOWN: "was already recorded as returned",
     }
     lines = (

@@ -17,6 +17,11 @@ from mesh.payments.remedies import ListClaims
 from mesh.payments.views.wristbands.number import wristband_number
 
 _ROWS_SHOWN_MAX: Final = 200
+_DECISIONS: Final = {
+    "choose": ("Choose", "Choose this claim?"),
+    "retry": ("Pay again", "Pay this account again?"),
+    "reject": ("Reject", "Reject this claim?"),
+}
 
 routes = Routes()
 
@@ -57,17 +62,22 @@ def list_claims(form: Submission) -> Page:
 
 @routes.action("/payouts/decide", "Recording the decision")
 def decide(form: Submission) -> Done:
-    verb, name = ("Choose", form.text("choose")) if form.flag("choose") else ("Reject", form.text("reject"))
+    action = next(filter(form.flag, _DECISIONS), "reject")
+    name = form.text(action)
+    button, title = _DECISIONS[action]
 
     def review(claim: Claim) -> None:
         payee = "a donation" if claim.payee is None else f"{claim.payee.name}, {format_iban(claim.payee.account)}"
         lines = [f"Wristband {wristband_number(claim.wristband)}: {payee}."]
-        lines += ["The wristband's other claims will be rejected."] if form.flag("choose") else []
-        form.confirm("text_preview.html", button=verb, title=f"{verb} this claim?", lines=lines)
+        if action == "choose":
+            lines += ["The wristband's other claims will be rejected.", *reports.replacement_lines(views, claim)]
+        form.confirm("text_preview.html", button=button, title=title, lines=lines)
 
     with open_with_views(form.venue, use_page=not form.flag("no_page")) as (claims, views):
-        if form.flag("choose"):
-            return Done(*reports.chosen_lines(*claims.choose(views, name, review)), to="/payouts")
+        if action == "retry":
+            return Done(reports.retried_text(claims.retry(views, name, review)), to="/payouts")
+        if action == "choose":
+            return Done(*reports.chosen_lines(views, *claims.choose(views, name, review)), to="/payouts")
         return Done(f"Rejected {reports.claim_text(claims.reject(views, name, review))}.", to="/payouts")
 
 

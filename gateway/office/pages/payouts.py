@@ -22,6 +22,7 @@ from mesh.office.payouts.claim_store import ClaimStore, payer_values
 from mesh.office.payouts.claims import open_claims, update_payer
 from mesh.office.payouts.debits import Debit, check_amount
 from mesh.office.payouts.directory import DirectoryOffice, restore_obstacles
+from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.payer import PAYER_FIELDS, Payer, make_payer
 from mesh.office.payouts.planning import Plan, event_config, plan_run, run_obstacles
 from mesh.office.payouts.procedure import Correction, Reversal, cancel_run, record_paid, record_returns
@@ -198,7 +199,7 @@ def returned(form: Submission) -> Done:
         reported = read_returns(data, notes.append, lambda _: form.flag("all_returned"))
     returns = record_returns(_office(form), reported, review)
     save_statement(form.venue, returns)
-    closing = ["The guests of returned transfers can claim again."] if returns.payouts(Outcome.NEW) else []
+    closing = [reports.describe_hold(ClaimHold.RETURNED)] if returns.payouts(Outcome.NEW) else []
     return Done(*bank_outcomes.return_lines(returns), *closing, *notes)
 
 

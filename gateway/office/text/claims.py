@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from gateway.office.text.payouts import STATE_LABELS, Document, local_time, wristband_fields
+from gateway.office.text.payouts import STATE_LABELS, Document, describe_hold, local_time, wristband_fields
 from mesh.core.text import format_count
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claims import Fetched, Imported
 from mesh.office.payouts.contacts import Contact
+from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.payee import Payee, format_iban
 from mesh.office.payouts.printed_codes import CodeImport
 from mesh.office.payouts.runs import short_id
-from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
+from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.payments.formats.csv_export import NameCell, encode_csv
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.table import format_table
@@ -22,6 +23,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
+from mesh.payments.views.wristbands.replacements import current_replacements
 
 CODES_REMOVED: Final = "Removed the printed codes. Tills show the guest page's QR code again."
 _CONTACT_COLUMNS: Final = ("claim", "wristband", "email", "account_holder", "amount", "currency", "reason")
@@ -44,7 +46,7 @@ def import_lines(imported: Imported, *, dry_run: bool) -> Iterator[str]:
     if imported.updated:
         yield f"Of those, with a new email address, BIC or separators: {imported.updated:,}."
     if count := imported.statuses[ClaimStatus.RETURNED]:
-        yield f"Not paid again, because the transfer was returned: {count:,}. Correct the row, or raise its 'attempt'."
+        yield advise(f"Not paid again: {count:,}. ", describe_hold(ClaimHold.RETURNED))
     if paid := imported.already_paid:
         numbers = ", ".join(map(wristband_number, paid[:_ROWS_SHOWN_MAX])) + ", ..." * (len(paid) > _ROWS_SHOWN_MAX)
         yield Caution(f"WARNING: already paid out for another claim, and not paid again: {numbers}.")
@@ -86,8 +88,18 @@ def sample_text(number: str) -> str:
     return f"The list is right for this sample: its code opens wristband {number}."
 
 
-def chosen_lines(chosen: Claim, rejected: Sequence[Claim]) -> Iterator[str]:
+def retried_text(claim: Claim) -> str:
+    return f"Renewed {claim_text(claim)}. To pay it, sign a new run."
+
+
+def replacement_lines(views: DeviceViews, claim: Claim) -> Iterator[str]:
+    for replacement in current_replacements(views.cards, claim.wristband):
+        yield f"The choice also claims the balance of its replacement, wristband {wristband_number(replacement)}."
+
+
+def chosen_lines(views: DeviceViews, chosen: Claim, rejected: Sequence[Claim]) -> Iterator[str]:
     yield f"Chose {claim_text(chosen)}."
+    yield from replacement_lines(views, chosen)
     if rejected:
         yield f"Rejected: {', '.join(short_id(claim.id) for claim in rejected)}."
 
@@ -107,6 +119,8 @@ def claim_documents(views: DeviceViews, claims: Iterable[StoredClaim], *, show_a
             status = statuses[claim.id].value
             if statuses[claim.id] is ClaimStatus.ACTIVE:
                 status = STATE_LABELS[own[-1].state] if own else "open"
+            if status == "open" and stored.decision is Decision.CHOSEN and current_replacements(views.cards, wristband):
+                status = "chosen"  # Its copy shows how far the payment has got.
             shown = payee and (format_iban(payee.account) if show_accounts else f"...{payee.account[-_DIGITS_SHOWN:]}")
             yield {
                 "claim": claim.id.hex(),

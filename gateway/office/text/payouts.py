@@ -70,8 +70,12 @@ _REMEDIES: Final[dict[Reason, str]] = {
     ClaimHold.COMPETING: ListClaims().phrase("See '{} --competing', then use 'tapmesh payouts choose'.", "Choose one."),
     ClaimHold.UNKNOWN_WRISTBAND: ListClaims().offer("Sync the office, or reject the claim."),
     ClaimHold.REPLACED_WRISTBAND: ListClaims().offer(
-        "Reject it: the guest claims with the new wristband. If money is left here, 'reissue' this number at a till, "
-        "or 'choose' a claim that you know is the guest's."
+        "If you know that it is the guest's, 'choose' it, which also claims the replacement. Otherwise reject it."
+    ),
+    ClaimHold.RETURNED: advise(
+        "The guest can claim again. Otherwise ",
+        ListClaims().phrase("see '{}', and use 'tapmesh payouts retry'", "choose 'Pay again'"),
+        " to pay the same account, or reject the claim so that the balance can expire.",
     ),
     ClaimHold.REJECTED_CREDIT: advise(
         "If the guest did pay, ",

@@ -12,7 +12,7 @@ from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, adjust, m
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.guest_page import page_errors
 from mesh.office.payouts.planning import closing_obstacles, event_config
-from mesh.office.payouts.selection import Decision, StoredClaim
+from mesh.office.payouts.selection import StoredClaim, current_claims
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.remedies import SettleDoubts, advise
@@ -49,12 +49,14 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
         raise CannotAdjust("nothing was signed, because ", join(". Also, ", obstacles))
     views = holdings.views
     read_entry = entry_reader(holdings)
-    claimed = {stored.claim.wristband for stored in claims if stored.decision is not Decision.REJECTED}
+    claimed = current_claims(claims, views.cards)
     expiry = partial(ManagerAdjustment, reason=Reason.EXPIRY, subject=_SUBJECT, night=views.closes.last_night() or 1)
     unfinished = {top_up.tap.card for top_up in unfinished_top_ups(views)}
     clones = unreimbursed_clones(HeldCases(holdings))
     # The guest may have claimed with the other one of two replacements.
     awaited = {*clones, *(old for card in claimed for old, _ in views.cards.duplicate_reissues(card))}
+    # An unpaid claim with a replaced number may be the guest's.
+    awaited |= {card for card in claimed if not any(payout.debit_minor for payout in views.cards.payouts.of(card))}
     drafts = []
     kept_minor = 0
     superseded_minor = 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import secrets
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -20,7 +21,15 @@ from mesh.office.payouts.payee import is_bic_of
 from mesh.office.payouts.payer import Payer, make_payer
 from mesh.office.payouts.planning import event_config, plan_run
 from mesh.office.payouts.runs import PayoutRefused, select_by_id, short_id
-from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims, destination
+from mesh.office.payouts.selection import (
+    ClaimStatus,
+    Decision,
+    StoredClaim,
+    by_wristband,
+    classify_claims,
+    current_claims,
+    destination,
+)
 from mesh.office.spreadsheets.grid import Note
 from mesh.payments.formats.currency import Currency
 from mesh.payments.remedies import ListClaims, SetGuestPage, advise
@@ -29,6 +38,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
+from mesh.payments.views.wristbands.replacements import current_replacements
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.system.runtime import unix_ms
 
@@ -156,7 +166,10 @@ class Claims:
 
     @page_errors("The choice is recorded at the office")
     def choose(self, views: DeviceViews, name: str, review: _Review = lambda _: None) -> tuple[Claim, list[Claim]]:
-        """Choose a claim, and reject the wristband's other claims. Return the chosen and rejected ones."""
+        """Choose a claim, and reject the wristband's other claims. Return the chosen and rejected ones.
+
+        A claim with a replaced number is copied to the replacement, which has the money.
+        """
         chosen, group = self._find(name)
         versions = [
             StoredClaim(one.claim, decision=Decision.CHOSEN) for one in group if one.claim.original == chosen.original
@@ -168,14 +181,40 @@ class Claims:
         review(chosen)
         rejected = [one for one in group if one.claim.original != chosen.original]
         self.store.decide([*((one.claim.id, Decision.REJECTED) for one in rejected), (chosen.id, Decision.CHOSEN)])
+        for replacement in current_replacements(views.cards, chosen.wristband):
+            self._copy(views, chosen, replacement)
         self._withdraw_from_page(views, rejected)
         return chosen, [one.claim for one in rejected]
 
+    def retry(self, views: DeviceViews, name: str, review: _Review = lambda _: None) -> Claim:
+        """Let the next run pay a returned transfer to the same account."""
+        claim, group = self._find(name)
+        if claim.id not in _returned_claims(views, claim.wristband):
+            raise PayoutRefused(f"no transfer for claim {short_id(claim.id)} was returned. Nothing was changed")
+        if any(status is not ClaimStatus.RETURNED for _, status in current_claims(group, views.cards).values()):
+            raise PayoutRefused("the wristband already has a newer claim. Nothing was changed")
+        review(claim)
+        self._copy(views, claim, claim.wristband)
+        return claim
+
+    def _copy(self, views: DeviceViews, claim: Claim, wristband: bytes) -> None:
+        """Claim a wristband for the same account. The id is that of an import, so a restored office can repeat it."""
+        returned = _returned_claims(views, wristband)
+        ids = (self.commitments.imported_claim_id(wristband, claim.payee, attempt) for attempt in itertools.count(1))
+        copy_id = next(claim_id for claim_id in ids if claim_id not in returned)
+        if copy_id not in self.store.ids():
+            # With the original's time, the copy does not replace a claim that the guest has made since.
+            self.add([Claim(copy_id, wristband, claim.time_ms, claim.payee, email=claim.email)])
+        self.store.decide([(copy_id, Decision.CHOSEN)])
+
     @page_errors("The claim is rejected at the office")
     def reject(self, views: DeviceViews, name: str, review: _Review = lambda _: None) -> Claim:
-        """Reject a claim, and the wristband's other claims for the same account."""
+        """Reject a claim, the copies that choosing it made, and the wristband's other claims for the same account."""
         claim, group = self._find(name)
         review(claim)
+        if any(stored.claim == claim and stored.decision is Decision.CHOSEN for stored in group):
+            copies = self.store.load_of(current_replacements(views.cards, claim.wristband), {})
+            group += [stored for stored in copies if stored.decision is Decision.CHOSEN]
         rejected = [one for one in group if destination(one.claim) == destination(claim)]
         self.store.decide((one.claim.id, Decision.REJECTED) for one in rejected)
         self._withdraw_from_page(views, rejected)
@@ -226,6 +265,10 @@ class Claims:
             self.page.erase_claims(sorted(ids))  # First, or the next fetch would bring them back.
         self.store.erase(ids)
         return len(ids)
+
+
+def _returned_claims(views: DeviceViews, wristband: bytes) -> set[bytes]:
+    return {payout.body.claim for payout in views.cards.payouts.of(wristband) if payout.state is PayoutState.RETURNED}
 
 
 def _is_bare(claim: Claim) -> bool:

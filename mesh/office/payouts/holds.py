@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from mesh.office.payouts.claim import Claim
@@ -15,13 +16,18 @@ from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.missing_taps import ReadEntry
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.stale_adjustments import stale_adjustments
-from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable
+from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable, assess_payable
 from mesh.payments.views.tickets.duplicates import all_duplicates, holders_of
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
-from mesh.payments.views.wristbands.replacements import paid_again, previous_wristbands, with_predecessors
+from mesh.payments.views.wristbands.replacements import (
+    current_replacements,
+    paid_again,
+    previous_wristbands,
+    with_predecessors,
+)
 
 
 class ClaimHold(StrEnum):
@@ -30,6 +36,7 @@ class ClaimHold(StrEnum):
     COMPETING = "competing_claims"
     UNKNOWN_WRISTBAND = "unknown_wristband"
     REPLACED_WRISTBAND = "replaced_wristband"
+    RETURNED = "returned"
     UNDECIDED_CHARGE = "undecided_charge"
     OVERCHARGED = "overcharged"
     NETTED_PURCHASES = "netted_purchases"
@@ -52,6 +59,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.COMPETING: "there are competing claims",
     ClaimHold.UNKNOWN_WRISTBAND: "the office has no taps of this wristband",
     ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
+    ClaimHold.RETURNED: "the bank returned or dropped the transfer",
     ClaimHold.UNDECIDED_CHARGE: "this part of the balance was already spent with a previous wristband",
     ClaimHold.OVERCHARGED: "a charge for a previous wristband has become too high, so the guest may be owed this too",
     ClaimHold.NETTED_PURCHASES: "a previous wristband's purchases may be a finder's, so the guest may be owed this too",
@@ -80,14 +88,18 @@ class Holds(NamedTuple):
     """Each of these stops the whole payment."""
     further: list[HeldBack]
     """Amounts outside the payable balance that the guest may be owed too. They are listed, and stop no payment."""
+    moved_minor: int
+    """What is unclaimed or has expired on the wristband's replacements."""
 
 
 class HoldFinder:
     """Finds the holds of claimed wristbands. What needs a search of the whole event is read once."""
 
-    def __init__(self, holdings: Holdings, read_entry: ReadEntry) -> None:
+    def __init__(self, holdings: Holdings, read_entry: ReadEntry, claimed: Container[bytes]) -> None:
         views = holdings.views
         self._cards = views.cards
+        self._assess = partial(assess_payable, views, read_entry=read_entry)
+        self._claimed = claimed
         self._known = views.cards.known_cards()
         self._unfinished_minor = Counter[bytes]()
         for top_up in unfinished_top_ups(views):
@@ -116,10 +128,15 @@ class HoldFinder:
             reasons.append(ClaimHold.COMPETING)
         if wristband not in self._known:
             reasons.append(ClaimHold.UNKNOWN_WRISTBAND)
-        if payable.is_replaced:
+        unclaimed = (new for new in current_replacements(self._cards, wristband) if new not in self._claimed)
+        moved_minor = sum(self._assess(new).amount_minor + expired_minor(self._cards.account(new)) for new in unclaimed)
+        if status is ClaimStatus.RETURNED:
+            if payable.amount_minor or moved_minor:
+                reasons.append(ClaimHold.RETURNED)
+        elif payable.is_replaced:
             # Whoever found a lost wristband has its code, and must not get the money that reaches its account later.
             is_vouched_for = stored.decision is Decision.CHOSEN
-            if not is_vouched_for or not payable.amount_minor:
+            if not is_vouched_for or (moved_minor and not payable.amount_minor):
                 reasons.append(ClaimHold.REPLACED_WRISTBAND)
         if any(card in self._with_stale_adjustment for card in (wristband, *previous)):
             reasons.append(ClaimHold.STALE_ADJUSTMENT)
@@ -129,7 +146,7 @@ class HoldFinder:
 
         # What a previous wristband leaves open is listed only under the guest's current one.
         previous_accounts = [] if payable.is_replaced else [account for _, account in previous.values()]
-        return Holds(tuple(reasons), self._further_amounts(payable, previous_accounts))
+        return Holds(tuple(reasons), self._further_amounts(payable, previous_accounts), moved_minor)
 
     def _further_amounts(self, payable: Payable, previous: Sequence[ReplacedAccount]) -> list[HeldBack]:
         """List what waits for a manager. The first three amounts come from replacements (spec/money.md, "Charges")."""

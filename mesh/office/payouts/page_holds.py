@@ -32,7 +32,8 @@ def encode_holds(plan: Plan, claims: Iterable[StoredClaim]) -> dict[bytes, bytes
         claimed_ms[claim.wristband] = max(claimed_ms[claim.wristband], claim.time_ms)
     for one in plan.held:
         for reason in (reason for reason in one.reasons if reason in _ABOUT_CLAIMS or not plan.obstacles):
-            holds[one.wristband].append([reason.value, one.amount_minor, claimed_ms[one.wristband]])
+            if reason is not ClaimHold.RETURNED:  # The page finds this in the ledger, and asks for a new claim.
+                holds[one.wristband].append([reason.value, one.amount_minor, claimed_ms[one.wristband]])
     return {wristband: encode(rows) for wristband, rows in holds.items()}
 
 

@@ -13,7 +13,7 @@ from mesh.office.payouts.bank_files import SEPA_CURRENCY
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.holds import HeldBack, HoldFinder
 from mesh.office.payouts.runs import PayoutRefused
-from mesh.office.payouts.selection import ClaimStatus, StoredClaim, by_wristband, classify_claims
+from mesh.office.payouts.selection import StoredClaim, current_claims
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
@@ -33,7 +33,6 @@ from mesh.payments.views.ticket_tills import lost_tills
 from mesh.payments.views.wristbands.number import wristband_number
 
 _NAMES_SHOWN_MAX: Final = 10
-_IN_FORCE: Final = frozenset({ClaimStatus.ACTIVE, ClaimStatus.COMPETING})
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,8 +69,8 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     views = holdings.views
     read_entry = entry_reader(holdings)
     currency = event_config(views).currency
-    finder = HoldFinder(holdings, read_entry)
-    claimed = by_wristband(claims)
+    claimed = current_claims(claims, views.cards)
+    finder = HoldFinder(holdings, read_entry, claimed)
     may_lack_taps: set[bytes] = set()
     if allow_missing_taps:
         may_lack_taps = claimed.keys() - {draft.card for draft in _estimates(holdings, claimed)}
@@ -79,18 +78,13 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     payments: list[Payment] = []
     held: list[HeldBack] = []
     nothing_due = 0
-    for wristband, its_claims in claimed.items():
+    for wristband, (stored, status) in claimed.items():
         payable = assess_payable(views, wristband, read_entry)
-        statuses = classify_claims(its_claims, payable.payouts)
-        in_force = [stored for stored in its_claims if statuses[stored.claim.id] in _IN_FORCE]
-        if not in_force:
-            continue
-        stored = in_force[0]  # If there are several, they compete, and none is paid.
-        holds = finder.find(stored, statuses[stored.claim.id], payable, allow_missing_taps=wristband in may_lack_taps)
+        holds = finder.find(stored, status, payable, allow_missing_taps=wristband in may_lack_taps)
         has_payout = any(payout.debit_minor for payout in payable.payouts)
         is_paid_in_full = has_payout and not payable.amount_minor
         if holds.reasons and not is_paid_in_full:
-            held.append(HeldBack(wristband, payable.amount_minor, holds.reasons))
+            held.append(HeldBack(wristband, payable.amount_minor + holds.moved_minor, holds.reasons))
         elif payable.amount_minor:
             payments.append(Payment(stored.claim, payable, payout_method(stored.claim, currency)))
         elif not holds.further:

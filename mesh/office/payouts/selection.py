@@ -14,9 +14,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from itertools import product
 
 from mesh.office.payouts.claim import Claim, without_corrected
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
+from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
 class Decision(StrEnum):
@@ -55,6 +57,17 @@ def by_wristband(claims: Iterable[StoredClaim]) -> dict[bytes, list[StoredClaim]
     return dict(sorted(groups.items()))
 
 
+def current_claims(claims: Iterable[StoredClaim], cards: Wristbands) -> dict[bytes, tuple[StoredClaim, ClaimStatus]]:
+    """Return the claim that keeps each balance owed: one in force, or else one whose transfer was returned."""
+    current: dict[bytes, tuple[StoredClaim, ClaimStatus]] = {}
+    for wristband, group in by_wristband(claims).items():
+        statuses = classify_claims(group, cards.account(wristband).payouts)
+        for status, stored in product((ClaimStatus.ACTIVE, ClaimStatus.COMPETING, ClaimStatus.RETURNED), group):
+            if statuses[stored.claim.id] is status:
+                current.setdefault(wristband, (stored, status))
+    return current
+
+
 def classify_claims(claims: Sequence[StoredClaim], payouts: Sequence[SignedPayout]) -> dict[bytes, ClaimStatus]:
     """Return the status of one wristband's claims, by id. At most one is active."""
     decisions = {stored.claim.id: stored.decision for stored in claims}
@@ -64,10 +77,10 @@ def classify_claims(claims: Sequence[StoredClaim], payouts: Sequence[SignedPayou
 
     ended: dict[bytes, ClaimStatus] = {}
     for claim_id, decision in decisions.items():
-        if claim_id in returned_ids:
-            ended[claim_id] = ClaimStatus.RETURNED
-        elif decision is Decision.REJECTED:
+        if decision is Decision.REJECTED:
             ended[claim_id] = ClaimStatus.REJECTED
+        elif claim_id in returned_ids:
+            ended[claim_id] = ClaimStatus.RETURNED
 
     candidates: list[Claim] = []  # Oldest first.
     for claim in without_corrected(stored.claim for stored in claims):

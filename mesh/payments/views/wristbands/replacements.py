@@ -129,6 +129,14 @@ def with_successors(cards: Wristbands, first: Iterable[bytes], origin: bytes) ->
     return found
 
 
+def current_replacements(cards: Wristbands, card: bytes) -> list[bytes]:
+    """Return the wristbands at the end of this one's chain of reissues. Only a double reissue leaves several."""
+    account = cards.account(card)
+    accepted = set(outgoing_reissues(account)).difference(rejected_reissues(account))
+    successors = with_successors(cards, replacements(cards, card, accepted), card)
+    return [new for new in successors if new not in successors.values()]
+
+
 def with_predecessors(cards: Wristbands, card: bytes) -> Iterator[bytes]:
     """Yield a wristband, and all that a reissue, valid or not, has moved to it."""
     pending = [card]

@@ -17,7 +17,14 @@ from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.shell.identity.authority import create_authority
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
 
-HOLDS_FROM_THE_LEDGER = {"blocked", "double_reissue", "missing_taps", "replaced_wristband", "undecided_charge"}
+HOLDS_FROM_THE_LEDGER = {
+    "blocked",
+    "double_reissue",
+    "missing_taps",
+    "replaced_wristband",
+    "undecided_charge",
+    "returned",
+}
 
 
 def stored_bytes(event):

@@ -10,10 +10,13 @@ import pytest
 import trio
 from click.testing import CliRunner
 
+from gateway.settlement.journal.reading import read_journal, read_unpaid_claims
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.cli import main
 from mesh.core.kinds import Kind, Role
+from mesh.office.adjustments.expiry import plan_expiry
 from mesh.office.cases import record_charge
+from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.directory import DirectoryOffice
 from mesh.office.registry_recovery import confirm_moved
 from mesh.payments.entries.bank_payout import ReversalReason
@@ -192,9 +195,65 @@ def test_money_left_on_a_replaced_wristband_is_paid_only_to_a_chosen_claim(desk)
     desk.receive_logs()
     desk.import_rows(f"A Finder,{IBAN}")
     (held,) = desk.json("run")["held_back"]
-    assert (held["amount_minor"], held["reasons"]) == (5_00, ["replaced_wristband"])
+    assert (held["amount_minor"], held["reasons"]) == (5_00 + 32_00, ["replaced_wristband"])
     desk.run("choose", desk.claims()["3000"]["claim"])
-    assert desk.json("run")["total_minor"] == 5_00
+    assert desk.json("run")["total_minor"] == 5_00 + 32_00
+
+
+def unanswered_and_expiring(desk):
+    with open_claims(desk.venue) as claims, open_holdings(desk.venue / "manager") as holdings:
+        journal = read_journal(holdings, read_unpaid_claims(desk.venue, holdings.views, {}))
+        expiries = plan_expiry(holdings, claims.store.load()).adjustments
+    return journal.unanswered_claims, -sum(expiry.wristband_minor for expiry in expiries)
+
+
+@pytest.mark.full
+def test_a_claim_with_a_replaced_number_stops_the_expiry_and_is_paid_once_if_chosen(desk, request):
+    event = desk.event
+    between = Wristband(event.venue, 2)
+    between.reissue(event.till, event.band, 37_00)
+    Wristband(event.venue, 3).reissue(event.till, between, 37_00)
+    ended = request.getfixturevalue("ended")
+    ended.import_rows(f"Ann,{IBAN}")
+    claim = ended.claims()["3000"]["claim"]
+    assert ended.json("run")["payments"] == []
+    assert unanswered_and_expiring(ended) == (1, 0)
+    assert "balance of its replacement" in ended.run("choose", claim)
+    ended.run("reject", claim)
+    assert unanswered_and_expiring(ended) == (0, 37_00)
+    ended.run("choose", claim)
+    assert ended.json("run", "--sign")["total_minor"] == 37_00
+    ended.export()
+    ended.run("choose", claim)
+    assert "There is nothing to pay" in ended.run("run")
+    assert unanswered_and_expiring(ended) == (0, 0)
+    assert sorted(listed["status"] for listed in ended.json("claims")["claims"]) == ["chosen", "exported"]
+
+
+@pytest.mark.full
+def test_a_returned_transfer_is_paid_again_once_or_rejected(ended):
+    def pay_and_return():
+        (payout,) = ended.json("list", ended.json("run", "--sign")["run"])["payouts"]
+        assert payout["amount_minor"] == 37_00
+        ended.export()
+        assert "Nothing was changed" in ended.run("retry", claim, code=2)
+        ended.run("returned", payout["payment_id"])
+        assert "payouts retry" in ended.run("run")
+        assert unanswered_and_expiring(ended) == (1, 0)
+
+    ended.import_rows(f"Ann,{IBAN}")
+    claim = ended.claims()["3000"]["claim"]
+    pay_and_return()
+    with running_office(ended.venue) as browser:
+        listed = browser.submit(browser.get("/payouts"), "/payouts/claims")
+        assert "Pay again Reject" in listed.text
+        assert "Renewed claim" in browser.confirm(browser.submit(listed, "/payouts/decide", retry=claim)).text
+    assert "already has a newer claim" in ended.run("retry", claim, code=2)
+    pay_and_return()
+    ended.run("reject", claim)
+    assert unanswered_and_expiring(ended) == (0, 37_00)
+    ended.run("retry", claim)
+    assert ended.json("run")["total_minor"] == 37_00
 
 
 @pytest.mark.full
