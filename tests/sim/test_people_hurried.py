@@ -9,12 +9,14 @@ from tests.simulators.people.money.search import draw_history, parse_history, ru
 from tests.support.tiers import seed_sweep
 
 SEEDS = range(1, 1001)
-KNOWN_FAULTS = {807: "a reader shows a chip's balance that a clone has cashed out, while two later taps are not synced"}
 TICKET = "order_credit=30 import_list"
 OWN_TILL = "place_register#3"
 CLONED = "top_up=50 copy partition@C thief.buy@C=20 buy"
 
 STORIES = {
+    "readers_show_what_a_clone_has_left": (
+        "top_up=300 partition@C copy thief.pay_out return_cups@C buy@C=2 lose@C check_balance@B"
+    ),
     # Taps
     "lost_top_up_is_accepted": "partition@B top_up@B=50 lose@B check_balance",
     "tap_of_a_device_in_service_waits": "top_up partition@B top_up@B=30 buy=5 confirm_outcomes",
@@ -77,9 +79,7 @@ def test_story(name):
 
 
 @pytest.mark.parametrize("seed", seed_sweep(SEEDS, quick=2, in_ci=8))
-def test_many_seeds(seed, request):
-    if seed in KNOWN_FAULTS:
-        request.applymarker(pytest.mark.xfail(reason=KNOWN_FAULTS[seed], raises=AssertionError))
+def test_many_seeds(seed):
     outcome = run_history(draw_history(seed, is_hurried=True))
     assert not outcome.violations, f"\n{outcome}"
 

@@ -127,7 +127,8 @@ def test_copy_cannot_spend_a_top_up_that_its_till_aborted(site):
     a.hold(untouched)
     b.is_online = False
     assert b.pay(chip, 1), "this write is missing at the till, so it might be a top-up"
-    assert not a.pay(chip, 4000) and a.pay(chip, 100)
+    assert not a.pay(chip, 4000)
+    assert not a.pay(chip, 100) and a.pay(chip, 99), "the logged records show that it was a sale of 1"
 
 
 def test_untrusted_top_up_is_not_taken_for_one_in_transit(site):
