@@ -31,6 +31,7 @@ _BEYOND_BALANCE: Final = frozenset(
         ClaimHold.NETTED_PURCHASES,
         ClaimHold.TICKET_OVERCHARGED,
         ClaimHold.UNFINISHED_TOP_UP,
+        ClaimHold.CHARGED_CASH,
         ClaimHold.REJECTED_CREDIT,
         ClaimHold.EXPIRED,
     }

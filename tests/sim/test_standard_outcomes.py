@@ -68,13 +68,20 @@ def test_what_was_spent_of_a_rejected_top_up_is_the_organisers_cost():
     assert (paid_minor, plan.cost_minor) == (0, 2000)
 
 
-def test_a_claim_for_a_rejected_top_up_is_listed_as_held_back():
-    with after(STOLEN_TILL) as event:
+@pytest.mark.parametrize(
+    ("story", "reason"),
+    [
+        (STOLEN_TILL, "rejected_credit"),
+        ("top_up=30 partition@B lose_wristband ask_at_till thief.pay_out@B", "charged_cash"),
+    ],
+)
+def test_a_claim_that_a_default_has_emptied_is_listed_as_held_back(story, reason):
+    with after(story) as event:
         closing.gather(event)
         play(event, "claim")
         plan_closing(event.office)
         [held] = plan_run(event.office, event.claims).held
-        assert (held.amount_minor, held.reasons) == (3000, ("rejected_credit",))
+        assert (held.amount_minor, held.reasons) == (3000, (reason,))
 
 
 def test_an_open_row_and_an_undecided_clone_state_what_they_may_cost():

@@ -77,6 +77,10 @@ _REMEDIES: Final[dict[Reason, str]] = {
         ListClaims().phrase("see '{}', and use 'tapmesh payouts retry'", "choose 'Pay again'"),
         " to pay the same account, or reject the claim so that the balance can expire.",
     ),
+    ClaimHold.CHARGED_CASH: (
+        "If a finder took it, resolve that wristband's case again. "
+        "Otherwise reject the claim, once any balance is paid."
+    ),
     ClaimHold.REJECTED_CREDIT: advise(
         "If the guest did pay, ",
         option("run 'tapmesh adjust missing-taps --wristband NUMBER --decide accept'", "accept it under Adjustments"),

@@ -21,6 +21,7 @@ from mesh.payments.views.tickets.duplicates import all_duplicates, holders_of
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
 from mesh.payments.views.wristbands.carry import inherited_accounts
+from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import (
     current_replacements,
@@ -44,6 +45,7 @@ class ClaimHold(StrEnum):
     STALE_ADJUSTMENT = "stale_adjustment"
     REISSUED_AGAIN = "reissued_again"
     UNFINISHED_TOP_UP = "unfinished_top_up"
+    CHARGED_CASH = "charged_cash"
     REJECTED_CREDIT = "rejected_credit"
     EXPIRED = "expired"
     NAME_NOT_LATIN = "name_not_latin"
@@ -67,6 +69,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.STALE_ADJUSTMENT: "later entries have put an adjustment of this balance in doubt",
     ClaimHold.REISSUED_AGAIN: "an older till moved money here that the first replacement had already used",
     ClaimHold.UNFINISHED_TOP_UP: "a top-up or refund was interrupted, and the guest may be owed this amount too",
+    ClaimHold.CHARGED_CASH: "a previous wristband was paid this in cash, perhaps to a finder",
     ClaimHold.REJECTED_CREDIT: "a stolen key could have made this credit, so it was rejected",
     ClaimHold.EXPIRED: "this amount expired before it was claimed",
     ClaimHold.NAME_NOT_LATIN: "a SEPA transfer needs the holder's name in Latin letters",
@@ -160,6 +163,7 @@ class HoldFinder:
             ClaimHold.NETTED_PURCHASES: netted_minor,
             ClaimHold.TICKET_OVERCHARGED: self._ticket_overcharged_minor[wristband],
             ClaimHold.UNFINISHED_TOP_UP: self._unfinished_minor[wristband],
+            ClaimHold.CHARGED_CASH: sum(charged_cash_minor(self._cards, account.card) for account in previous),
             ClaimHold.REJECTED_CREDIT: self._unspent_rejected_minor(wristband),
             ClaimHold.EXPIRED: self._unspent_expiry_minor(wristband),
         }

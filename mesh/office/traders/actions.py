@@ -158,6 +158,8 @@ async def record_taken(
     shortfall_minor = till.credits.reconstructed_minor - taken_minor
     if shortfall_minor > 0:
         lines.append(f"The organiser bears the other {currency.format(shortfall_minor)}.")
+    if shortfall_minor < 0 and till.credits.rejected_minor:
+        lines.append("So guests paid for rejected top-ups. A payout run lists their claims, and how to accept them.")
     if taken_minor > credit_minor:
         lines.append("That is more than wristbands show. Check that it leaves out sales, the float and synced top-ups.")
     review(lines)

@@ -73,7 +73,8 @@ def settle(festival: Festival) -> None:
             break
         payouts.reconcile(festival, desk)
     for held in plan_run(festival.office, festival.claims).held:
-        if held.reasons == (ClaimHold.REJECTED_CREDIT,):  # The balance is paid, and nobody can prove the rest.
+        # The balance is paid, and nobody can prove the rest.
+        if held.reasons in {(ClaimHold.REJECTED_CREDIT,), (ClaimHold.CHARGED_CASH,)}:
             payouts.dismiss_claims(festival, held.wristband)
     adjustments.expire(festival, _NO_STEP)
     venue.sync()

@@ -180,6 +180,7 @@ def test_no_transfer_is_promised_for_what_the_office_holds_back(event, guest, re
         "expired",
         "netted_purchases",
         "ticket_overcharged",
+        "charged_cash",
         "rejected_credit",
     }
     assert ("will be transferred" in guest.page.text) == (reason in beyond_the_balance)
