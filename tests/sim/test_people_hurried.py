@@ -59,6 +59,7 @@ STORIES = {
     "clones_cash_payout_is_never_reimbursed": "top_up=30 copy partition thief.pay_out buy@B=2 tick_reimbursement",
     "own_purchase_arrives_after_a_reimbursement": "top_up copy partition buy=5 thief.buy@B ask_at_office ask_at_till@B",
     # Traders
+    "credited_top_up_is_charged_to_its_trader_once": "top_up partition@B top_up@B lose@B revoke credit_top_ups buy=5",
     "trader_loses_a_till_with_top_ups": "top_up partition@B top_up@B=50 buy@B lose@B check_balance commission:10",
     "trader_is_not_charged_for_a_replacement": "top_up@B=30 partition lose_wristband ask_at_till lose buy",
     "trader_forges_a_sale": "top_up=50 buy@C steal@C forge=30 revoke commission:10",

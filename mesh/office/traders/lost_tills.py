@@ -16,7 +16,7 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.figures import LostCredits
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.takings import CashAndCard, TillNight
-from mesh.payments.views.adjusting.search import TapSearch
+from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.adjustments import night_adjustments
 from mesh.payments.views.night.holdings import Holdings, entry_reader
@@ -73,12 +73,9 @@ def _rejected_credits(holdings: Holdings) -> Iterator[ManagerAdjustment]:
     """Draft the tills' rejected credits again, because a rejection stores no amounts."""
     views = holdings.views
     tills = {device.serial for device in views.devices.all() if Role.TILL in device.roles}
-    bodies = (signed.body for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP))
-    decided = {(body.card, body.subject): body for body in bodies if body.serial in tills and not body.top_ups_minor}
-    for taps in TapSearch(views, entry_reader(holdings)).find((card for card, _ in decided), with_posted=True):
+    for taps, posted in find_decided(views, entry_reader(holdings)):
         draft = taps.draft
-        posted = decided.get((draft.card, draft.subject))
-        if posted is None or not taps.rejected_minor(posted):
+        if posted.serial not in tills or posted.top_ups_minor or not taps.rejected_minor(posted):
             continue
         if draft.is_unverified and draft.top_ups_minor > 0:
             yield replace(draft, serial=posted.serial, night=posted.night)

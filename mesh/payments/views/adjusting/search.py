@@ -81,7 +81,7 @@ class TapSearch:
         account = cards.account(card)
         posted = {signed.body.subject for signed in account.adjustments}
         # A manager's credits for lost top-ups explain the gaps' top-ups, oldest first, until they are used up.
-        credited_minor = sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
+        credited_minor = _credited_top_ups_minor(account)
         gaps = search_history(cards, card, self._witnesses(card))
         for gap in _drop_aborts_and_balance_syncs(gaps, _chip_shortfall_minor(account)):
             if gap.is_untrusted:
@@ -178,9 +178,24 @@ def find_decided(views: DeviceViews, read_entry: ReadEntry) -> Iterator[tuple[Un
     """Draft the taps of each adjustment again, because it stores neither its doubt nor what it rejects."""
     bodies = (signed.body for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP))
     decided = {(body.card, body.subject): body for body in bodies}
-    for taps in TapSearch(views, read_entry).find((card for card, _ in decided), with_posted=True):
-        if posted := decided.get((taps.draft.card, taps.draft.subject)):
-            yield taps, posted
+    credited_minor = {card: _credited_top_ups_minor(views.cards.account(card)) for card, _ in decided}
+    for taps in TapSearch(views, read_entry).find(credited_minor, with_posted=True):
+        draft = taps.draft
+        posted = decided.get((draft.card, draft.subject))
+        if posted is None:
+            continue
+        # A top-up that a manager has credited by itself counts already, so the rejection withholds only the rest.
+        rejected_minor = draft.top_ups_minor - posted.top_ups_minor if draft.gap else taps.rejected_minor(posted)
+        counted_minor = max(0, min(rejected_minor, credited_minor[draft.card]))
+        credited_minor[draft.card] -= counted_minor
+        draft = replace(draft, wristband_minor=draft.wristband_minor - counted_minor)
+        if draft.gap:
+            draft = replace(draft, top_ups_minor=draft.top_ups_minor - counted_minor)
+        yield replace(taps, draft=draft), posted
+
+
+def _credited_top_ups_minor(account: WristbandAccount) -> int:
+    return sum(credit.amount_minor for credit in account.borne if credit.is_top_up)
 
 
 def _deposit_prices_minor(views: DeviceViews) -> set[int]:
