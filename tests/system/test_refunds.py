@@ -182,7 +182,7 @@ def test_commands_of_the_manual_pay_every_guest(tmp_path, stack):
     organiser.type("payouts contacts", "payouts payer", "payouts payer", "payouts export", "payouts export --all")
     bank = tmp_path / "bank"
     (bank / f"payouts-{runs()[0]}.xml").unlink()
-    organiser.type("payouts cancel")
+    organiser.type("payouts debited", "payouts cancel")
     ids = {cents: key for key, (_, cents) in execute(bank).items()}
     organiser.values["3d9c1b7e52a04f68b1c0aa41f2e97d05"] = ids[15_00]
     (tmp_path / "statement.xml").write_bytes(statement(single(ids[16_00], "16.00", "AC04")))
