@@ -35,8 +35,14 @@ def without_closing_steps(journal):
     )
 
 
+def with_current_advice(recorded):
+    """An interrupted tap has a standard outcome, so its warning names the closing instead of asking a question."""
+    asked = r"Check whether [\w ]+\. To accept or reject it, run at the office: tapmesh adjust missing-taps"
+    return re.sub(asked, "Once the event has ended, run at the office: tapmesh night finish", recorded)
+
+
 def assert_same_reports(event):
-    recorded = json.loads((event.directory / "office.json").read_bytes())
+    recorded = json.loads(with_current_advice((event.directory / "office.json").read_text("utf-8")))
     for command, output in recorded["printed"].items():
         printed = event.print_report(command, recorded["numbers"])
         if command.endswith("--json"):
@@ -51,6 +57,8 @@ def assert_same_reports(event):
             assert without_closing_steps(printed) == output, command
         else:
             assert printed == output, command
-    for command, device, lines in json.loads((event.directory / "reports.json").read_bytes()):
+    for command, device, lines in json.loads(
+        with_current_advice((event.directory / "reports.json").read_text("utf-8"))
+    ):
         assert_includes(event.report(command, device), lines, command)
     event.run("settlement", "verify", "--dir", event.directory / "settlement")

@@ -174,6 +174,8 @@ def check_figures(event):
     user.go("Devices", "Traders")
     user.unfold("Issue statements")
     user.go("Issue statements")
+    user.see("Was Bar B stolen?")
+    user.go("Confirm and continue")
     due = "-12.10"  # Sales of 31.00, less the commission and the 40.00 in Bar A's drawer.
     user.see(f"EUR {due} due")
     assert due in event.download("CSV", "*.csv").read_text("utf-8-sig")
