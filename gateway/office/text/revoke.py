@@ -189,6 +189,7 @@ def _effect_lines(effect: CutoffEffect, money: _Money) -> Iterator[str]:
         yield advise("If a clone made them, first resolve any case that is still open", cases)
     if any(tap.operation == Operation.SALE for tap in effect.invalidated):
         yield "The bar is still paid for these sales, from the suspense account. No wristband is charged."
+        yield "If the device was stolen, the closing withholds a trader's sales after the cutoff."
     if any(tap.operation in {Operation.ISSUE, Operation.TOP_UP} for tap in effect.invalidated):
         yield "If a guest did pay for one of these top-ups, credit it with 'tapmesh cases credit-top-up'."
 
