@@ -35,14 +35,18 @@ def without_closing_steps(journal):
     )
 
 
-def with_current_advice(recorded):
-    """An interrupted tap has a standard outcome, so its warning names the closing instead of asking a question."""
-    asked = r"Check whether [\w ]+\. To accept or reject it, run at the office: tapmesh adjust missing-taps"
-    return re.sub(asked, "Once the event has ended, run at the office: tapmesh night finish", recorded)
+def with_current_wording(recorded):
+    """A doubt's warning names the closing, and the sum of adjusted top-ups includes ticket credit."""
+    for earlier in (
+        r"Check whether [\w ]+\. To accept or reject it, run at the office: tapmesh adjust missing-taps",
+        "To settle it, run at the office: tapmesh tickets charge",
+    ):
+        recorded = re.sub(earlier, "Once the event has ended, run at the office: tapmesh night finish", recorded)
+    return recorded.replace("less payouts, as cash", "less payouts")
 
 
 def assert_same_reports(event):
-    recorded = json.loads(with_current_advice((event.directory / "office.json").read_text("utf-8")))
+    recorded = json.loads(with_current_wording((event.directory / "office.json").read_text("utf-8")))
     for command, output in recorded["printed"].items():
         printed = event.print_report(command, recorded["numbers"])
         if command.endswith("--json"):
@@ -51,14 +55,13 @@ def assert_same_reports(event):
                 [json.loads(without_closing_steps(line)) for line in printed.splitlines()], expected, command
             )
         elif command.startswith(("night --dir", "settlement show")):
-            corrected = output.replace("less payouts, as cash", "less payouts")  # The sum includes ticket credit.
-            assert without_clock_text(printed) == without_clock_text(corrected), command
+            assert without_clock_text(printed) == without_clock_text(output), command
         elif command.startswith("settlement journal"):
             assert without_closing_steps(printed) == output, command
         else:
             assert printed == output, command
     for command, device, lines in json.loads(
-        with_current_advice((event.directory / "reports.json").read_text("utf-8"))
+        with_current_wording((event.directory / "reports.json").read_text("utf-8"))
     ):
         assert_includes(event.report(command, device), lines, command)
     event.run("settlement", "verify", "--dir", event.directory / "settlement")

@@ -25,7 +25,7 @@ REASON_LABELS: Final = {
     Reason.EXPIRY: "Expired balance",
     Reason.CORRECTION: "Correction",
     Reason.OWN_PURCHASES: "Own purchases",
-    Reason.DUPLICATE_CREDIT: "Duplicate or cancelled ticket credit",
+    Reason.DUPLICATE_CREDIT: "Duplicate ticket credit",
 }
 _DOUBTS: Final = {
     Doubt.IN_SERVICE: "The device may still sync",
