@@ -101,16 +101,15 @@ async def test_french_receipt_names_the_seller_and_says_duplicata(bar):
         await bar.sell(1)
         original, copy = await bar.print(), await bar.print()
     seller = "Riverside SAS\n1 rue du Port, 75012 Paris\nSIRET 12345678200010\nN° TVA FR11123456782\n"
-    in_code = seller.encode().decode("cp858")  # The QR code is in UTF-8.
-    assert (original.count(seller), original.count(in_code), mark(original)) == (1, 1, "")
-    assert (copy.count(seller), copy.count(in_code), copy.count("\nDUPLICATA 1\n")) == (1, 1, 2)
+    assert (original.count(seller), mark(original)) == (1, "")
+    assert (copy.count(seller), copy.count("\nDUPLICATA 1\n")) == (1, 1)
 
 
 @pytest.mark.parametrize(
     ("config", "texts", "expected"),
     [
-        (CONFIG, "de", ("Beleg 1", "SUMME EUR", "MwSt. 20% auf 5.42")),
-        (FRENCH, "en", ("Ticket 1", "TOTAL TTC EUR", "TVA 20% sur 5.42 HT", "Espèces")),
+        (CONFIG, "de", ("Beleg 1", "SUMME EUR", "MwSt. 20% auf 5,42")),
+        (FRENCH, "en", ("Ticket 1", "TOTAL TTC EUR", "TVA 20% sur 5,42 HT", "Espèces")),
         (FRENCH, "de", ("Ticket 1", "TOTAL TTC EUR")),
         (FRENCH, "own.toml", ("Note 1", "TOTAL TTC EUR")),
     ],

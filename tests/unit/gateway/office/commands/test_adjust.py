@@ -450,7 +450,7 @@ def test_pages_preview_and_sign(event):
     event.sell_unseen(30_00)
     event.command("adjust", "missing-taps")
     with running_office(event.home) as browser:
-        form = {"device": str(event.dead.serial)}
+        form = {"device": str(event.dead.serial), "decision": "lost"}
         preview = browser.submit(browser.get("/closing"), "/closing/sign-off", **form)
         assert "Missing taps Bar A 1 EUR -30.00 EUR 30.00" in preview.text
         assert "Signed 1 adjustment" in browser.confirm(preview).text
