@@ -68,7 +68,7 @@ from ticket_audit import TICKET_ACK, TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT
 CATALOGUE, TAP, ABORT, REIMBURSEMENT = 9, 16, 17, 21
 SALE_ENTRY, TILL, SUPPLEMENT, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT = 23, 24, 26, 30, 38, 39
 ADJUSTMENT = 35
-LATEST_RULES = 6
+LATEST_RULES = 7
 VENUE_ACCOUNT = (*["top_up_cash"] * 2, *["venue_sales"] * 3, "top_up_cash", "moved", "venue_sales")
 
 # Schemas of entry bodies, in the notation of `signed_logs.py`.

@@ -1,4 +1,4 @@
-"""What adopting accounting rules version 6 would move, and whom it would pay a second time."""
+"""What adopting newer accounting rules would move, and whom it would pay a second time. Only version 6 moves money."""
 
 from __future__ import annotations
 

@@ -66,6 +66,8 @@ class Rules:
     confirms_reopenings: bool = _since(6)
     has_bars: bool = _since(6)
 
+    has_allowances: bool = _since(7)
+
     @property
     def is_initial(self) -> bool:
         """True for the first version, which is also assumed of a device that has reported none."""
