@@ -19,6 +19,7 @@ from gateway.office.jobs import Jobs
 from gateway.office.office import Office
 from gateway.office.pages import ROUTES
 from gateway.office.server import OfficeServer
+from gateway.office.sharing import Sharing
 from mesh.commands.default_venue import default_venue
 from mesh.commands.options import DIRECTORY
 from mesh.errors import LocalError
@@ -28,15 +29,14 @@ from mesh.payments.service.program import EVERY_INTERFACE, EndpointType
 from mesh.shell.net.network import Endpoint, NetworkSettings
 from mesh.shell.system.garbage_collector import freeze_loaded_objects, share_heap_between_threads
 from mesh.shell.system.interrupts import receive_signals
-from mesh.shell.system.output import Output, log_to_stderr
-from mesh.web.site import open_site
-from mesh.web.tls import self_signed_context, server_context
+from mesh.shell.system.output import Output
+from mesh.web.site import Site
+from mesh.web.tls import server_context
 
 LOOPBACK: Final = "127.0.0.1"
 DEFAULT_PORT: Final = 7470
 """Differs from the port of a register's screen, which may start later on the same machine."""
 NEW_EVENT_DIRECTORY: Final = Path("event")
-CERTIFICATE_FILE: Final = "office.pem"
 _SWITCH_INTERVAL_S: Final = 0.0005
 """While a snapshot loads, a page waits this long for the interpreter's lock after each of its hundreds of reads."""
 _PEM: Final = click.Path(dir_okay=False, path_type=Path)
@@ -53,7 +53,7 @@ _PORT: Final = click.IntRange(0, 65_535)
 @click.option(
     "--join-port", type=_PORT, default=WELCOME_PORT, show_default=True, help="Port for joining devices; 0 for any."
 )
-@click.option("--share", type=EndpointType(), help="Also serve paired browsers here, over HTTPS [default: off].")
+@click.option("--share", type=EndpointType(), help="For this run, serve paired browsers here [default: as on Team].")
 @click.option("--tls-cert", type=_PEM, help="PEM certificate chain for --share [default: self-signed].")
 @click.option("--tls-key", type=_PEM, help="Its private key [default: in the certificate's file].")
 @network_options
@@ -74,9 +74,9 @@ def office(  # noqa: PLR0913 - one parameter per option
 ) -> None:
     """Run the office in a browser: sales, wristbands, cases, lists, devices, settings and closing.
 
-    The pages need no internet. Without --share, they are served only to this machine. The office syncs with the devices
-    by itself, and lets them join while a join code is unused. Other office commands keep working. If there is no event
-    yet, the first page creates one.
+    The pages need no internet, and are served only to this machine until you share them on the Team page. The office
+    syncs with the devices by itself, and lets them join while a join code is unused. Other office commands keep
+    working. If there is no event yet, the first page creates one.
 
     \b
     Examples:
@@ -87,7 +87,7 @@ def office(  # noqa: PLR0913 - one parameter per option
 
     def announce(address: str) -> None:
         Output(as_json).emit("ready", f"OFFICE {address}", address=address)
-        if url := state.team.url:
+        if url := state.sharing.url:
             Output(as_json).emit("shared", f"SHARED {url} (pair browsers on the Team page)", address=url)
 
     if (tls_key and not tls_cert) or (tls_cert and not share):
@@ -141,12 +141,16 @@ async def serve_office(
     async with trio.open_nursery() as nursery:
         jobs = Jobs(state, nursery)
         nursery.start_soon(OfficeServer(state, ROUTES, access, jobs).serve, listeners)
+        state.sharing = Sharing(state.venue, nursery, partial(_serve_team, state, jobs))
         if share:
-            self_signed = partial(self_signed_context, state.venue / CERTIFICATE_FILE, name="tapmesh office")
-            site = await open_site(share, "--share", log_to_stderr, lambda host: tls or self_signed(host))
-            state.team.url = site.url
-            nursery.start_soon(OfficeServer(state, ROUTES, SharedAccess(site, state.team), jobs).serve, site.listeners)
+            await state.sharing.listen(share, tls)
+        else:
+            await state.sharing.resume()
         task_status.started(f"http://{LOOPBACK}:{port}/#{access.token}")
+
+
+async def _serve_team(state: Office, jobs: Jobs, site: Site) -> None:
+    await OfficeServer(state, ROUTES, SharedAccess(site, state.team), jobs).serve(site.listeners)
 
 
 async def _listen(port: int | None) -> list[trio.SocketListener]:

@@ -14,6 +14,7 @@ from gateway.office.acknowledged import AcknowledgedWarnings
 from gateway.office.joining import JoinListener
 from gateway.office.replica import Loader
 from gateway.office.roles import User
+from gateway.office.sharing import Sharing
 from gateway.office.sync import POLL_S, BackgroundSync
 from gateway.office.team import Team
 from mesh.office.join_server import JoinServerOptions
@@ -31,6 +32,9 @@ _STOP_S_MAX: Final = 10.0
 
 
 class Office:
+    sharing: Sharing
+    """Set by the server before it answers a request."""
+
     def __init__(
         self, venue: Path, network: NetworkSettings, joining: JoinServerOptions, ledger: str | None = None
     ) -> None:

@@ -33,8 +33,6 @@ NAME_CHARS_MAX: Final = 40
 class Team:
     def __init__(self, venue: Path) -> None:
         self._directory, self._lock = venue / TEAM_DIRECTORY, threading.Lock()
-        self.url = ""
-        """Where the office is shared, if it is."""
         self.invitation: Invitation[User] | None = None
         self.confirmation: Invitation[User] | None = None
         """Of the browser that has redeemed the invitation."""

@@ -10,8 +10,9 @@ from html.parser import HTMLParser
 import httpx2
 import trio
 
-from gateway.office.cli import CERTIFICATE_FILE, serve_office
+from gateway.office.cli import serve_office
 from gateway.office.office import Office
+from gateway.office.sharing import CERTIFICATE_FILE
 from mesh.advice import use_advice
 from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.office.join_server import JoinServerOptions
@@ -134,7 +135,7 @@ class OfficeBrowser:
 def running_office(venue, peers=(), *, shared=False, tls=None):
     """Yield a signed-in browser. The office looks only for `peers`, and listens only on loopback."""
     anywhere = Endpoint("127.0.0.1", 0)
-    network = NetworkSettings(anywhere, tuple(peers), mdns=False)
+    network = NetworkSettings(anywhere, tuple(peers), mdns=False, interfaces=(anywhere.host,))
     joining = JoinServerOptions(anywhere, mdns=False, interface=None, until_all_joined=False)
     started, handles = threading.Event(), []
 

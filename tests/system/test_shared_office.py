@@ -100,7 +100,7 @@ def test_pages_fit_a_phone_and_are_accessible(tmp_path, require_program, role):
             "manager": ["/lists", "/lists/product", "/changes"],
         }
         phone = Phone(browser)
-        phone.visit(laptop.office.team.url, "Pair this browser")
+        phone.visit(laptop.office.sharing.url, "Pair this browser")
         findings = phone.inspect(tmp_path / "unpaired.png")
         phone.pair(laptop, "Anna", role)
         # A part that is refreshed during the check would be judged without its styles.

@@ -6,10 +6,14 @@ import socket
 from contextlib import suppress
 from urllib.parse import urlsplit
 
+import trio
+
 from gateway.office.change_log import read_changes
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
+from gateway.office.office import Office
 from mesh.core.device_name import matches_search
-from mesh.shell.net.interfaces import own_addresses
+from mesh.errors import LocalError
+from mesh.shell.net.interfaces import no_network_reason, own_addresses
 from mesh.web.qr import qr_svg
 
 routes = Routes()
@@ -17,8 +21,23 @@ routes = Routes()
 
 @routes.page("/team")
 def team_page(visit: Visit) -> Page:
-    addresses = [own.ip for own in own_addresses() if own.ip.version == 4]
-    return Page("team.html", team=visit.office.team, qr_svg=qr_svg, addresses=addresses, is_own_address=_is_own_address)
+    office = visit.office
+    return Page(
+        "team.html",
+        team=office.team,
+        sharing=office.sharing,
+        addresses=_shareable_addresses(office),
+        qr_svg=qr_svg,
+        is_own_address=_is_own_address,
+    )
+
+
+def _shareable_addresses(office: Office) -> list[str]:
+    wanted = office.network.interfaces
+    addresses = own_addresses(wanted)
+    if no_network_reason(addresses, wanted):
+        return []
+    return [str(own.ip) for own in addresses if own.ip.version == 4]
 
 
 def _is_own_address(url: str) -> bool:
@@ -28,6 +47,21 @@ def _is_own_address(url: str) -> bool:
                 probe.bind(address)
                 return True
     return False
+
+
+@routes.action("/team/share", "Sharing the office")
+def start_sharing(form: Submission) -> Done:
+    if form.text("address") not in _shareable_addresses(form.office):
+        raise LocalError("this computer does not have that address now. Check its network, and try again")
+    trio.from_thread.run(form.office.sharing.switch_on, form.text("address"))
+    return Done(f"Paired browsers can now open the office at {form.office.sharing.url}, also after a restart.")
+
+
+@routes.action("/team/unshare", "Switching off sharing")
+def stop_sharing(form: Submission) -> Done:
+    trio.from_thread.run(form.office.sharing.switch_off)
+    form.office.team.cancel()
+    return Done("Only this computer can open the office now, and the team's pairings are kept.")
 
 
 @routes.action("/team/invite", "Creating the QR code")

@@ -124,7 +124,7 @@ def test_paired_browser_that_scans_another_code_keeps_its_pairing(laptop, team):
 
 
 def test_team_page_warns_of_an_address_that_this_computer_lacks(laptop, monkeypatch):
-    monkeypatch.setattr(laptop.office.team, "url", "https://203.0.113.10:7471/")
+    monkeypatch.setattr(laptop.office.sharing, "url", "https://203.0.113.10:7471/")
     assert "Nobody can reach" in laptop.get("/team").text
 
 
