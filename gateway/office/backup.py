@@ -16,7 +16,7 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.database import BUSY_MS, DATABASE_FILE
 from mesh.core.kinds import Role
 from mesh.errors import StorageError, TapmeshError
-from mesh.office.backup import make_portable
+from mesh.office.backup import BACKUP_MADE_FILE, make_portable
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.office.tickets.orders import TICKETS_DIRECTORY
 from mesh.office.voucher_batches import VOUCHERS_DIRECTORY
@@ -71,6 +71,7 @@ def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> None:
             _add_tree(archive, ledger, "ledger", snapshot)
             locate_ledger(ledger, root).back_up(snapshot)
             _add_member(archive, snapshot, f"ledger/{DATABASE_FILE}")
+    (venue / BACKUP_MADE_FILE).touch(mode=0o600)
 
 
 def _add_tree(archive: tarfile.TarFile, source: Path, name: str, snapshot: Path) -> None:

@@ -17,6 +17,7 @@ from gateway.office.roles import User
 from gateway.office.sharing import Sharing
 from gateway.office.sync import POLL_S, BackgroundSync
 from gateway.office.team import Team
+from mesh.office.backup import BACKUP_MADE_FILE
 from mesh.office.join_server import JoinServerOptions
 from mesh.office.location import is_venue
 from mesh.office.tickets.shop_list import ShopList
@@ -58,6 +59,10 @@ class Office:
     @property
     def needs_backup(self) -> bool:
         return (self.venue / BACKUP_PENDING_FILE).exists()
+
+    @property
+    def has_backup(self) -> bool:
+        return (self.venue / BACKUP_MADE_FILE).exists() and not self.needs_backup
 
     @property
     def is_restored(self) -> bool:

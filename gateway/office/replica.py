@@ -24,6 +24,8 @@ from gateway.settlement.journal.entries import EventJournal, build_journal
 from mesh.dashboard.feed import CPU_SHARE_MAX
 from mesh.errors import LocalError
 from mesh.office.state import NoDocument
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.staff import StaffList
 from mesh.payments.service.night import open_night
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.night.assemble import NightReporter
@@ -56,6 +58,8 @@ class Replica:
     top_ups: TopUpIndex
     synced_at: float | None
     """The last sync before the snapshot."""
+    prices: Catalogue | None
+    staff: StaffList | None
 
     @cached_property
     def journal(self) -> EventJournal:
@@ -186,7 +190,17 @@ class Loader:
             if (config := holdings.views.venue.document()) is None:
                 raise NoDocument(f"{self._venue} has no readable venue configuration: {holdings.views.venue.problem()}")
             sales = self._sales.read(holdings, reporter.money.unposted)
-            replica = Replica(holdings, reporter, reporter.report(), config, sales, self._sales.top_ups, synced_at)
+            replica = Replica(
+                holdings,
+                reporter,
+                reporter.report(),
+                config,
+                sales,
+                self._sales.top_ups,
+                synced_at,
+                prices=holdings.views.catalogue.current(),
+                staff=holdings.views.staff.current(),
+            )
             self._on_report(replica.report)
             with self._in_use, self._resources:
                 self.latest, self._version, self._resources = replica, version, resources.pop_all()

@@ -157,11 +157,10 @@ class OfficeServer:
         return back if back.partition("?")[0] in self._routes.pages and back.isascii() and back.isprintable() else "/"
 
     def _detour(self, path: str) -> str | None:
-        """Allow nothing but creating the event until it exists, and then nothing but its backup until that is made."""
-        step = "/create" if not self._office.is_open else "/backup" if self._office.needs_backup else None
-        if step is None:
+        """Allow nothing but creating the event until it exists."""
+        if self._office.is_open:
             return "/" if path == "/create" else None
-        return None if path.startswith(step) else step
+        return None if path == "/create" else "/create"
 
     async def _job_page(self, request: Request, user: User) -> Response:
         job = self._jobs.get(request.query.get("id", ""), user)

@@ -6,12 +6,16 @@ import io
 import tarfile
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from mesh.office.tickets.orders import TICKETS_DIRECTORY
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY
 from mesh.shell.storage.store import OWN_FILE
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.process import user_id
+
+BACKUP_MADE_FILE: Final = "backup-made"
+"""An empty file in the event's directory, for the checklist."""
 
 
 def pack_backup(venue: Path) -> bytes:
@@ -27,6 +31,7 @@ def pack_backup(venue: Path) -> bytes:
                 add(path, f"event/{MANAGER_DIRECTORY}/{path.name}")
         if (venue / TICKETS_DIRECTORY).exists():
             add(venue / TICKETS_DIRECTORY, f"event/{TICKETS_DIRECTORY}")
+    (venue / BACKUP_MADE_FILE).touch(mode=0o600)
     return buffer.getvalue()
 
 

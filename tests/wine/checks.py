@@ -141,9 +141,10 @@ def test_office_forms_set_up_an_event_whose_backup_restores_on_linux(tmp_path):
     with start_python("-m", "mesh", "office", "--venue=event", *loopback, cwd=site) as office:
         address = (office.stdout.readline() or pytest.fail(office.stderr.read())).split()[-1]
         with closing(OfficeBrowser(address)) as browser:
-            page = browser.submit(browser.get("/"), "/create", name="Żurek")
+            browser.submit(browser.get("/"), "/create", name="Żurek")
             (tmp_path / "backup.tar.gz").write_bytes(browser.get("/backup/download").body)
-            page = browser.submit(page, "/backup/confirm", stored="on")
+            browser.submit(browser.get("/backup"), "/backup/confirm", stored="on")
+            page = browser.get("/lists")
             browser.confirm(browser.submit(page, "/lists/prices", list="product;price\r\nBière;4,50\r\n".encode()))
             assert '"Bière","4.50"' in browser.get("/lists/prices.csv").body.decode()
             slip = browser.submit(browser.get("/devices"), "/devices/add", name="Gate", role="gateway").text

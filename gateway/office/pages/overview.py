@@ -9,6 +9,9 @@ from functools import partial
 from gateway.office.acknowledged import warning_keys
 from gateway.office.buttons import page_text, with_buttons
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
+from gateway.office.payout_steps import Status, Step
+from gateway.office.progress import Progress
+from gateway.office.setup_steps import setup_steps
 from mesh.dashboard.page import render_page
 from mesh.errors import LocalError
 from mesh.web.markup import Markup
@@ -29,7 +32,31 @@ def overview(visit: Visit) -> Page:
         controls = {problem: Markup(form(key, problem in acknowledged)) for problem, key in keys.items()}
         return render_page(report, partial(with_buttons, user=visit.user), acknowledged, controls.get)
 
-    return Page("overview.html", dashboard=dashboard)
+    steps = _find_setup_steps(visit)
+    if not steps:
+        return Page("overview.html", dashboard=dashboard, steps=None)
+    is_unsold = steps["sale"].status not in {Status.DONE, Status.CHECK}
+    return Page(
+        "overview.html",
+        dashboard=dashboard if report.devices else None,
+        steps=steps,
+        is_checklist_open=is_unsold or visit.office.needs_backup,
+    )
+
+
+def _find_setup_steps(visit: Visit) -> dict[str, Step] | None:
+    """The organiser gets the checklist during the first night, and for as long as the first backup is missing."""
+    replica = visit.shown
+    if not visit.user.is_organiser or replica is None or isinstance(replica.sales, Progress):
+        return None
+    is_first_night = replica.report.night == 1 and not replica.report.is_complete
+    if not (is_first_night or visit.office.needs_backup):
+        return None
+    _, takings = replica.sales.select("")
+    has_sold = any(hour.sales for hour in takings.hours.values())
+    return setup_steps(
+        replica.report, replica.prices, replica.staff, has_backup=visit.office.has_backup, has_sold=has_sold
+    )
 
 
 @routes.action("/warnings/acknowledge", "Acknowledging the warning")

@@ -1,4 +1,4 @@
-"""Creating the event, and the backup of its root key. The server allows nothing else until both are done."""
+"""Creating the event, and the backup of its root key."""
 
 from __future__ import annotations
 
@@ -11,13 +11,12 @@ import trio
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.office import BACKUP_PENDING_FILE
 from mesh.errors import LocalError
-from mesh.office.backup import pack_backup
+from mesh.office.backup import BACKUP_MADE_FILE, pack_backup
 from mesh.office.settings import create_event
 from mesh.payments.views.config.settings import PER_TAP_CAP
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_FILE
 
 BACKUP_NAME: Final = "event-backup.tar.gz"
-_DOWNLOADED: Final = b"downloaded"
 
 routes = Routes()
 
@@ -35,7 +34,7 @@ def create(form: Submission) -> Done:
         form.venue.rmdir()  # Only if it is empty.
     trio.run(partial(create_event, form.venue, *event, manager="manager", marker=BACKUP_PENDING_FILE))
     form.office.open_if_created()
-    return Done(to="/backup")
+    return Done(to="/")
 
 
 @routes.page("/backup")
@@ -45,21 +44,18 @@ def backup_page(visit: Visit) -> Page:
 
 @routes.page("/backup/download")
 def download_backup(visit: Visit) -> Download:
-    archive = pack_backup(visit.venue)
-    if visit.office.needs_backup:
-        (visit.venue / BACKUP_PENDING_FILE).write_bytes(_DOWNLOADED)
-    return Download(BACKUP_NAME, "application/gzip", archive)
+    return Download(BACKUP_NAME, "application/gzip", pack_backup(visit.venue))
 
 
 @routes.action("/backup/confirm", "Saving")
 def confirm_backup(form: Submission) -> Done:
     marker = form.venue / BACKUP_PENDING_FILE
-    if marker.exists() and marker.read_bytes() != _DOWNLOADED:
+    if marker.exists() and not (form.venue / BACKUP_MADE_FILE).exists():
         raise LocalError("download the backup first. Without it, losing this computer means losing the root key")
     if not form.flag("stored"):
         raise LocalError("copy the backup to another disk, then tick the box")
     marker.unlink(missing_ok=True)
-    return Done("The event is ready. Next, upload a price list and add your devices.", to="/lists")
+    return Done("The event is backed up on another disk.", to="/")
 
 
 @routes.page("/venue.pem")

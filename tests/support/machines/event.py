@@ -29,9 +29,10 @@ class Event:
     def create(self):
         """Fill in the office's forms, and return the join codes by device name."""
         office = self.office
-        backup = office.submit(office.get("/"), "/create", name=self.name)
+        office.submit(office.get("/"), "/create", name=self.name)
         assert office.get("/backup/download").status == 200
-        lists = office.submit(backup, "/backup/confirm", stored="on")
+        office.submit(office.get("/backup"), "/backup/confirm", stored="on")
+        lists = office.get("/lists")
         rows = "".join(f"{product},{money(price)}\n" for product, price in PRICES.items())
         office.confirm(office.submit(lists, "/lists/prices", list=f"product,price\n{rows}".encode()))
         return {name: self._add_device(name, label) for name, label in DEVICES.items()}

@@ -38,18 +38,18 @@ def enrol(venue, name, role="reader"):
     tapmesh(venue, "venue", "enrol", name, "--role", role, "--device", venue.with_name(name))
 
 
-def test_new_event_insists_on_a_backup_that_restores(tmp_path):
+def test_new_event_asks_for_a_backup_that_restores(tmp_path):
     venue = tmp_path / "event"
     with running_office(venue) as browser:
         refused = browser.submit(browser.get("/devices"), "/create", name="<Lake>", cap="0")
         assert "would decline every sale" in refused.text and refused.fields("/create")["name"] == ["<Lake>"]
-        assert browser.submit(refused, "/create", cap="40").url.path == "/backup"
+        assert browser.submit(refused, "/create", cap="40").url.path == "/"
     with running_office(venue) as browser:
-        page = browser.get("/lists")
-        assert browser.post("/devices/add", page.fields("/backup/confirm")).url.path == "/backup"
+        page = browser.get("/backup")
         assert "Download the backup first" in browser.submit(page, "/backup/confirm", stored="on").text
         backup = browser.get("/backup/download").body
-        assert browser.submit(browser.get("/"), "/backup/confirm", stored="on").url.path == "/lists"
+        assert "Backup Available" in browser.get("/").text
+        assert "Backup Done" in browser.submit(browser.get("/backup"), "/backup/confirm", stored="on").text
         assert "<Lake>" not in browser.get("/").html
     with tarfile.open(fileobj=io.BytesIO(backup)) as archive:
         archive.extraction_filter = lambda member, path: member

@@ -1,0 +1,45 @@
+"""The checklist of a new event. tests/system follows its test sale to the ledger."""
+
+import pytest
+
+from tests.support.guest_page import create_office
+from tests.support.office import running_office
+from tests.support.team_event import TeamEvent
+
+pytestmark = pytest.mark.full
+
+UNFOLDED = 'id="setup" class="page" open'
+
+
+def test_new_event_has_no_alarm_and_ticks_its_steps(tmp_path):
+    venue, _ = create_office(tmp_path / "event")
+    with running_office(venue) as browser:
+        page = browser.get("/")
+        assert UNFOLDED in page.html
+        assert "Prices Next" in page.text
+        assert "Done" not in page.text
+        assert "amber" not in page.html
+
+        browser.confirm(browser.submit(browser.get("/lists"), "/lists/prices", list=b"product,price\nTea,2\n"))
+        page = browser.get("/")
+        assert "Prices Done The price list has 1 product." in page.text
+        assert "Staff Optional" in page.text
+        assert "Bars and devices Next" in page.text
+
+        browser.confirm(browser.submit(browser.get("/lists"), "/lists/staff", list=b"name,pin\nAda,4821\n"))
+        browser.submit(browser.get("/devices"), "/devices/add", name="Bar A", kind="bar")
+        browser.get("/backup/download")
+        page = browser.get("/")
+        assert "Staff Done 1 cashier" in page.text
+        assert "Bars and devices Next No register has joined yet" in page.text
+        assert "Backup Done" in page.text
+        assert "Test sale Not yet" in page.text
+
+
+def test_unsettled_sale_is_not_ticked_and_hides_no_problem(tmp_path):
+    with TeamEvent(tmp_path) as event, running_office(event.office, shared=True) as browser:
+        page = browser.wait_for("/", "Test sale Check")
+        assert UNFOLDED not in page.html
+        assert event.cloned_number in page.text
+        with browser.paired("Manager", "manager") as phone:
+            assert "Test sale" not in phone.get("/").text
