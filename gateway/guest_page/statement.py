@@ -69,6 +69,8 @@ class GuestLedger(VenueLedger):
         self._holdings = holdings
         for log, entry in self._logs.manager_entries({Kind.TICKET_LIST}):
             holdings.views.tickets.fold_list(log.log_id, entry.seq, entry.id, log.certificate.roles, entry.body)
+        for log, entry in self._logs.manager_entries({Kind.WRISTBAND_BLOCK}):
+            holdings.views.blocks.fold(log.log_id, entry.seq, entry.id, log.certificate.roles, entry.body)
 
     def statement(self, wristband: bytes) -> Statement | None:
         """Return None if the wristband has no taps."""
@@ -101,6 +103,8 @@ class GuestLedger(VenueLedger):
         return tickets.is_used and any(one.cancelled_minor for one in held_duplicates(tickets, wristband))
 
     def _is_blocked(self, wristband: bytes, account: WristbandAccount) -> bool:
+        if self._holdings.views.blocks.in_force(wristband):
+            return True
         if any(find_resolution(account, conflict)[0] is None for conflict in blocking_conflicts(account)):
             return True
         if all(tx.operation != Operation.REISSUE for tx in account.counted):

@@ -29,13 +29,16 @@ SHARED_ROUTES: Final = {
         *("GET /devices", "GET /devices/bars", "GET /devices/show", "GET /sync"),
     },
     # These show wristband numbers, which by default suffice for a reissue.
-    OfficeRole.HELP_DESK: {"GET /", "GET /wristbands", "GET /cases", "GET /cases/show", "GET /backends"},
+    OfficeRole.HELP_DESK: {
+        *("GET /", "GET /wristbands", "GET /cases", "GET /cases/show", "GET /backends"),
+        *("POST /wristbands/block", "GET /job"),
+    },
     OfficeRole.MANAGER: {
         *("GET /lists/product", "POST /lists/product", "POST /lists/prices", "POST /lists/stock"),
         *("GET /lists/person", "POST /lists/person", "POST /lists/staff", "GET /lists/staff.csv"),
         *("GET /cases/proof", "POST /cases/resolve", "POST /cases/charge"),
         *("POST /backends/retry", "POST /backends/remove"),
-        *("GET /job", "POST /confirm", "GET /changes"),
+        *("POST /wristbands/unblock", "POST /confirm", "GET /changes"),
     },
 }
 """Every other route is the organiser's alone. List none that signs with the root key, or that reveals keys, join codes,

@@ -140,6 +140,8 @@ class Kind(IntEnum):
     """A manager's request to retry the deliveries to a backend, or to remove it; control lane."""
     TAKINGS = 73
     """A manager's statement of the cash and card payments that really arrived; control lane."""
+    WRISTBAND_BLOCK = 76
+    """The office's block of a lost wristband, or the lifting of that block; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

@@ -5,6 +5,7 @@ The code is a password for the balance, so it is never part of a reply's `text` 
 
 from __future__ import annotations
 
+import hmac
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -12,12 +13,13 @@ from mesh.core.kinds import Operation
 from mesh.messages import _, sentences, with_full_stop
 from mesh.payments.formats.access_code import access_code, access_link, derive_access_key, is_access_code
 from mesh.payments.running.device import Device
-from mesh.payments.views.config.override_pin import is_override_pin
+from mesh.payments.views.config.override_pin import is_override_pin, replacement_pin
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.web.qr import qr_svg, qr_text
 from reader.display.panel_parts import Light, Panel
 from reader.orders.operations import OPERATIONS, TOP_UPS
 from reader.register.drawer import RegisterError, WrongPin
+from reader.register.permissions import PinNeeded
 from reader.register.reply import SHEET_S, RegisterReply
 from reader.tap.events import Balance, Green, Red, Screen
 from reader.wristbands.authorisation import DeclineReason
@@ -128,6 +130,26 @@ async def check_proof(device: Device, card: bytes, proof: Proof) -> bool:
         raise RegisterError(text.format(number=number))
     await check_manager_pin(device, proof.manager_pin)
     return True
+
+
+async def check_owner(device: Device, card: bytes, pin: str, command: str) -> bool:
+    """Like :func:`check_proof`, for a lost wristband, whose finder may have its code. `command` takes the PIN."""
+    config = device.venue.document()
+    # Otherwise the help desk could avoid a required access code by blocking the wristband.
+    needs_manager = config is None or config.reissue_needs_code
+    if not pin:
+        title = _("Manager's PIN") if needs_manager else _("Replacement PIN from the help desk")
+        text = _(
+            "this wristband was reported lost: the help desk must confirm its owner. Then type '{command}' and the "
+            "PIN. Nothing was changed"
+        ).vary(on_page="this wristband was reported lost: the help desk must confirm its owner. Nothing was changed")
+        raise PinNeeded(text.format(command=command), command, title)
+    if config is None or needs_manager:
+        await check_manager_pin(device, pin)
+        return True
+    if not hmac.compare_digest(pin.encode(), replacement_pin(config.card_id_key, card).encode()):
+        raise WrongPin(_("wrong replacement PIN: send the guest to the help desk. Nothing was changed"))
+    return False
 
 
 async def check_manager_pin(device: Device, pin: str) -> None:

@@ -39,7 +39,7 @@ from mesh.payments.views.wristbands.reissues import outgoing_reissues, record_af
 from mesh.payments.views.wristbands.statement import AccountStatement, records_replaced, wristband_statement
 from mesh.payments.views.wristbands.witnesses import witnessing_taps
 from reader.display import assistance
-from reader.register.access_codes import Proof, check_manager_pin, check_proof
+from reader.register.access_codes import Proof, check_manager_pin, check_owner, check_proof
 from reader.register.dispute import reimburse_side, reimbursement_text
 from reader.tap.commands import NewOrder
 from reader.tap.events import Balance, Red
@@ -86,7 +86,7 @@ async def parse_account_command(
             request = _parse_reissue(words)
             card = _select_wristband(request.number, device, last)
             _refuse_if_moved_twice(device, card)
-            cashier = signer() if await check_proof(device, card, request.proof) else None
+            cashier = signer() if await _check_request(device, card, request) else None
             is_recorded = request.side is not None and await reimburse_side(device, card, request.side, authorise)
             order = await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
             if cashier is not None:
@@ -120,6 +120,15 @@ def _parse_reissue(words: list[str]) -> _ReissueRequest:
     if not _NUMBER.fullmatch("".join(words).replace("-", "")):  # The error must not repeat what may be a code.
         raise CannotReissue(_("check the wristband number and the access code. Nothing was changed"))
     return _ReissueRequest(words, side, proof)
+
+
+async def _check_request(device: Device, card: bytes, request: _ReissueRequest) -> bool:
+    """Raise `RegisterError` unless the wristband may be replaced. Return True if a manager's PIN allows it."""
+    if not device.views.blocks.in_force(card):
+        return await check_proof(device, card, request.proof)
+    dispute = () if request.side is None else ("not", request.side)
+    command = " ".join(("reissue", *request.number, *dispute, "override"))
+    return await check_owner(device, card, request.proof.manager_pin, command)
 
 
 def _select_wristband(number: Sequence[str], device: Device, last: LastPresented) -> bytes:

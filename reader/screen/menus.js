@@ -135,6 +135,12 @@ export function askForProof(app, command) {
   ], { wide: true });
 }
 
+// Complete the `reissue` command of a wristband that was reported lost.
+export function askForReplacementPin(app, command, title) {
+  app.desk.close();
+  app.desk.ask(title, "pin", TEXTS.ok, (pin) => submitOrder(app, TEXTS.wristbands.reissue, `${command} ${pin}`));
+}
+
 // Take deposit items back at a register that shows a keypad instead of products, such as a till.
 export function returnDeposit(app) {
   if (app.about.needs_sign_in) return signIn(app);

@@ -6,7 +6,7 @@ import { Desk, onButton } from "./desk.js";
 import { cardFace } from "./faces.js";
 import { DEBOUNCE_MS } from "./grid.js";
 import { watchKeyboard } from "./keyboard.js";
-import { askForProof, askSupervisor, signIn } from "./menus.js";
+import { askForProof, askForReplacementPin, askSupervisor, signIn } from "./menus.js";
 import { money, setDecimals, toMinor, typedMoney } from "./money.js";
 import { Order, Prices } from "./order.js";
 import { confirmTopUp } from "./order_prompts.js";
@@ -146,6 +146,7 @@ class App {
     if (!isNew) return;
     if (this.isOwn || !this.isFree) play(state.sound);
     if (state.pin?.[0] === "approve") askSupervisor(this, state.pin[1]);
+    else if (state.pin?.[0].startsWith("reissue")) askForReplacementPin(this, ...state.pin);
     else if (state.pin || (this.isSigningIn && state.refuses)) signIn(this);
     else if (this.isSigningIn) this.onSignedIn();
     this.isSigningIn = false;

@@ -160,6 +160,9 @@ def resolve_with_logs(intent: Intent, presented: PresentedWristband, context: Ta
         is_money_elsewhere = known.replaced_by is not None or known.sibling is not None or known.is_paid_out
         if is_money_elsewhere:
             return TornTapVerdict.SPENT_ELSEWHERE
+    is_lost = known is not None and known.is_lost
+    if is_lost and intent.operation is Operation.PAYOUT and verdict not in _NOT_ON_WRISTBAND:
+        return TornTapVerdict.UNCLEAR  # Committing it would tell staff to hand the cash to a finder.
     if intent.operation in CREDITS and verdict in _NOT_ON_WRISTBAND:
         standing = context.standing_after(intent)
         if standing is not None and standing.consumed_by is not None:

@@ -38,6 +38,7 @@ class DeclineReason(Enum):
     SPENT_ELSEWHERE = "spent_elsewhere"
     NOT_WRITTEN = "not_written"
     REPLACED = "replaced"
+    LOST = "lost"
     PAID_OUT = "paid_out"
     NOTHING_TO_PAY_OUT = "nothing_to_pay_out"
     NOTHING_TO_CORRECT = "nothing_to_correct"

@@ -92,6 +92,9 @@ def _check_standing(
             at_till="This wristband has been replaced."
         )
         return replace(refusal, attendee=attendee)
+    if standing.is_lost:
+        text = _("Do not serve or pay out. Send the guest to the help desk: this wristband was reported lost.")
+        return TapRefusal(DeclineReason.LOST, text, _("This wristband is blocked. Please ask at the help desk."))
     if standing.is_paid_out:
         text = _("Do not serve or pay out. This wristband's balance was paid to a bank account or donated.")
         return TapRefusal(DeclineReason.PAID_OUT, text, _("This wristband's balance has been paid out."))

@@ -101,6 +101,7 @@ from mesh.payments.entries.ticket import (
     encode_ticket_ack,
 )
 from mesh.payments.entries.top_up_credit import TopUpCredit, decode_top_up_credit
+from mesh.payments.entries.wristband_block import WristbandBlock, decode_wristband_block
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.acknowledgement import (
     Acknowledgement,
@@ -361,6 +362,9 @@ PLAIN: Final = {
         lambda data: decode_card_refund(data).encode(),
         tuple(CardRefund(bytes(16), state, 3000, 7, b"77").encode() for state in RefundState),
         bytes_max=64,
+    ),
+    "wristband block": Target(
+        lambda data: decode_wristband_block(data).encode(), (WristbandBlock(bytes(8), 7).encode(),), bytes_max=48
     ),
     "device return": Target(
         lambda data: decode_device_return(data).encode(), (DeviceReturn(7, 1, True).encode(),), bytes_max=48

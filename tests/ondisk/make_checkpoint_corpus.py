@@ -37,6 +37,7 @@ from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
 from mesh.payments.entries.ticket import TicketList
 from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
+from mesh.payments.entries.wristband_block import WristbandBlock
 from mesh.payments.entries.wristband_record import key_id, record_hash
 from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.payments.formats.approval import Approval
@@ -241,6 +242,12 @@ def manager_adjustments():
     return [as_history(clone_case.VENUE, scene.logs)]
 
 
+def wristband_blocks():
+    office = checkpoints.office_log([])
+    office.append(Kind.WRISTBAND_BLOCK, WristbandBlock(bytes(8), 7).encode())
+    return [as_history(VENUE, [LogWriter(TILL), office])]
+
+
 def device_returns():
     office = checkpoints.office_log([VENUE.revocation(BARS[1])])
     office.append(Kind.DEVICE_RETURN, DeviceReturn(BARS[1].certificate.serial, 1, True).encode())
@@ -312,6 +319,7 @@ SOURCES = (
     first_nights,
     chip_keys,
     device_returns,
+    wristband_blocks,
     sightings,
     manager_adjustments,
     bank_payouts,

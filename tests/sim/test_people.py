@@ -9,7 +9,7 @@ from tests.simulators.people.money.coverage import REQUIRED
 from tests.simulators.people.money.festival import ACTIONS, Assertion
 from tests.simulators.people.money.search import draw_history, parse_history, run_history, shrink
 from tests.simulators.people.money.steps import parse_step
-from tests.simulators.people.money.table import HURRIED_WORDS, SCRIPTED
+from tests.simulators.people.money.table import BLOCKS, HURRIED_WORDS, SCRIPTED
 from tests.support.tiers import seed_sweep
 
 SEEDS = range(1, 1001)
@@ -25,6 +25,14 @@ EPISODES = {
     "declined_check_reserves_nothing": "top_up=500 toggle_uplink pay_out",
     "large_reissue_needs_the_ledger": "top_up=500 copy partition@B thief.pay_out lose_wristband ask_at_till@B bars:0",
     "cancelled_sale_starts_a_branch": "top_up=300 copy buy@B=50!ac buy@B=50 thief.buy@C=2",
+    "finder_of_a_blocked_wristband_gets_nothing": (
+        "top_up=50 lose_wristband claim_as_finder report_loss restart try_every_way ask_at_till buy"
+    ),
+    "finder_cannot_finish_a_torn_payout": "top_up=50 pay_out!ac lose_wristband report_loss try_every_way",
+    "blocked_balances_are_paid_or_expire": (
+        "top_up=50 Bob.top_up partition@B lose_wristband report_loss thief.buy@B claim_as_finder "
+        "Bob.lose_wristband Bob.report_loss Bob.never_claim"
+    ),
     "finder_is_disputed_without_a_fork": "top_up=100 lose_wristband thief.buy ask_at_till ask_at_office",
     "late_top_up_does_not_pay_for_a_finder": (
         "top_up=30 partition@B top_up@B=50 lose_wristband ask_at_till thief.buy@B=30"
@@ -164,6 +172,7 @@ EPISODES = {
     "restored_office_pays_nothing_again": f"{ENDED} restore_laptop",
 }
 COVERING = (
+    "finder_of_a_blocked_wristband_gets_nothing",
     "every_way_to_pay",
     "cups_cost_no_trader_anything",
     "copies_share_one_ceiling",
@@ -206,7 +215,7 @@ def test_many_seeds(seed):
 
 
 def test_table_has_every_action():
-    assert {parse_step(word).action for word in (*HURRIED_WORDS, *SCRIPTED)} == ACTIONS.keys()
+    assert {parse_step(word).action for word in (*HURRIED_WORDS, *SCRIPTED, *BLOCKS)} == ACTIONS.keys()
 
 
 def test_steps_can_be_pasted_into_an_episode():

@@ -38,8 +38,10 @@ from mesh.commands.output import echo, echo_lines
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError, PeerError
 from mesh.limits import DOUBLE_SPEND_BYTES_MAX
+from mesh.office.blocks import block_wristband, unblock_wristband
 from mesh.office.cases import record_charge, record_decision, record_top_up_credit
 from mesh.office.location import is_venue, remember_venue
+from mesh.office.manager import as_manager
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.service.cases import open_cases
 from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
@@ -336,6 +338,25 @@ def credit_top_up(
     if publication.reached and recorded.is_new:
         publication = sync_with_devices(venue, **network, quiet=True)
     _report(venue, publication, top_up_credit_fields(recorded, publication.reached) if as_json else None)
+
+
+@cases.command()
+@click.argument("number")
+@click.option("--undo", is_flag=True, help="Unblock it, because its owner has it again.")
+@venue_option
+@network_options
+def block(number: str, venue: Path, *, undo: bool, **network: Any) -> None:
+    """Block a lost wristband. Its owner keeps the balance.
+
+    The wristband's page in the office shows which registers have the block, and the PIN that its owner needs for a
+    replacement. Registers with an older version ignore the block.
+    """
+
+    def decide() -> bool:
+        echo(as_manager(venue, partial(unblock_wristband if undo else block_wristband, number=number)))
+        return True
+
+    decide_and_publish(venue, network, decide)
 
 
 def _report(venue: Path, publication: Publication, document: Fields | None) -> None:

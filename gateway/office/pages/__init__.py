@@ -6,6 +6,7 @@ from gateway.office.handlers import Routes
 from gateway.office.pages import (
     adjustments,
     backends,
+    blocks,
     cases,
     claims,
     closing,
@@ -31,6 +32,7 @@ MODULES: Final = (
     backends,
     sales,
     cases,
+    blocks,
     lists,
     vouchers,
     tickets,

@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 import trio
 
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
+from gateway.office.pages.blocks import describe_block
 from gateway.office.replica import Replica
 from gateway.office.text.cases import (
     answer_lines,
@@ -30,6 +31,7 @@ from mesh.errors import LocalError, TapmeshError
 from mesh.messages import message_of
 from mesh.office.cases import RecordedAnswer, RecordedDecision, record_answer, record_charge, record_decision
 from mesh.office.payouts.claims import open_claims
+from mesh.office.payouts.holds import awaits_owner
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.service.cases import stored_cases
 from mesh.payments.views.night.holdings import entry_reader
@@ -83,6 +85,7 @@ def _read_state(replica: Replica, card: bytes) -> Fields:
         "previous": [(old.hex(), wristband_number(old), one.needs_decision) for old, (_, one) in previous.items()],
         "carried": [(wristband_number(one.other), one.amount_minor) for one in account.carried],
         "is_blocked": bool(blocking_conflicts(account)),
+        "loss": describe_block(replica.holdings.views, card),
     }
 
 
@@ -95,7 +98,8 @@ def _read_claims(visit: Visit, card: bytes) -> list[tuple[int, str]]:
     with visit.replica() as replica:
         documents = claim_documents(replica.holdings.views, stored, show_accounts=False)
         payable = assess_payable(replica.holdings.views, card, entry_reader(replica.holdings))
-        unpaid = "reissued" if payable.is_replaced else "held" if payable.holds else "open"
+        is_unconfirmed = all(awaits_owner(replica.holdings.views.blocks, claim) for claim in stored)
+        unpaid = "reissued" if payable.is_replaced else "held" if payable.holds or is_unconfirmed else "open"
         return [(one["time_ms"], unpaid if one["status"] == "open" else one["status"]) for one in documents]
 
 

@@ -72,6 +72,9 @@ _REMEDIES: Final[dict[Reason, str]] = {
     ClaimHold.REPLACED_WRISTBAND: ListClaims().offer(
         "If you know that it is the guest's, 'choose' it, which also claims the replacement. Otherwise reject it."
     ),
+    ClaimHold.LOST_WRISTBAND: ListClaims().offer(
+        "If you know that it is the owner's, 'choose' it. Otherwise reject it."
+    ),
     ClaimHold.RETURNED: advise(
         "The guest can claim again. Otherwise ",
         ListClaims().phrase("see '{}', and use 'tapmesh payouts retry'", "choose 'Pay again'"),

@@ -195,6 +195,8 @@ def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[s
     remarks = [HOLD_TEXTS[hold] for hold in payable.holds]
     if (posted_minor := holdings.views.cards.account(card).balance_minor) < 0:
         remarks.append(f"its account is overdrawn by {money(-posted_minor)}, which a credit pays first")
+    if holdings.views.blocks.in_force(card) and not payable.is_replaced:
+        remarks.append("the wristband was reported lost, so confirm its owner before you pay anything")
     if payable.is_replaced:
         remarks.append(f"the wristband was replaced by {newest}")
     if payable.amount_minor + change_minor < 0:

@@ -20,6 +20,7 @@ from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable, assess_payabl
 from mesh.payments.views.tickets.duplicates import all_duplicates, holders_of
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
+from mesh.payments.views.wristbands.blocks import BlocksView
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
@@ -37,6 +38,7 @@ class ClaimHold(StrEnum):
     COMPETING = "competing_claims"
     UNKNOWN_WRISTBAND = "unknown_wristband"
     REPLACED_WRISTBAND = "replaced_wristband"
+    LOST_WRISTBAND = "lost_wristband"
     RETURNED = "returned"
     UNDECIDED_CHARGE = "undecided_charge"
     OVERCHARGED = "overcharged"
@@ -61,6 +63,7 @@ REASON_TEXTS: Final[dict[Reason, str]] = {
     ClaimHold.COMPETING: "there are competing claims",
     ClaimHold.UNKNOWN_WRISTBAND: "the office has no taps of this wristband",
     ClaimHold.REPLACED_WRISTBAND: "the wristband was replaced, so a finder may have made the claim",
+    ClaimHold.LOST_WRISTBAND: "the wristband was reported lost, so a finder may have made the claim",
     ClaimHold.RETURNED: "the bank returned or dropped the transfer",
     ClaimHold.UNDECIDED_CHARGE: "this part of the balance was already spent with a previous wristband",
     ClaimHold.OVERCHARGED: "a charge for a previous wristband has become too high, so the guest may be owed this too",
@@ -101,6 +104,7 @@ class HoldFinder:
     def __init__(self, holdings: Holdings, read_entry: ReadEntry, claimed: Container[bytes]) -> None:
         views = holdings.views
         self._cards = views.cards
+        self._blocks = views.blocks
         self._assess = partial(assess_payable, views, read_entry=read_entry)
         self._claimed = claimed
         self._known = views.cards.known_cards()
@@ -141,6 +145,8 @@ class HoldFinder:
             is_vouched_for = stored.decision is Decision.CHOSEN
             if not is_vouched_for or (moved_minor and not payable.amount_minor):
                 reasons.append(ClaimHold.REPLACED_WRISTBAND)
+        elif payable.amount_minor and awaits_owner(self._blocks, stored):
+            reasons.append(ClaimHold.LOST_WRISTBAND)
         if any(card in self._with_stale_adjustment for card in (wristband, *previous)):
             reasons.append(ClaimHold.STALE_ADJUSTMENT)
         if any(new in paid_again(self._cards, old) for old, (new, _) in previous.items()):
@@ -181,6 +187,11 @@ class HoldFinder:
         expiry_minor = sum(expired_minor(account) for account in accounts)
         overdraft_minor = sum(max(0, -account.balance_minor) for account in accounts)
         return max(0, expiry_minor - overdraft_minor)
+
+
+def awaits_owner(blocks: BlocksView, stored: StoredClaim) -> bool:
+    """A finder keeps the code after handing a wristband in, so lifting its block confirms no claim."""
+    return bool(blocks.history(stored.claim.wristband)) and stored.decision is not Decision.CHOSEN
 
 
 def payee_holds(claim: Claim) -> tuple[ClaimHold, ...]:

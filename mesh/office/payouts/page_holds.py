@@ -15,7 +15,9 @@ from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import Plan
 from mesh.office.payouts.selection import StoredClaim
 
-_ABOUT_CLAIMS: Final = frozenset({ClaimHold.COMPETING, ClaimHold.NAME_NOT_LATIN, ClaimHold.INVALID_ACCOUNT})
+_ABOUT_CLAIMS: Final = frozenset(
+    {ClaimHold.COMPETING, ClaimHold.LOST_WRISTBAND, ClaimHold.NAME_NOT_LATIN, ClaimHold.INVALID_ACCOUNT}
+)
 
 
 class PageHold(NamedTuple):

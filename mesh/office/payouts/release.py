@@ -16,7 +16,7 @@ from mesh.office.payouts.bank_files import Transfer, encode_pain001, encode_tran
 from mesh.office.payouts.claim import without_corrected
 from mesh.office.payouts.commitments import Commitments
 from mesh.office.payouts.first_terms import as_released
-from mesh.office.payouts.holds import ClaimHold, HeldBack, Reason, payee_holds
+from mesh.office.payouts.holds import ClaimHold, HeldBack, Reason, awaits_owner, payee_holds
 from mesh.office.payouts.payee import Payee
 from mesh.office.payouts.payer import Payer, require_complete
 from mesh.office.payouts.planning import event_config
@@ -138,6 +138,8 @@ class Exporter:
             yield ClaimHold.COMPETING
         if stored := self._claims.get(payout.body.claim):
             yield from payee_holds(stored.claim)
+            if awaits_owner(views.blocks, stored):
+                yield ClaimHold.LOST_WRISTBAND
 
     def _has_competing_claims(self, views: DeviceViews, card: bytes) -> bool:
         claims = self._by_wristband.get(card, ())

@@ -54,6 +54,7 @@ from mesh.payments.entries.till import TILL
 from mesh.payments.entries.top_up_credit import TOP_UP_CREDIT
 from mesh.payments.entries.trader import ADJUSTED_STATEMENT, TRADER, TRADER_PAYMENT, TRADER_STATEMENT
 from mesh.payments.entries.trust import DOUBLE_SPEND, FORK_PROOF, REVOCATION
+from mesh.payments.entries.wristband_block import WRISTBAND_BLOCK
 
 _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     *(FORK_PROOF, REVOCATION, VENUE_CHANGE, DEVICE, BUNDLE_KEY, CARD_KEY, RECEIPT, CHECK_REQUEST, CHECK_ANSWER),
@@ -63,6 +64,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     SIGN_OFF,
     SIGHTING,
     DEVICE_RETURN,
+    WRISTBAND_BLOCK,
     CHIP_KEY,
     TAKINGS,
     *(SUPERVISORS, GIVEAWAY, FIRST_NIGHT),

@@ -67,6 +67,7 @@ class Rules:
     has_bars: bool = _since(6)
 
     has_allowances: bool = _since(7)
+    declines_lost_wristbands: bool = _since(7)
 
     @property
     def is_initial(self) -> bool:

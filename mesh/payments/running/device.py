@@ -62,8 +62,8 @@ _Result = TypeVar("_Result")
 _RECOVERY_QUOTA_SHARE_MAX: Final = 0.5
 _CHECK_REQUESTS_MAX: Final = 64
 _OFFICE_EDITS: Final = frozenset(
-    {Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK, Kind.BANK_PAYOUT, *MANAGER_CLAIM_KINDS}
-)
+    {Kind.VENUE_CHANGE, Kind.CATALOGUE, Kind.STAFF, Kind.STOCK, Kind.BANK_PAYOUT, Kind.WRISTBAND_BLOCK}
+).union(MANAGER_CLAIM_KINDS)
 
 
 class QuotaExhausted(LocalError):

@@ -61,6 +61,7 @@ from mesh.payments.views.settlement.approvals import ApprovalsView
 from mesh.payments.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 from mesh.payments.views.settlement.online_checks import OnlineChecksView
 from mesh.payments.views.tickets.view import TicketsView
+from mesh.payments.views.wristbands.blocks import BlocksView
 from mesh.payments.views.wristbands.caps import TillTotalsView
 from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS
 from mesh.payments.views.wristbands.published_proofs import PublishedProofsView
@@ -123,7 +124,8 @@ class DeviceViews:
         self.backends = BackendsView(self.trust, tables)
         self.tap_durations = TapDurationsView(self.trust, tables)
         self.proofs = PublishedProofsView(root, tables)
-        self.urgent_updates = UrgentUpdatesView(root, self.cards, tables, self.tickets)
+        self.blocks = BlocksView(self.trust)
+        self.urgent_updates = UrgentUpdatesView(root, self.cards, tables, self.tickets, self.blocks)
         self.list_updates = ListUpdatesView(self.trust)
         self.confirmations = ConfirmationsView(self.trust, tables)
         self.rules = RulesView()
@@ -288,6 +290,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     Kind.RULES: _fold_rules,
     Kind.DEVICE: _fold_device,
     Kind.DEVICE_RETURN: lambda views, entry: views.returns.fold(*entry.with_roles),
+    Kind.WRISTBAND_BLOCK: lambda views, entry: views.blocks.fold(*entry.with_roles),
     Kind.BACKEND_REQUEST: lambda views, entry: views.backends.requests.fold(*entry.with_roles),
 }
 _TABLE_FOLDS: Final[_Folds] = {

@@ -87,6 +87,7 @@ class Station:
         self.node, self.views, self.own_logs = process.node, process.views, process.own_logs
         self.trust, self.cards, self.devices = self.views.trust, self.views.cards, self.views.devices
         self.venue = self.views.venue
+        self.surroundings = SimpleNamespace(unix_ms=process.wall_ms)
         process.clock_offset_ms = self.clock_offset_ms
         process.start()
         if self.certificate.roles & SELLING:
@@ -193,6 +194,9 @@ class Station:
         """Append control entries."""
         if bodies:
             self.append_all([EntryDraft(Lane.CONTROL, kind, body) for body in bodies])
+
+    async def append(self, lane: Lane, kind: Kind, body: bytes) -> None:
+        self.append_all([EntryDraft(lane, kind, body)])
 
     async def with_pen(self, work: Callable[[Station], _Result]) -> _Result:
         return work(self)

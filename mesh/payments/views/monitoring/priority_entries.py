@@ -19,6 +19,7 @@ URGENT_KINDS: Final = DECISION_KINDS | {
     Kind.DOUBLE_SPEND,
     Kind.SUCCESSION,
     Kind.DEVICE_RETURN,
+    Kind.WRISTBAND_BLOCK,
 }
 """Managers' decisions, and kinds that withdraw trust from a device, a log, a wristband or a ledger epoch."""
 _INDEXED_KINDS: Final = KEY_KINDS | URGENT_KINDS

@@ -26,6 +26,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.monitoring.priority_entries import DECISION_KINDS
 from mesh.payments.views.tickets.credit import SignedLoad
 from mesh.payments.views.tickets.view import TicketsView
+from mesh.payments.views.wristbands.blocks import BlocksView
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.view import WristbandsView
@@ -44,6 +45,8 @@ class UpdateType(StrEnum):
     """A wristband was replaced, which blocks the old one."""
     TICKET = "ticket"
     """A ticket's credit was loaded twice."""
+    LOST = "lost"
+    """The office has blocked a lost wristband, or has lifted that block."""
     # These are not urgent, and come from `ListUpdatesView`.
     PRICES = "prices"
     STAFF = "staff"
@@ -78,8 +81,11 @@ class _Evaluation(NamedTuple):
 class UrgentUpdatesView:
     """The updates in force. A wristband is evaluated on demand, and again only after an entry that concerns it."""
 
-    def __init__(self, root: VenueRoot, cards: WristbandsView, tables: Tables, tickets: TicketsView) -> None:
+    def __init__(
+        self, root: VenueRoot, cards: WristbandsView, tables: Tables, tickets: TicketsView, blocks: BlocksView
+    ) -> None:
         self._root, self._cards, self._trust, self._tickets = root, cards, cards.trust, tickets
+        self._blocks = blocks
         self._reissued: Table[bool] = tables.open("reissued wristbands")
         self._control: Table[tuple[str, bytes, int, bytes]] = tables.open("urgent entries", decode=tuple, cached=True)
         """The type, log id, seq and entry id by update id. Of several entries, the smallest is kept."""
@@ -143,7 +149,13 @@ class UrgentUpdatesView:
         for card in self.stale_wristbands():
             self.evaluate(card)
         of_wristbands = {update.id: update for known in self._evaluated.values() for update in known.updates}
-        return [*self._control_updates(), *of_wristbands.values()]
+        lost = (update for card in self._blocks.wristbands() for update in self.of_lost_wristband(card))
+        return [*self._control_updates(), *of_wristbands.values(), *lost]
+
+    def of_lost_wristband(self, card: bytes) -> Iterator[UrgentUpdate]:
+        for block, position in self._blocks.history(card).items():
+            key = update_key(UpdateType.LOST, block.encode())
+            yield UrgentUpdate(int.from_bytes(key), UpdateType.LOST, (position,), None if block.is_lifted else card)
 
     def stale_wristbands(self) -> list[bytes]:
         """Return the wristbands that :meth:`all` would evaluate, so that a running device can do so between taps."""

@@ -24,6 +24,7 @@ _NOUNS: Final[Mapping[str, str]] = {
     UpdateType.DECISION: "case decision",
     UpdateType.REISSUE: "wristband replacement",
     UpdateType.TICKET: "duplicate ticket alert",
+    UpdateType.LOST: "lost wristband update",
     UpdateType.PRICES: "price list",
     UpdateType.STAFF: "staff list",
     UpdateType.STOCK: "stock list",

@@ -66,3 +66,5 @@ class WristbandStanding:
     """The sum of its own and its predecessors' bank payouts that may have been paid, although they are untrusted."""
     at_risk_minor: int = field(default=0, compare=False)
     """The amount at risk in the open cases of a blocked wristband (:mod:`mesh.payments.views.wristbands.risk`)."""
+    is_lost: bool = False
+    """True if the office has blocked the wristband as lost."""

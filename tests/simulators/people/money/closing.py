@@ -134,7 +134,7 @@ def _confirm_corrections(festival: Festival) -> None:
 def _follow_up_claims(festival: Festival) -> None:
     """Guests claim with each number that was not replaced, and again if the page asks them to."""
     for held in plan_run(festival.office, festival.claims).held:
-        if ClaimHold.COMPETING in held.reasons or ClaimHold.REPLACED_WRISTBAND in held.reasons:
+        if {ClaimHold.COMPETING, ClaimHold.REPLACED_WRISTBAND, ClaimHold.LOST_WRISTBAND}.intersection(held.reasons):
             payouts.reject_claims(festival, held.wristband)
     for person in (one for one in festival.people.values() if one.guest.claims):
         for band in (band for band in person.wristbands if person.guest.claims_replaced or not band.is_replaced):
@@ -144,6 +144,8 @@ def _follow_up_claims(festival: Festival) -> None:
             _claim_previous_numbers(festival, held.wristband)
             payouts.dismiss_claims(festival, held.wristband)
     for held in plan_run(festival.office, festival.claims).held:
+        if ClaimHold.LOST_WRISTBAND in held.reasons:
+            payouts.reject_claims(festival, held.wristband)
         if ClaimHold.EXPIRED in held.reasons:
             festival.adjust("adjust restore", partial(plan_restoration, wristband=wristband_number(held.wristband)))
 

@@ -103,6 +103,8 @@ class Festival:
         """The corrections of the mistakes that nobody has noticed yet."""
         self.mistyped: dict[Deal, frozenset[int]] = {}
         self.orders, self.claims = ShopOrders(), list[StoredClaim]()
+        self.replacement_pins: dict[Wristband, str] = {}
+        """What the help desk has told the owners of blocked wristbands."""
         self.desks: dict[int, Desk] = {}
         self.releases: dict[str, Release] = {}
         self.open_drawers: set[Bar] = set()

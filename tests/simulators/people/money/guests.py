@@ -179,7 +179,7 @@ def ask_at_till(festival: Festival, step: Step) -> None:
             side = next((n for n, one in sides if not any(counters.is_by_owner(tap.tap_id) for tap in one.taps)), 0)
             band.is_disputed |= bool(side)
             _reissue(festival, step, band, f" not {side}" * bool(side))
-        elif screen.account.shortfall_minor and (order := _type(festival, till, "correct", screen)):
+        elif screen.account.shortfall_minor and (order := type_command(festival, till, "correct", screen)):
             counters.order(till, person, chip, order, step.mishap)
 
 
@@ -193,7 +193,9 @@ def replace_again(festival: Festival, step: Step) -> None:
 def _reissue(festival: Festival, step: Step, band: Wristband, suffix: str = "") -> None:
     """The guest keeps the new wristband even if the write was torn."""
     person, till = festival.person(step), festival.till(step)
-    if order := _type(festival, till, f"reissue {festival.number(band)}{suffix}", None):
+    if band in festival.replacement_pins:
+        suffix += f" override {festival.replacement_pins[band]}"
+    if order := type_command(festival, till, f"reissue {festival.number(band)}{suffix}", None):
         festival.story.append(f"{till.name} types 'reissue {band.name}{suffix}'")
         chip, before = festival.counters.new_chip(person), len(person.guest.deals)
         festival.counters.order(till, person, chip, order, step.mishap)
@@ -205,7 +207,7 @@ def _reissue(festival: Festival, step: Step, band: Wristband, suffix: str = "") 
             person.wristbands.pop()
 
 
-def _type(festival: Festival, till: Station, line: str, last: Balance | Red | None) -> NewOrder | None:
+def type_command(festival: Festival, till: Station, line: str, last: Balance | Red | None) -> NewOrder | None:
     with festival.refusable(f"{line} at {till.name}"):
         return complete(parse_account_command(line, till.as_device(), last, till.sightings.of))
     return None

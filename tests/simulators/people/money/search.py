@@ -10,7 +10,7 @@ from typing import Final
 
 from gateway.settlement.journal.reading import read_journal
 from tests.simulators.people import runner
-from tests.simulators.people.money import bars, checks, closing, coverage, cups, drawers, frauds, journal  # noqa: F401  # Some only register actions.
+from tests.simulators.people.money import bars, blocks, checks, closing, coverage, cups, drawers, frauds, journal  # noqa: F401  # Some only register actions.
 from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
 from tests.simulators.people.money.table import (

@@ -159,6 +159,8 @@ HURRIED: Final = {
 HURRIED_AFTER: Final = ("confirm_outcomes sign export", "confirm_outcomes find", "confirm_outcomes expire")
 SCRIPTED: Final = ("decide_truthfully", "invent_torn_return")
 """Only for fixed stories. One reads the truth, and the other is detected only above the cap on returns."""
+BLOCKS: Final = ("report_loss", "hand_in", "claim_as_finder", "try_every_way")
+"""Only in stories and in `RARE`: nothing protects a lost wristband that is not reported."""
 
 RARE: Final = {
     14: "top_up@A#1 void_top_up@A",
@@ -171,6 +173,9 @@ RARE: Final = {
     26: "top_up@A=10 partition@B lose_wristband ask_at_till@B lose@B buy=10 revoke find#0",
     27: "top_up@B=10 buy@A=5!ac top_up@B steal@B#2 top_up@A",
     44: "top_up@A pay_out@A copy top_up@A=30#0!ac thief.buy@A#0 copy refund@A=50!ac thief.buy@A#0 buy@A=5",
+    76: "top_up@A lose_wristband claim_as_finder report_loss try_every_way@A ask_at_till@B buy",
+    77: "top_up@A partition@B lose_wristband report_loss thief.buy@B connect_all try_every_way claim_as_finder",
+    78: "top_up@A lose_wristband report_loss claim_as_finder hand_in buy",
 }
 """Episodes that seeds hardly reach by chance, mostly because they need a new wristband and devices in sync.
 

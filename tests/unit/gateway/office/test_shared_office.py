@@ -33,8 +33,11 @@ def routes(method, paths):
 
 VIEWER = routes("GET", "/sales /sales/csv /sales/cashiers /sales/giveaways /sales/z-reports /sales/z-report /sync")
 VIEWER |= routes("GET", "/lists /lists/prices.csv /devices /devices/bars /devices/show")
-HELP_DESK = VIEWER | routes("GET", "/ /wristbands /cases /cases/show /backends")
-MANAGER = HELP_DESK | routes("GET", "/lists/product /lists/person /lists/staff.csv /cases/proof /changes /job")
+HELP_DESK = (
+    VIEWER | routes("GET", "/ /wristbands /cases /cases/show /backends /job") | routes("POST", "/wristbands/block")
+)
+MANAGER = HELP_DESK | routes("GET", "/lists/product /lists/person /lists/staff.csv /cases/proof /changes")
+MANAGER |= routes("POST", "/wristbands/unblock")
 MANAGER |= routes("POST", "/lists/product /lists/prices /lists/person /lists/staff /lists/stock")
 MANAGER |= routes("POST", "/cases/resolve /cases/charge /backends/retry /backends/remove /confirm")
 ALLOWED = {"viewer": VIEWER, "help_desk": HELP_DESK, "manager": MANAGER}

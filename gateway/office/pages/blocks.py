@@ -1,0 +1,35 @@
+"""Block a lost wristband from its page, and undo that."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from gateway.office.handlers import Done, Routes, Submission
+from mesh.office.blocks import block_wristband, find_delivery, unblock_wristband
+from mesh.office.manager import as_manager
+from mesh.office.payouts.planning import event_config
+from mesh.payments.views.config.override_pin import replacement_pin
+from mesh.payments.views.device_views import DeviceViews
+
+routes = Routes()
+
+
+def describe_block(views: DeviceViews, wristband: bytes) -> dict[str, object] | None:
+    """Return what `wristband_block.html` shows, or None if the wristband was never reported lost."""
+    if not views.blocks.history(wristband):
+        return None
+    return {
+        "blocked_ms": min((block.blocked_ms for block in views.blocks.in_force(wristband)), default=None),
+        "delivery": find_delivery(views, wristband),
+        "pin": replacement_pin(event_config(views).card_id_key, wristband),
+    }
+
+
+@routes.action("/wristbands/block", "Blocking a wristband")
+def block(form: Submission) -> Done:
+    return Done(as_manager(form.venue, partial(block_wristband, number=form.text("number"))))
+
+
+@routes.action("/wristbands/unblock", "Unblocking a wristband")
+def unblock(form: Submission) -> Done:
+    return Done(as_manager(form.venue, partial(unblock_wristband, number=form.text("number"))))

@@ -1,0 +1,82 @@
+"""Block a lost wristband, undo that, and find the registers that know of it (docs/spec/blocks.md)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from mesh.core.kinds import Kind, Lane
+from mesh.errors import LocalError
+from mesh.payments.entries.wristband_block import WristbandBlock
+from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.running.device import Device
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.undelivered import ignores_blocks, open_bars
+from mesh.payments.views.wristbands.number import find_wristband, wristband_number
+from mesh.payments.views.wristbands.replacements import current_replacements
+
+
+@dataclass(frozen=True, slots=True)
+class BlockDelivery:
+    """The names of the registers in service, by what they know of a wristband's blocks."""
+
+    confirmed: list[str]
+    unconfirmed: list[str]
+    outdated: list[str]
+
+
+async def block_wristband(manager: Device, number: str) -> str:
+    """Block a wristband, and return a sentence that says so. Raises `LocalError`."""
+    wristband = _select_wristband(manager, number)
+    number = wristband_number(wristband)
+    if manager.views.blocks.in_force(wristband):
+        return f"Wristband {number} was already blocked."
+    if replacements := current_replacements(manager.cards, wristband):
+        raise LocalError(
+            f"wristband {number} was replaced by {wristband_number(replacements[0])}, which has its balance. "
+            "If the guest does not have that one, block it instead. Nothing was changed"
+        )
+    taken_ms = {block.blocked_ms for block in manager.views.blocks.history(wristband)}
+    blocked_ms = manager.surroundings.unix_ms()
+    while blocked_ms in taken_ms:  # Otherwise it would count as lifted.
+        blocked_ms += 1
+    await manager.append(Lane.CONTROL, Kind.WRISTBAND_BLOCK, WristbandBlock(wristband, blocked_ms).encode())
+    return f"Wristband {number} is blocked at each register that syncs, and its owner keeps the balance."
+
+
+async def unblock_wristband(manager: Device, number: str) -> str:
+    """Lift all known blocks of a wristband, and return a sentence that says so. Raises `LocalError`."""
+    wristband = _select_wristband(manager, number)
+    number = wristband_number(wristband)
+    lifted = [replace(block, is_lifted=True) for block in manager.views.blocks.in_force(wristband)]
+    if not lifted:
+        raise LocalError(f"wristband {number} is not blocked as lost. Nothing was changed")
+    if current_replacements(manager.cards, wristband):
+        raise LocalError(f"wristband {number} was replaced, so it cannot be used again. Nothing was changed")
+    for block in lifted:
+        await manager.append(Lane.CONTROL, Kind.WRISTBAND_BLOCK, block.encode())
+    return f"Wristband {number} is no longer blocked as lost at each register that syncs, and keeps its balance."
+
+
+def _select_wristband(manager: Device, number: str) -> bytes:
+    if manager.certificate.serial in manager.trust.revocations:
+        raise LocalError(f"{manager.certificate.name} is revoked, so registers would ignore it. Nothing was changed")
+    return find_wristband(number, manager.cards.known_cards())
+
+
+def find_delivery(views: DeviceViews, wristband: bytes) -> BlockDelivery:
+    """Closed registers count too, because they may open again before they sync."""
+    registers = open_bars(views, reopening={device.serial for device in views.devices.all()})
+    update_ids = {update.id for update in views.urgent_updates.of_lost_wristband(wristband)}
+    lacking = views.confirmations.unconfirmed(update_ids, [key_id(register.log_key) for register in registers])
+    delivery = BlockDelivery([], [], [])
+    for register in registers:
+        # A peer confirms for any register that stores the entry, so only the register's own report shows that it obeys.
+        has_reported = not rules_of(views.rules.known(register.serial)).is_initial
+        if ignores_blocks(views, register):
+            delivery.outdated.append(register.name)
+        elif has_reported and key_id(register.log_key) not in lacking:
+            delivery.confirmed.append(register.name)
+        else:
+            delivery.unconfirmed.append(register.name)
+    return delivery

@@ -1,0 +1,42 @@
+"""The wristbands that the office has blocked as lost (docs/spec/blocks.md).
+
+Blocks form an observed-remove set: a manager lifts only those that they know of, so another office's block survives.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import replace
+
+from mesh.core.kinds import Role
+from mesh.errors import PeerError
+from mesh.payments.entries.wristband_block import WristbandBlock, decode_wristband_block
+from mesh.replication.trust import TrustView
+
+
+class BlocksView:
+    def __init__(self, trust: TrustView) -> None:
+        self._trust = trust
+        self._entries: dict[bytes, dict[tuple[bytes, int, bytes], WristbandBlock]] = {}
+        """By wristband, and then by log id, seq and entry id."""
+
+    def fold(self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes) -> None:
+        """Add an entry. It is ignored if it is malformed or not from a manager."""
+        if Role.MANAGER in roles:
+            with suppress(PeerError):
+                block = decode_wristband_block(body)
+                self._entries.setdefault(block.wristband, {})[log_id, seq, entry_id] = block
+
+    def wristbands(self) -> list[bytes]:
+        return sorted(self._entries)
+
+    def history(self, wristband: bytes) -> dict[WristbandBlock, tuple[bytes, int]]:
+        """Return the latest state of each of a wristband's blocks, with the log id and seq of its entry."""
+        entries = sorted(self._entries.get(wristband, {}).items())
+        trusted = {block: entry[:2] for entry, block in entries if not self._trust.is_cut_off(*entry)}
+        lifted = {replace(block, is_lifted=False) for block in trusted if block.is_lifted}
+        return {block: position for block, position in trusted.items() if block not in lifted}
+
+    def in_force(self, wristband: bytes) -> list[WristbandBlock]:
+        return [block for block in self.history(wristband) if not block.is_lifted]

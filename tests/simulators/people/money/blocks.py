@@ -1,0 +1,70 @@
+"""Lost wristbands that the help desk blocks, and finders who try every way to get their money."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from gateway.office.pages.blocks import describe_block
+from mesh.core.kinds import Operation
+from mesh.office.blocks import block_wristband, unblock_wristband
+from mesh.payments.formats.access_code import access_code, derive_access_key
+from reader.register.last_top_up import find_last_top_up
+from reader.tap.commands import NewOrder
+from reader.tap.events import Red
+from tests.simulators.people.money import guests, payouts
+from tests.simulators.people.money.festival import Assertion, Festival, action
+from tests.simulators.people.money.steps import Step
+from tests.simulators.people.station import complete
+from tests.simulators.people.venue import MAC_KEY
+
+
+@action
+def report_loss(festival: Festival, step: Step) -> None:
+    """The help desk blocks the wristband, and reads the replacement PIN on its page to the owner."""
+    office = festival.venue.office
+    for band in festival.person(step).wristbands[-1:]:
+        with festival.refusable("block"):
+            festival.story.append(complete(block_wristband(office.as_device(), festival.number(band))))
+            page = describe_block(office.views, festival.counters.cards[band])
+            assert page is not None
+            festival.replacement_pins[band] = str(page["pin"])
+
+
+@action
+def hand_in(festival: Festival, step: Step) -> None:
+    """The owner gets the wristband back, and a manager unblocks it."""
+    finder = festival.people[step.guest, "thief"]
+    for chip in finder.chips[-1:]:
+        with festival.refusable("unblock"):
+            number = festival.number(chip.wristband)
+            festival.story.append(complete(unblock_wristband(festival.venue.office.as_device(), number)))
+            festival.person(step).chips.append(finder.chips.pop())
+            del festival.replacement_pins[chip.wristband]
+
+
+@action
+def claim_as_finder(festival: Festival, step: Step) -> None:
+    for chip in festival.people[step.guest, "thief"].chips[-1:]:
+        payouts.file_claim(festival, chip.wristband, "A thief")
+
+
+@action
+def try_every_way(festival: Festival, step: Step) -> None:
+    """At a till on the office's network, a blocked wristband's chip, number and code must all be worthless."""
+    finder = festival.person(replace(step, role="thief"))
+    till = festival.till(step)
+    if till.zone != festival.venue.office.zone:
+        return
+    for chip in (chip for chip in finder.chips if chip.wristband in festival.replacement_pins):
+        card = festival.counters.cards[chip.wristband]
+        screens = [festival.counters.tap(till, finder, chip)]
+        festival.counters.finish(till, finder, chip, "no order")
+        orders = [NewOrder(Operation.SALE, 1_00), NewOrder(Operation.PAYOUT, 0)]
+        if (last := find_last_top_up(till.own_entries())) and last.top_up.record.card == card:
+            orders.append(NewOrder(Operation.PAYOUT, last.top_up.amount_minor, card=card, corrects=last.top_up))
+        screens += [festival.counters.order(till, finder, chip, order) for order in orders]
+        is_declined = all(isinstance(screen, Red) for screen in screens)
+        festival.require(is_declined, Assertion.FRAUD_UNREWARDED, f"{chip.name} is blocked, but was accepted")
+        for proof in ("", f"code {access_code(derive_access_key(MAC_KEY), card)}", "override 00000000"):
+            order = guests.type_command(festival, till, f"reissue {festival.number(chip.wristband)} {proof}", None)
+            festival.require(order is None, Assertion.FRAUD_UNREWARDED, f"a finder can replace {chip.name}")
