@@ -8,5 +8,5 @@ the logs, and sells nothing meanwhile. So the format must change whenever the ta
 
 from typing import Final
 
-CHECKPOINT_FORMAT: Final = "17-77d3e2c7a506"
+CHECKPOINT_FORMAT: Final = "18-6911be13bc37"
 """The format number, and a digest of its reference tables. That keeps two formats apart even if they share a number."""
