@@ -12,12 +12,15 @@ from history_audit import Decision, History, Reimbursement, name, seq
 from signed_logs import Entry, Log, Tap, parse, require
 
 MANAGER_ADJUSTMENT = 54
-MISSING_TAPS, UNTRUSTED_TAP, PAID_BY_HAND, EXPIRY, CORRECTION, OWN_PURCHASES, DUPLICATE_CREDIT = range(7)
+MANAGER_REFUND = 77
+MISSING_TAPS, UNTRUSTED_TAP, PAID_BY_HAND, EXPIRY, CORRECTION, OWN_PURCHASES, DUPLICATE_CREDIT, REFUND = range(8)
 SIGNED, COUNTER = range(1 - 2**31, 2**31), range(2**32)
 BODIES = [
     (range(7), 16, range(1, 2**32), {0, 8}, (SIGNED,) * 4, {bytes, type(None)}, str, range(1, 1001), gap, str)
     for gap in ((), (COUNTER, COUNTER, [16]))
 ]
+PURCHASE = ([16], range(2**31), [({range(10_001), type(None)}, range(1, 2**31))])
+REFUND_BODY = (range(REFUND, REFUND + 1), *BODIES[0][1:], PURCHASE)
 
 
 class Adjustment(NamedTuple):
@@ -34,6 +37,8 @@ class Adjustment(NamedTuple):
     trader: str
     night: int
     gap: list[Any]
+    purchase: Any = ((), 0, ())
+    """A refund's taps, excluded amount and goods."""
 
     def covers(self, record: bytes, counter: int) -> bool:
         if not self.gap:
@@ -44,18 +49,22 @@ class Adjustment(NamedTuple):
 
 def parse_adjustment(entry: Entry, log: Log) -> Adjustment:
     require("manager" in log.device.roles)
-    reason, subject, number, wristband, amounts, serial, trader, night, gap, note = parse(entry.body, *BODIES)
+    bodies = [REFUND_BODY] if entry.kind == MANAGER_REFUND else BODIES
+    reason, subject, number, wristband, amounts, serial, trader, night, gap, note, *rest = parse(entry.body, *bodies)
     balance, sales, top_ups, due = amounts
     require(serial is None or (0 < int.from_bytes(serial) < 2**159 and serial[0] != 0))
     require(trader == unicodedata.normalize("NFC", trader.strip()) and len(trader.encode()) <= 64)
     require((trader + note).isprintable() and len(note) <= 200)
     require(bool(gap) == (reason == MISSING_TAPS) and gap[:2] == sorted(gap[:2]))
     require(bool(wristband) or (reason == CORRECTION and balance == 0))
-    require(sales == top_ups == 0 or reason in (MISSING_TAPS, CORRECTION, DUPLICATE_CREDIT))
+    require(sales == top_ups == 0 or reason in (MISSING_TAPS, CORRECTION, DUPLICATE_CREDIT, REFUND))
+    require(reason != REFUND or (balance == -sales >= top_ups == 0 and bool(rest[0][2])))
     require(reason != DUPLICATE_CREDIT or (sales == 0 and serial is None and top_ups <= balance <= 0))
     require(due == 0 or (reason == CORRECTION and bool(trader)))
     serial = None if serial is None else int.from_bytes(serial)
-    return Adjustment(reason, subject, number, wristband, balance, sales, top_ups, due, serial, trader, night, gap)
+    return Adjustment(
+        reason, subject, number, wristband, balance, sales, top_ups, due, serial, trader, night, gap, *rest
+    )
 
 
 def in_effect(
@@ -109,6 +118,40 @@ def forgive(
         else one
         for one in adjustments
     ]
+
+
+def limit_refunds(effective: list[Adjustment], signed: list[Adjustment], history: History) -> list[Adjustment]:
+    """Lower each refund to what its purchase still costs the guest. `signed` must be sorted by entry id."""
+    result = [other for other in effective if other.reason != REFUND]
+    changes = Counter({other.subject: other.balance for other in result if other.reason == UNTRUSTED_TAP})
+    changes.update(valid_changes(history))
+    stored = history.stored.values()
+    for refund in sorted((other for other in effective if other.reason == REFUND), key=signed.index):
+        taps, excluded, _ = refund.purchase
+        sales = {(tap.log.device.key, tap.id) for tap in stored if name(tap.written) in taps}
+        voids = {name(tap.written) for tap in stored if (tap.log.device.key, tap.voids) in sales}
+        left = -sum(changes[record] for record in voids.union(taps)) - excluded
+        left += sum(min(0, other.sales) for other in result if other.gap and other.serial == refund.serial)
+        left -= sum(other.balance for other in result if set(other.purchase[0]).intersection(taps))
+        amount = max(0, min(refund.balance, left))
+        result.append(refund._replace(balance=amount, sales=-amount))
+    return result
+
+
+def valid_changes(history: History) -> dict[bytes, int]:
+    taps = (history.taps[step] for step in history.steps if not step.is_link)
+    return {name(tap.written): tap.sides[history.wristband][0] for tap in taps}
+
+
+def refunded_taps(adjustments: list[Adjustment], history: History) -> Counter[bytes]:
+    """Set each refund against its valid taps, first to last."""
+    refunded = Counter[bytes]()
+    for refund in adjustments:
+        goal = refunded.total() + refund.balance
+        for record in refund.purchase[0]:
+            debit = -valid_changes(history).get(record, 0)
+            refunded[record] = min(debit, refunded[record] + goal - refunded.total())
+    return refunded
 
 
 def post(accounts: Counter[str], one: Adjustment, suspense: Mapping[tuple[bytes, bytes], int]) -> None:

@@ -202,13 +202,15 @@ def find_uncorroborated(
     return invalid
 
 
-def reimburse(history: History, claims: list[Reimbursement], decisions: list[Decision]) -> int:
+def reimburse(
+    history: History, claims: list[Reimbursement], decisions: list[Decision], refunded: Counter[bytes]
+) -> int:
     """Return the credit for disputed taps: that of the tills first, then that of the effective decisions."""
     credited, owners = Counter[bytes](), dict[Step, bytes]()
 
     def credit(case: bytes, disputed: set[Step], amount: int, cap: float) -> None:
         taps = [history.taps[s] for s in disputed if not s.is_link and owners.setdefault(s, case) == case]
-        debit = -sum(tap.sides[history.wristband][0] for tap in taps)
+        debit = -sum(tap.sides[history.wristband][0] + refunded[name(tap.written)] for tap in taps)
         credited[case] += int(max(0, min(min(amount, debit) - credited[case], cap - credited.total())))
 
     for claim in claims:

@@ -281,7 +281,11 @@ def read_claims(logs: dict[bytes, Log], trusted: set[bytes], aborts: Aborts, rul
         read(parse_reimbursement, MONEY, {REIMBURSEMENT: 1}),
         history_audit.effective_decisions(read(parse_decision, CONTROL, {CASE_DECISION: 3, CASE_RULING: 4})),
         read(parse_top_up_credit, CONTROL, {TOP_UP_CREDIT: 4}),
-        read(adjustment_audit.parse_adjustment, CONTROL, {adjustment_audit.MANAGER_ADJUSTMENT: 5}),
+        read(
+            adjustment_audit.parse_adjustment,
+            CONTROL,
+            {adjustment_audit.MANAGER_ADJUSTMENT: 5, adjustment_audit.MANAGER_REFUND: 7},
+        ),
     )
 
 
@@ -321,7 +325,8 @@ def apply_claims(ledger: Ledger, histories: dict[bytes, History], claims: Claims
         for consumed, steps in history.double_spends().items():
             ledger.forks[wristband, consumed] = [history.stored[step.entry_id] for step in steps]
         ledger.claimed.update(claim[:2] for claim in (*own.reimbursements, *own.decisions))
-        credit = history_audit.reimburse(history, own.reimbursements, own.decisions)
+        refunded = adjustment_audit.refunded_taps(ledger.adjustments.get(wristband, []), history)
+        credit = history_audit.reimburse(history, own.reimbursements, own.decisions, refunded)
         posted = adjustment_audit.posted_top_ups(ledger.adjustments.get(wristband, []))
         by_till = history_audit.credit_missing_top_ups(history, own.top_up_credits, posted)
         ledger.credited_top_ups.update({(wristband, *key): amount for key, amount in by_till.items()})
@@ -340,7 +345,8 @@ def apply_adjustments(ledger: Ledger, histories: dict[bytes, History], claims: C
     for wristband, signed in by_wristband.items():
         history, own = histories.get(wristband) or History(wristband, [], []), claims.of(wristband)
         effective = adjustment_audit.in_effect(signed, list(history.stored.values()), ledger.in_suspense, aborted)
-        ledger.adjustments[wristband] = adjustment_audit.forgive(effective, history, own.reimbursements, own.decisions)
+        effective = adjustment_audit.forgive(effective, history, own.reimbursements, own.decisions)
+        ledger.adjustments[wristband] = adjustment_audit.limit_refunds(effective, signed, history)
         for one in ledger.adjustments[wristband]:
             adjustment_audit.post(ledger.accounts, one, ledger.in_suspense)
             if wristband:

@@ -36,7 +36,7 @@ SHARED_ROUTES: Final = {
     OfficeRole.MANAGER: {
         *("GET /lists/product", "POST /lists/product", "POST /lists/prices", "POST /lists/stock"),
         *("GET /lists/person", "POST /lists/person", "POST /lists/staff", "GET /lists/staff.csv"),
-        *("GET /cases/proof", "POST /cases/resolve", "POST /cases/charge"),
+        *("GET /cases/proof", "POST /cases/resolve", "POST /cases/charge", "POST /wristbands/refund"),
         *("POST /backends/retry", "POST /backends/remove"),
         *("POST /wristbands/unblock", "POST /confirm", "GET /changes"),
     },

@@ -142,6 +142,8 @@ class Kind(IntEnum):
     """A manager's statement of the cash and card payments that really arrived; control lane."""
     WRISTBAND_BLOCK = 76
     """The office's block of a lost wristband, or the lifting of that block; control lane."""
+    MANAGER_REFUND = 77
+    """A MANAGER_ADJUSTMENT that refunds a purchase, which it names; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

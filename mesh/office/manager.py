@@ -13,6 +13,7 @@ import trio
 from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, ENTRY_BODY_BYTES_MAX, ENTRY_BYTES_MAX
+from mesh.payments.entries.manager_adjustment import ADJUSTMENT_KINDS
 from mesh.payments.running.device import Device, open_device, require_edit_quota
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
@@ -53,7 +54,7 @@ async def append_entries(manager: Device, entries: Sequence[tuple[Kind, bytes]])
 
 async def append_groups(manager: Device, groups: Sequence[Sequence[tuple[Kind, bytes]]]) -> None:
     """Like :func:`append_entries`, but a crash splits no group, such as the two sides of a charge."""
-    if any(kind in {Kind.BANK_PAYOUT, Kind.MANAGER_ADJUSTMENT} for group in groups for kind, _ in group):
+    if any(kind in {Kind.BANK_PAYOUT, *ADJUSTMENT_KINDS} for group in groups for kind, _ in group):
         require_edit_quota(manager.usage(Lane.CONTROL))
     for batch in _batches(groups):
         await manager.with_pen(partial(LogWriter.append_all, drafts=batch))

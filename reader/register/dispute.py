@@ -22,7 +22,12 @@ from mesh.payments.views.wristbands.account import Reimbursement, WristbandAccou
 from mesh.payments.views.wristbands.decisions import covering_decisions
 from mesh.payments.views.wristbands.disputes import disputable_taps
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.payments.views.wristbands.reimbursements import SpendBranch, cap_left_minor, credits_for, net_debit
+from mesh.payments.views.wristbands.reimbursements import (
+    SpendBranch,
+    cap_left_minor,
+    credits_for,
+    reimbursable_minor,
+)
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from reader.orders.giveaways import giveaway_drafts
 from reader.wristbands.statement import disputed_sides
@@ -74,7 +79,7 @@ async def reimburse_side(
 def _spent_minor(account: WristbandAccount, side: SpendBranch, rules: int) -> int:
     if not rules_of(rules).disputes_single_taps:
         return side.took_minor
-    return net_debit(disputable_taps(account, side.consumed, side.taps))
+    return reimbursable_minor(account, disputable_taps(account, side.consumed, side.taps))
 
 
 def reimbursement_text(device: Device, card: bytes, currency: Currency) -> str:

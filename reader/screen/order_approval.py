@@ -6,13 +6,18 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from mesh.messages import _
 from mesh.payments.entries.giveaway import Amounts, Giveaway
 from mesh.payments.entries.sale import NONCE_BYTES
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.wristbands.refunds import refundable_minor, refunded_minor
+from mesh.payments.views.wristbands.view import WristbandsView
 from reader.orders.giveaways import giveaway_of
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder
 from reader.orders.order_id import id_in_nonce
 from reader.payments.refunds import plan_refund
+from reader.register.drawer import RegisterError
 from reader.register.permissions import Permissions
 from reader.screen.origin import Origin
 from reader.tap.commands import Command, NewOrder, RefundOrder, VoidLastSale
@@ -50,6 +55,32 @@ def authorise_order(command: Command, origin: Origin, permissions: Permissions, 
             return replace(command, authorised=b"")
         case _:
             return command
+
+
+def refuse_second_refund(command: Command, state: TapState, cards: WristbandsView, currency: Currency) -> None:
+    """Raise `RegisterError` if the command would return money that a manager has refunded."""
+    if isinstance(command, RefundOrder):
+        refund = command.order
+    elif (sale := _voidable_sale(state)) is not None:
+        refund = plan_refund(sale, _ANY_NONCE)
+    else:
+        return
+    for card in sorted({due.card for due in refund.refunds_due if due.card}):
+        account = cards.account(card)
+        voids = {due.reference: -due.amount_minor for due in refund.refunds_due if due.card == card}
+        records = {tap.written for tap in account.counted if tap.tap_id in voids}
+        for body, *_position in account.adjustments:
+            if not (body.wristband_minor and body.purchase and records.intersection(body.purchase.taps)):
+                continue
+            left_minor = refundable_minor(account, body.purchase, body.serial)
+            if sum(voids.values()) > left_minor:
+                amount_minor = refunded_minor(
+                    account, (tap for tap in account.counted if tap.written in body.purchase.taps)
+                )
+                text = _(
+                    "a manager has already refunded {amount} of this sale, which leaves {left}. Nothing was changed"
+                )
+                raise RegisterError(text.format(amount=currency.format(amount_minor), left=currency.format(left_minor)))
 
 
 def unfinished_giveaways(state: TapState) -> Iterator[Giveaway]:

@@ -39,7 +39,7 @@ from reader.screen.command_parser import normalise_command, parse_command, parse
 from reader.screen.displays import LineDisplay
 from reader.screen.live import LiveScreen
 from reader.screen.night_commands import NightCommands
-from reader.screen.order_approval import authorise_order, may_give_away, unfinished_giveaways
+from reader.screen.order_approval import authorise_order, may_give_away, refuse_second_refund, unfinished_giveaways
 from reader.screen.origin import CONSOLE, TYPED, Origin, is_on_tablet
 from reader.screen.ticket_scans import COMMAND as TICKET
 from reader.screen.ticket_scans import find_ticket, find_voucher, scanned_words
@@ -136,6 +136,8 @@ class StaffInput:
             raise RegisterError(REVOKED)
         if (obstacle := self._quota_obstacle(command) or self._obstacle(command)) is not None:
             raise RegisterError(obstacle)
+        if isinstance(command, RefundOrder | VoidLastSale):
+            refuse_second_refund(command, self._live.machine, self._device.cards, self._lines.currency)
         if self._register.permissions.has_supervisors and may_give_away(command):
             await self._until_processed()
             command = authorise_order(command, origin, self._register.permissions, self._live.machine)

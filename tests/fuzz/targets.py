@@ -72,7 +72,14 @@ from mesh.payments.entries.end import EndBody, UnfinishedTap, decode_end
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason, decode_giveaway
 from mesh.payments.entries.health import Fault, Health, decode_health
 from mesh.payments.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
-from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment, Reason, decode_manager_adjustment
+from mesh.payments.entries.manager_adjustment import (
+    MANAGER_REFUND,
+    GapExtent,
+    ManagerAdjustment,
+    Purchase,
+    Reason,
+    decode_manager_adjustment,
+)
 from mesh.payments.entries.night_mark import (
     NightEvent,
     NightMark,
@@ -410,6 +417,20 @@ PLAIN: Final = {
                 gap=GapExtent(2, 4, (bytes(16),)),
             ).encode(),
             ManagerAdjustment(reason=Reason.CORRECTION, subject=bytes(16), trader="Tacos", trader_minor=-5).encode(),
+        ),
+        bytes_max=256,
+    ),
+    "manager refund": Target(
+        lambda data: MANAGER_REFUND.decode(data).encode(),
+        (
+            ManagerAdjustment(
+                reason=Reason.REFUND,
+                subject=bytes(16),
+                card=bytes(8),
+                wristband_minor=5,
+                sales_minor=-5,
+                purchase=Purchase((bytes(16),), 200, ((1900, 450), (None, 100))),
+            ).encode(),
         ),
         bytes_max=256,
     ),

@@ -26,7 +26,7 @@ from mesh.payments.entries.case_decision import CaseAction, CaseDecision
 from mesh.payments.entries.confirmation import encode_confirmation
 from mesh.payments.entries.device_return import DeviceReturn
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Purchase, Reason
 from mesh.payments.entries.night_mark import FirstNight
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.reissue_override import ReissueOverride
@@ -207,6 +207,15 @@ def card_refunds():
     return [as_history(VENUE, [LogWriter(BARS[0]), till])]
 
 
+def manager_refunds():
+    office = checkpoints.office_log([])
+    purchase = Purchase((bytes(16),), 200, ((1900, 450),))
+    amounts = {"wristband_minor": 450, "sales_minor": -450}
+    refund = ManagerAdjustment(reason=Reason.REFUND, subject=bytes(16), card=bytes(8), purchase=purchase, **amounts)
+    office.append(refund.kind, refund.encode())
+    return [as_history(VENUE, [LogWriter(TILL), office])]
+
+
 def bank_payouts():
     """Return a transfer that was released, returned and paid again."""
     scene = PayoutScene()
@@ -322,6 +331,7 @@ SOURCES = (
     wristband_blocks,
     sightings,
     manager_adjustments,
+    manager_refunds,
     bank_payouts,
     payout_corrections,
     traders,

@@ -17,6 +17,14 @@ TICKET = "order_credit=30 import_list"
 ENDED = "top_up=50 Bob.top_up=40 end_event claim Bob.claim#1"
 
 EPISODES = {
+    # Managers' refunds
+    "refund_is_spent_after_a_balance_sync": "top_up buy_cups@C refund_purchase#1 refund_purchase ask_at_till buy=8",
+    "refund_and_a_torn_offline_void": (
+        "top_up buy_cups@C partition@C refund_purchase ask_at_till void_sale@C!ac connect_all check_balance"
+    ),
+    "refund_and_a_void_for_the_replacement": "top_up buy@C lose_wristband ask_at_till refund_purchase void_sale@C",
+    "refund_after_the_bank_payout": "top_up=50 buy@C end_event claim sign export refund_purchase",
+    "refund_after_expiry": "top_up=50 buy@C never_claim end_event expire refund_purchase",
     # Copies, finders and stolen devices
     "copies_share_one_ceiling": (
         "top_up=100 partition@B copy buy=0.1 buy=0.1 copy buy=0.1 buy=0.1 copy spree@B pay_out tills:1"
@@ -173,6 +181,7 @@ EPISODES = {
 }
 COVERING = (
     "finder_of_a_blocked_wristband_gets_nothing",
+    "refund_is_spent_after_a_balance_sync",
     "every_way_to_pay",
     "cups_cost_no_trader_anything",
     "copies_share_one_ceiling",

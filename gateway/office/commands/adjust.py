@@ -20,6 +20,7 @@ from mesh.office.adjustments.expiry import expire_balances, plan_restoration
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction, plan_payment
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan, CannotAdjust, Draft, adjust, list_adjustments
+from mesh.office.adjustments.refunds import plan_purchase_refund
 from mesh.office.manager import manager_holdings
 from mesh.office.revoke import resolve_devices
 from mesh.payments.formatting.table import format_section, format_table, join_sections
@@ -150,6 +151,21 @@ def correct(amount: str, source: str, target: str, night: int | None, note: str,
 
 
 @adjust_command.command()
+@click.argument("wristband")
+@click.argument("tap")
+@click.argument("amount", required=False)
+@_NOTE
+@signing_options
+def refund(wristband: str, tap: str, amount: str | None, note: str, **options: Any) -> None:
+    """Refund a purchase, at its seller's expense.
+
+    'tapmesh cases history WRISTBAND' lists the taps. AMOUNT defaults to all that is left of the price, without
+    deposits and tips.
+    """
+    sign_plan(partial(plan_purchase_refund, wristband=wristband, tap=tap, amount=amount, note=note), **options)
+
+
+@adjust_command.command()
 @page_options
 @signing_options
 def expire(page: str | None, *, no_page: bool, **options: Any) -> None:
@@ -173,7 +189,7 @@ def restore(wristband: str | None, **options: Any) -> None:
 @click.argument("wanted_id", metavar="ID")
 @signing_options
 def cancel(wanted_id: str, **options: Any) -> None:
-    """Cancel a payment by hand, a correction or a posted gap."""
+    """Cancel a payment by hand, a correction, a refund or a posted gap."""
     sign_plan(partial(plan_cancellation, wanted_id=wanted_id), **options)
 
 

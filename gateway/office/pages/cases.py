@@ -29,6 +29,7 @@ from gateway.office.wristband_search import search_wristband
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, TapmeshError
 from mesh.messages import message_of
+from mesh.office.adjustments.refunds import refundable_amounts
 from mesh.office.cases import RecordedAnswer, RecordedDecision, record_answer, record_charge, record_decision
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.holds import awaits_owner
@@ -83,6 +84,8 @@ def _read_state(replica: Replica, card: bytes) -> Fields:
     account, previous = cards.account(card), previous_wristbands(cards, card)
     return {
         "previous": [(old.hex(), wristband_number(old), one.needs_decision) for old, (_, one) in previous.items()],
+        "refundable": refundable_amounts(replica.holdings, card),
+        "account_version": len(account.claims),
         "carried": [(wristband_number(one.other), one.amount_minor) for one in account.carried],
         "is_blocked": bool(blocking_conflicts(account)),
         "loss": describe_block(replica.holdings.views, card),

@@ -26,6 +26,7 @@ REASON_LABELS: Final = {
     Reason.CORRECTION: "Correction",
     Reason.OWN_PURCHASES: "Own purchases",
     Reason.DUPLICATE_CREDIT: "Duplicate ticket credit",
+    Reason.REFUND: "Refund",
 }
 _DOUBTS: Final = {
     Doubt.IN_SERVICE: "The device may still sync",
@@ -104,10 +105,10 @@ def table_lines(tables: Iterable[Table], notes: Iterable[str]) -> Iterator[str]:
 
 
 def manual_adjustments(plan: AdjustmentPlan) -> dict[str, tuple[str, ...]]:
-    """Describe each payment by hand and correction, by id: its source, target, amount and note."""
+    """Describe each payment by hand, correction and refund, by id: its source, target, amount and note."""
     described: dict[str, tuple[str, ...]] = {}
     for one in plan.adjustments:
-        if one.reason in {Reason.PAID_BY_HAND, Reason.CORRECTION}:
+        if one.reason in {Reason.PAID_BY_HAND, Reason.CORRECTION, Reason.REFUND}:
             bar, rest = plan.labels.get(one.serial or 0, ""), "Venue" if one.reason is Reason.CORRECTION else "Guest"
             parties = (f"Wristband {wristband_number(one.card)}", bar, bar, one.trader, rest)
             gains = one.wristband_minor, one.sales_minor, -one.top_ups_minor, one.trader_minor, -one.venue_cost_minor
@@ -117,6 +118,8 @@ def manual_adjustments(plan: AdjustmentPlan) -> dict[str, tuple[str, ...]]:
 
 
 def signed_text(plan: AdjustmentPlan) -> str:
+    if plan.summary:
+        return plan.summary
     return f"Signed {format_count(len(plan.adjustments), 'adjustment')}." if plan.adjustments else "Nothing was signed."
 
 

@@ -20,6 +20,7 @@ from mesh.payments.entries.till import ClosingTotals
 from mesh.payments.formatting.labels import format_time
 from mesh.payments.views.config.bars import NO_BARS, Bars
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.adjustments import adjusted_sales
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.shifts import RegisterShift
 from mesh.payments.views.register.day import AdjustmentGroup, BusinessDay, CashierTotal, sum_receipts
@@ -38,6 +39,7 @@ _WITHOUT_LINES: Final = {
 }
 """The product rows for wristband amounts that no receipt line explains."""
 ADJUSTED_LABEL: Final = "Missing sales and corrections"
+_REFUNDED_LABEL: Final = "Refunds by a manager"
 _DATED_MS: Final = range(2**28, 2**44)
 """From 1970 to 2527, which every system can convert to local time."""
 
@@ -148,7 +150,7 @@ class TakingsReport:
         self.bar_hours[key] = sum_takings([self.bar_hours[key], takings]) if key in self.bar_hours else takings
 
     def add_adjustments(self, adjustments: Iterable[PlacedAdjustment], night: int | None) -> None:
-        """Add the sales and top-ups of a night's adjustments, or of all. They have no products and no VAT rate."""
+        """Add the sales and top-ups of a night's adjustments, or of all. They have no products."""
         selected = [placed for placed in adjustments if night is None or placed.night == night]
         self.placed.extend(selected)
         for adjustment, device, _, bar in selected:
@@ -161,8 +163,9 @@ class TakingsReport:
             self.adjusted[serial] = sum_takings([self.adjusted[serial], takings])
             self.bar_hours[key] = sum_takings([self.bar_hours[key], takings])
             if adjustment.sales_minor:
-                self.products.by_name[ADJUSTED_LABEL].add(0, adjustment.sales_minor, None)
-                self.products.by_rate[None].add(0, adjustment.sales_minor, None)
+                for posting in adjusted_sales(adjustment):
+                    self.products.by_name[_REFUNDED_LABEL if adjustment.purchase else ADJUSTED_LABEL].credit(posting)
+                    self.products.by_rate[posting.rate].credit(posting)
 
     def total(self) -> Takings:
         return sum_takings([*self.hours.values(), *self.adjusted.values()])

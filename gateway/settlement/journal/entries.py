@@ -17,7 +17,7 @@ from gateway.settlement.journal.draft import Heading, JournalDraft, JournalEntry
 from gateway.settlement.journal.open_items import Risk, find_risks
 from gateway.settlement.journal.totals import TotalsCheck, cash_and_card, post_totals
 from gateway.settlement.journal.traders import TraderEntries
-from gateway.settlement.reports.sellers import Sellers, adjusted_sale
+from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.summary import ClosingSummary, is_plain_load, replica_summary
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.messages import capitalise
@@ -30,6 +30,7 @@ from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.takings import CashAndCard
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.night.adjustments import adjusted_sales
 from mesh.payments.views.night.drawers import DrawerShift
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import LostDevice, lost_devices
@@ -193,7 +194,8 @@ class _Builder:
         body = placed.body
         heading = self._draft.at_end(f"Adjustment: {body.reason.name.lower().replace('_', ' ')}", placed.night)
         holder = self._sellers.holder(body.serial, placed.night, placed.bar)
-        self._draft.post_item(heading, adjusted_sale(body), holder)
+        for item in adjusted_sales(body):
+            self._draft.post_item(heading, item, holder)
         self._draft.post(heading, body.top_ups_minor, debit=self._top_up_account(body, holder), credit=Account.GUESTS)
 
     def _top_up_account(self, adjustment: ManagerAdjustment, holder: str) -> str:

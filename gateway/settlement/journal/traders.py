@@ -14,13 +14,14 @@ from typing import Final, TypeAlias
 from gateway.settlement.accounting.takings import TakingsReport, local_date, place_adjustments
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.draft import Heading, JournalDraft, by_rate, due_to
-from gateway.settlement.reports.sellers import Sellers, adjusted_sale
+from gateway.settlement.reports.sellers import Sellers
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import payment_id
 from mesh.office.traders.figures import Figures, amount_due, group_postings, night_amounts, without_adjustments
 from mesh.office.traders.lost_tills import LostTill
 from mesh.office.traders.top_up_credits import credit_adjustments
 from mesh.payments.entries.trader import ORGANISER, Commission
+from mesh.payments.views.night.adjustments import adjusted_sales
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.sales.postings import Posting
@@ -45,7 +46,7 @@ class TraderEntries:
     def post(self, lost_tills: Iterable[LostTill]) -> None:
         for body, _, night, bar in self._takings.placed:
             holder = self._sellers.holder(body.serial, night, bar)
-            self._commission_base[holder, night].append(group_postings({adjusted_sale(body): 1}))
+            self._commission_base[holder, night].append(group_postings(Counter(adjusted_sales(body))))
         if self._sellers.book.traders():
             for serial in self._takings.days:
                 self._reconcile_register(serial)

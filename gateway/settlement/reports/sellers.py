@@ -8,16 +8,15 @@ from typing import Final, NamedTuple, TypeAlias
 
 from gateway.settlement.accounting.takings import TakingsReport
 from mesh.office.traders.book import TraderBook
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
-from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.formats.csv_export import NameCell, NumberCell
 from mesh.payments.formats.currency import Currency
+from mesh.payments.views.night.adjustments import adjusted_sales
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.reports.labels import rate_title
-from mesh.payments.views.sales.postings import Posting, SalesAccount
+from mesh.payments.views.sales.postings import SalesAccount
 from mesh.payments.views.sales.totals import SalesTotal
 
 _ORGANISER_LABEL: Final = "Organiser"
@@ -61,7 +60,7 @@ class Sellers:
     def sales(self, report: TakingsReport) -> SellerSales:
         """Divide the sales less refunds of a report whose records have their nights. The organiser comes first."""
         parts = [((serial, key.night, key.bar), days[key]) for serial, days in report.days.items() for key in days]
-        parts += [((one.body.serial or 0, one.night, one.bar), (adjusted_sale(one.body),)) for one in report.placed]
+        parts += [((one.body.serial or 0, one.night, one.bar), adjusted_sales(one.body)) for one in report.placed]
         totals, order = defaultdict[SellerItem, SalesTotal](SalesTotal), list(_ITEMS.values())
         for place, postings in parts:
             holder = self.holder(*place)
@@ -74,13 +73,6 @@ class Sellers:
 def owner_of(account: SalesAccount, holder: str) -> str:
     """Return whose account this is at a register of `holder`."""
     return ORGANISER if account in _ALWAYS_THE_ORGANISERS else holder
-
-
-def adjusted_sale(body: ManagerAdjustment) -> Posting:
-    """Return the credit for an adjustment's sales. The office posts returned deposits without a register."""
-    is_return = body.reason is Reason.MISSING_TAPS and body.serial is None and body.sales_minor < 0
-    account = SalesAccount.DEPOSITS_RETURNED if is_return else SalesAccount.UNITEMISED
-    return Posting(account, -body.sales_minor, PaymentMethod.WRISTBAND)
 
 
 def seller_label(seller: str) -> str:

@@ -29,7 +29,7 @@ from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, paid_out_minor
 
-_REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
+REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
 _NO_BAR: Final = "no bar"
 _CONFIRMED: Final = "This confirms that the correction was not for the recovered tap. It moves no further money."
 
@@ -66,7 +66,7 @@ def plan_payment(holdings: Holdings, wristband: str, amount: str, note: str) -> 
         reason=Reason.PAID_BY_HAND,
         subject=b"",
         card=find_wristband(wristband, holdings.views.cards.known_cards()),
-        wristband_minor=-_parse_amount(holdings, amount),
+        wristband_minor=-parse_amount(holdings, amount),
         note=note,
     )
     return _plan(holdings, [draft], None)
@@ -84,7 +84,7 @@ def plan_correction(
         )
     if not note.strip():
         raise CannotAdjust("a correction needs a note that gives its reason")
-    amount_minor = _parse_amount(holdings, amount)
+    amount_minor = parse_amount(holdings, amount)
     empty = ManagerAdjustment(reason=Reason.CORRECTION, subject=b"", note=note)
     debit = _credit(holdings, empty, source, -amount_minor)
     if types != {PartyType.WRISTBAND}:
@@ -155,7 +155,7 @@ def _at_bar(holdings: Holdings, draft: ManagerAdjustment, text: str) -> ManagerA
     return draft
 
 
-def _parse_amount(holdings: Holdings, amount: str) -> int:
+def parse_amount(holdings: Holdings, amount: str) -> int:
     if not (amount_minor := event_config(holdings.views).currency.parse(amount)):
         raise CannotAdjust("the amount must be above 0")
     return amount_minor
@@ -179,11 +179,11 @@ def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None
         # Signing it again with the next number confirms it (spec/adjustments.md, "Stale adjustments").
         confirmations = [replace(body, number=body.number + 1) for body in repeated]
         return replace(plan, adjustments=confirmations, notes=[_CONFIRMED])
-    notes = [note for body in plan.adjustments for note in _check_balance(holdings, body.card, body.wristband_minor)]
-    return replace(plan, notes=notes if plan.adjustments else [_REPEATED])
+    notes = [note for body in plan.adjustments for note in check_balance(holdings, body.card, body.wristband_minor)]
+    return replace(plan, notes=notes if plan.adjustments else [REPEATED])
 
 
-def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[str]:
+def check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[str]:
     """Refuse to overdraw a wristband. Return what the manager should know about its account."""
     if not card:
         return []
@@ -209,7 +209,7 @@ def _check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[s
 
 
 def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
-    """Cancel a payment by hand, a correction or the expiry of one balance, or reject one posted gap."""
+    """Cancel a payment by hand, a correction, a refund or the expiry of one balance, or reject one posted gap."""
     bodies = [signed.body for signed in holdings.views.cards.adjustments()]
     found = next((body for body in bodies if adjustment_id(body) == wanted_id.strip().lower()), None)
     if found is None:
@@ -228,7 +228,7 @@ def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
     notes = []
     for part in parts:
         checked_change_minor = 0 if may_overdraw else -part.wristband_minor
-        notes += _check_balance(holdings, part.card, checked_change_minor)
+        notes += check_balance(holdings, part.card, checked_change_minor)
     amount = event_config(holdings.views).currency.format(max(map(abs, found.amounts)))
     summary = f"This cancels the adjustment of {amount}." if any(found.amounts) else "It was already cancelled."
     return make_plan(holdings.views, [part.cancelled() for part in parts], notes=[summary, *notes])

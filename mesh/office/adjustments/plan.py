@@ -35,10 +35,12 @@ class AdjustmentPlan:
     adjustments: Sequence[ManagerAdjustment]
     undecided: Sequence[UnpostedTaps] = ()
     notes: Sequence[str] = ()
+    summary: str = ""
+    """Who gets what, if the amounts alone do not say so."""
 
     @property
     def entries(self) -> list[tuple[Kind, bytes]]:
-        return [(Kind.MANAGER_ADJUSTMENT, body.encode()) for body in self.adjustments]
+        return [(body.kind, body.encode()) for body in self.adjustments]
 
 
 Draft: TypeAlias = Callable[[Holdings], AdjustmentPlan]

@@ -28,6 +28,7 @@ _ITEM_TITLES: Final = {
     Item.TOP_UPS: _("Top-ups"),
     Item.PAYOUTS: _("Payouts"),
     Item.ADJUSTED_SALES: _("Sales posted by the organiser"),
+    Item.MANAGER_REFUNDS: _("Refunds by a manager"),
     Item.ADJUSTED_TOP_UPS: _("Top-ups posted by the organiser"),
     Item.ADJUSTED_PAYOUTS: _("Payouts posted by the organiser"),
     Item.WITHHELD: _("Withheld: credits at a lost till"),
@@ -116,12 +117,13 @@ def bar_notes(contents: Contents) -> Iterator[str]:
         if (lost := bar.lost_credits) is not None and lost.taken_minor is not None:
             message = _("{bar}: the organiser recorded {taken} as taken for credits of {amount}.")
             yield message.format(bar=subject, taken=money(lost.taken_minor), amount=money(lost.total_minor))
-        if bar.is_given_up and bar.adjustments:
+        posted = [adjustment for adjustment in bar.adjustments if not adjustment.refunded]
+        if bar.is_given_up and posted:
             message = _(
                 "{bar}: the device was written off or revoked. "
                 "{amount} in sales was posted for it; others may be missing."
             )
-            posted_minor = sum(one.sales_minor for one in bar.adjustments)
+            posted_minor = sum(adjustment.sales_minor for adjustment in posted)
             yield message.format(bar=subject, amount=money(posted_minor))
         elif bar.is_given_up:
             message = _("{bar}: the device was written off or revoked. Any sales that it never synced are missing.")
@@ -212,9 +214,11 @@ def adjustments_table(contents: Contents) -> Table:
     sums = Counter[tuple[int, str, str, str]]()
     for bar in contents.bars:
         for one in bar.adjustments:
-            for item, _method, amount_minor in one.takings():
-                sums[bar.night, bar.bar, _ITEM_TITLES[item], one.note] += amount_minor
-    note = _("These takings have no receipts, and so no VAT rate. Top-ups and payouts count as cash.") if sums else ""
+            for line in one.takings():
+                sums[bar.night, bar.bar, _ITEM_TITLES[line.item], one.note] += line.gross_minor
+    note = ""
+    if any(not adjustment.refunded for bar in contents.bars for adjustment in bar.adjustments):
+        note = _("These takings have no receipts, and so no VAT rate. Top-ups and payouts count as cash.")
     for one in contents.corrections:
         sums[one.night, "", _TERM_TITLES["corrections"], one.note] += one.trader_minor
     rows = [

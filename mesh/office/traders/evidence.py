@@ -32,11 +32,12 @@ from mesh.office.traders.top_up_credits import as_adjustment
 from mesh.payments.archive.container import ZipType, create_signed_zip, open_signed_zip
 from mesh.payments.archive.logs import archived_log_ids, log_member, read_log, read_range
 from mesh.payments.entries.fields import BODY, KIND
-from mesh.payments.entries.manager_adjustment import MANAGER_ADJUSTMENT, ManagerAdjustment
+from mesh.payments.entries.manager_adjustment import ADJUSTMENT_KINDS, ManagerAdjustment
 from mesh.payments.entries.night import CloseBody, decode_close
 from mesh.payments.entries.night_mark import NightEvent, decode_night_mark
+from mesh.payments.entries.table import DEFINITIONS
 from mesh.payments.entries.tap_body import decode_abort, decode_tap
-from mesh.payments.entries.top_up_credit import TOP_UP_CREDIT, TopUpCredit
+from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.night.adjustments import NightAdjustment
@@ -200,10 +201,8 @@ class _EvidenceLogs:
         for batch in read_log(self._archive, log_id):
             for entry_id, (_, _, seq, _, _, kind, data) in zip(batch.ids, batch.fields, strict=True):
                 position = log, seq, entry_id[:HASH_PREFIX_BYTES].hex()
-                if kind == Kind.MANAGER_ADJUSTMENT:
-                    yield position, MANAGER_ADJUSTMENT.read_valid(data, self.geneses[log_id], self.root)
-                elif kind == Kind.TOP_UP_CREDIT:
-                    yield position, TOP_UP_CREDIT.read_valid(data, self.geneses[log_id], self.root)
+                if kind in {*ADJUSTMENT_KINDS, Kind.TOP_UP_CREDIT}:
+                    yield position, DEFINITIONS[kind].read_valid(data, self.geneses[log_id], self.root)
 
 
 def _verify_adjustments(contents: Contents, logs: _EvidenceLogs) -> None:
@@ -216,6 +215,8 @@ def _verify_adjustments(contents: Contents, logs: _EvidenceLogs) -> None:
         if isinstance(body, TopUpCredit) and serial.isdecimal() and key_ids.get(serial, body.till) == body.till:
             body = replace(as_adjustment(body, int(serial[:_SERIAL_DIGITS_MAX]), claimed.top_ups_minor), night=night)
         if isinstance(body, ManagerAdjustment) and night <= body.night:
+            if body.purchase is not None:  # A void may have lowered it, which is in the trader's favour.
+                body = body.limited_to(abs(claimed.sales_minor))
             entry = NightAdjustment(night, bytes.fromhex(claimed.log), claimed.seq, bytes.fromhex(claimed.id), body)
             if AppliedAdjustment.of(entry) == claimed:
                 return body

@@ -5,9 +5,9 @@ The organiser and the trader's verification both compute every amount here.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
@@ -15,7 +15,7 @@ from mesh.core.chain import Fields
 from mesh.payments.entries.catalogue import VAT_RATE_SCALE
 from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.payments.entries.trader import Amounts, Commission
-from mesh.payments.views.night.adjustments import NightAdjustment
+from mesh.payments.views.night.adjustments import NightAdjustment, adjusted_sales
 from mesh.payments.views.sales.journal import Journal, post_shifts
 from mesh.payments.views.sales.postings import SalesAccount
 from mesh.payments.views.sales.takings import Takings
@@ -30,6 +30,7 @@ class Item(StrEnum):
     CREDITS = "credits_without_receipt"
     UNPOSTED = "taps_not_posted"
     ADJUSTED_SALES = "adjusted_sales"
+    MANAGER_REFUNDS = "manager_refunds"
     TIPS = "tips"
     DEPOSITS_CHARGED = "deposits_charged"
     DEPOSITS_RETURNED = "deposits_returned"
@@ -40,7 +41,8 @@ class Item(StrEnum):
     WITHHELD = "withheld_credits"
 
 
-SALES_ITEMS: Final = frozenset({Item.SALES, Item.REFUNDS, Item.CREDITS, Item.UNPOSTED, Item.ADJUSTED_SALES})
+_ADJUSTED_SALES_ITEMS: Final = (Item.ADJUSTED_SALES, Item.MANAGER_REFUNDS)
+SALES_ITEMS: Final = frozenset({Item.SALES, Item.REFUNDS, Item.CREDITS, Item.UNPOSTED, *_ADJUSTED_SALES_ITEMS})
 """The items on which commission is charged."""
 _ITEMS: Final = {
     SalesAccount.GOODS: Item.SALES,
@@ -88,10 +90,13 @@ class AppliedAdjustment:
     top_ups_minor: int
     trader_minor: int
     note: str
+    refunded: tuple[Line, ...] = ()
+    """For a refund, `sales_minor` by VAT rate."""
 
     @classmethod
     def of(cls, adjustment: NightAdjustment) -> AppliedAdjustment:
         body = adjustment.body
+        refunded = group_postings(Counter(adjusted_sales(body))).lines if body.purchase else ()
         return cls(
             log=adjustment.log_id.hex(),
             seq=adjustment.seq,
@@ -101,15 +106,18 @@ class AppliedAdjustment:
             top_ups_minor=body.top_ups_minor,
             trader_minor=body.trader_minor,
             note=body.note,
+            refunded=tuple(replace(line, item=Item.MANAGER_REFUNDS) for line in refunded),
         )
 
-    def takings(self) -> Iterator[tuple[Item, PaymentMethod, int]]:
+    def takings(self) -> Iterator[Line]:
         """Yield what it adds to its bar. Wristband records do not say how a top-up was paid, so that counts as cash."""
-        if self.sales_minor:
-            yield Item.ADJUSTED_SALES, PaymentMethod.WRISTBAND, self.sales_minor
+        if self.refunded:
+            yield from self.refunded
+        elif self.sales_minor:
+            yield Line(Item.ADJUSTED_SALES, None, PaymentMethod.WRISTBAND, self.sales_minor, vat_minor=0)
         if self.top_ups_minor:
             item = Item.ADJUSTED_TOP_UPS if self.top_ups_minor > 0 else Item.ADJUSTED_PAYOUTS
-            yield item, PaymentMethod.CASH, self.top_ups_minor
+            yield Line(item, None, PaymentMethod.CASH, self.top_ups_minor, vat_minor=0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,8 +174,8 @@ def group_postings(postings: Tally, adjustments: Sequence[AppliedAdjustment] = (
         if item is not None:
             totals[item, posting.rate, posting.method].credit(posting, times)
     for adjustment in adjustments:
-        for item, method, amount_minor in adjustment.takings():
-            totals[item, None, method].add(0, amount_minor, None)
+        for line in adjustment.takings():
+            totals[line.item, line.rate, line.method].add(0, line.gross_minor, line.gross_minor - line.vat_minor)
     owed_minor = takings.owed_minor + sum(adjustment.sales_minor for adjustment in adjustments)
     lines = (
         Line(item=item, rate=rate, method=method, gross_minor=total.gross_minor, vat_minor=total.vat_minor)
@@ -177,8 +185,8 @@ def group_postings(postings: Tally, adjustments: Sequence[AppliedAdjustment] = (
 
 
 def without_adjustments(figures: Figures) -> Figures:
-    adjusted = {Item.ADJUSTED_SALES, Item.ADJUSTED_TOP_UPS, Item.ADJUSTED_PAYOUTS}
-    sales_minor = sum(line.gross_minor for line in figures.lines if line.item is Item.ADJUSTED_SALES)
+    adjusted = {*_ADJUSTED_SALES_ITEMS, Item.ADJUSTED_TOP_UPS, Item.ADJUSTED_PAYOUTS}
+    sales_minor = sum(line.gross_minor for line in figures.lines if line.item in _ADJUSTED_SALES_ITEMS)
     return Figures(tuple(line for line in figures.lines if line.item not in adjusted), figures.owed_minor - sales_minor)
 
 

@@ -80,6 +80,7 @@ _SCHEMA: Final[dict[type, dict[str, Any]]] = {
         "top_ups_minor": int,
         "trader_minor": int,
         "note": str,
+        "refunded": tuple[Line, ...],
     },
     AppliedPayment: {"day": str, "amount_minor": int, "applied_minor": int},
 }
@@ -93,6 +94,7 @@ _OPTIONAL_KEYS: Final = frozenset(
         "lost_credits",
         "rejected_minor",
         "lost_devices",
+        "refunded",
     }
 )
 """These are left out while empty, so that such a statement has the same bytes and digest in every release."""

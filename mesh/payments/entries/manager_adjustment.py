@@ -5,6 +5,9 @@
     body = [reason, subject(16), number, card(0 or 8), [wristband, sales, top_ups, trader], serial or null, trader,
             night, [] or [first_seq, last_seq, [other(16), ...]], note]
 
+A refund appends `[[tap(16), ...], excluded, [[rate or null, gross], ...]]`. It has the kind MANAGER_REFUND, because
+earlier releases would report such a MANAGER_ADJUSTMENT as malformed.
+
 :mod:`mesh.payments.views.wristbands.adjustments` decides which adjustments are in effect (docs/spec/adjustments.md).
 """
 
@@ -12,6 +15,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from functools import partial
 from typing import Final, NamedTuple
 
 from mesh.core.codec import Value, decode_array, encode
@@ -23,10 +27,12 @@ from mesh.limits import AMOUNT_MINOR_MAX, ENTRY_BODY_BYTES_MAX, NIGHTS_MAX
 from mesh.payments.entries.definition import MANAGERS, DisplayValue, EntryDefinition
 from mesh.payments.entries.fields import UINT32_MAX, is_bytes_of, is_int_in
 from mesh.payments.entries.night import REASON_CHARS_MAX
+from mesh.payments.entries.sale import RATE_MAX
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 
 NO_WRISTBAND: Final = b""
+ADJUSTMENT_KINDS: Final = (Kind.MANAGER_ADJUSTMENT, Kind.MANAGER_REFUND)
 
 
 class Reason(IntEnum):
@@ -41,6 +47,19 @@ class Reason(IntEnum):
     """Charges a replacement for what its guest spent with the previous wristband."""
     DUPLICATE_CREDIT = 6
     """Takes a ticket's duplicate credit out of the top-ups and the wristband. The subject is its TICKET_LOAD entry."""
+    REFUND = 7
+    """Moves money for a purchase from its seller back to the wristband."""
+
+
+class Purchase(NamedTuple):
+    """What one wristband paid towards one receipt."""
+
+    taps: tuple[bytes, ...]
+    """Hash prefixes of the records that its payments wrote."""
+    excluded_minor: int
+    """The part that paid for deposits and tips."""
+    goods: tuple[tuple[int | None, int], ...]
+    """Each VAT rate with its gross amount. A refund is divided in these proportions."""
 
 
 class GapExtent(NamedTuple):
@@ -80,6 +99,11 @@ class ManagerAdjustment:
     night: int = 1
     gap: GapExtent | None = None
     note: str = ""
+    purchase: Purchase | None = None
+
+    @property
+    def kind(self) -> Kind:
+        return Kind.MANAGER_ADJUSTMENT if self.purchase is None else Kind.MANAGER_REFUND
 
     @property
     def amounts(self) -> tuple[int, int, int, int]:
@@ -111,6 +135,11 @@ class ManagerAdjustment:
     def cancelled(self) -> ManagerAdjustment:
         return replace(self, wristband_minor=0, sales_minor=0, top_ups_minor=0, trader_minor=0)
 
+    def limited_to(self, limit_minor: int) -> ManagerAdjustment:
+        """Return this refund with at most that amount."""
+        amount_minor = min(self.wristband_minor, limit_minor)
+        return replace(self, wristband_minor=amount_minor, sales_minor=-amount_minor)
+
     def covers(self, record: bytes, seq: int) -> bool:
         """Return True if the record with this hash prefix and write counter belongs to the gap that this fills."""
         if self.gap is None:
@@ -123,13 +152,28 @@ class ManagerAdjustment:
         serial = None if self.serial is None else encode_serial(self.serial)
         gap: list[Value] = [] if self.gap is None else [self.gap.first_seq, self.gap.last_seq, [*self.gap.others]]
         identity: list[Value] = [int(self.reason), self.subject, self.number, self.card]
-        return encode([*identity, [*self.amounts], serial, self.trader, self.night, gap, self.note])
+        fields: list[Value] = [*identity, [*self.amounts], serial, self.trader, self.night, gap, self.note]
+        if (purchase := self.purchase) is not None:
+            fields.append([[*purchase.taps], purchase.excluded_minor, [[*part] for part in purchase.goods]])
+        return encode(fields)
 
 
-def decode_manager_adjustment(body: bytes) -> ManagerAdjustment:
-    """Decode and validate a MANAGER_ADJUSTMENT body, or raise `PeerError`."""
+def decode_manager_adjustment(body: bytes, kind: int | None = None) -> ManagerAdjustment:
+    """Decode and validate the body of an adjustment or a refund, or only of this `kind`, or raise `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
-        case [reason, subject, number, bytes(card), list(amounts), serial, str(trader), night, gap, str(note)] if (
+        case [
+            reason,
+            subject,
+            number,
+            bytes(card),
+            list(amounts),
+            serial,
+            str(trader),
+            night,
+            gap,
+            str(note),
+            *rest,
+        ] if (
             is_int_in(reason, 0, max(Reason))
             and is_bytes_of(subject, HASH_PREFIX_BYTES)
             and is_int_in(number, 1, UINT32_MAX)
@@ -155,11 +199,14 @@ def decode_manager_adjustment(body: bytes) -> ManagerAdjustment:
                 night=night,
                 gap=_parse_gap(gap),
                 note=note,
+                purchase=_parse_purchase(rest),
             )
         case _:
             raise PeerError(
                 "an adjustment must be [reason, subject, number, card, amounts, serial, trader, night, gap, note]"
             )
+    if kind not in {None, adjustment.kind} or (adjustment.reason is Reason.REFUND) != bool(adjustment.purchase):
+        raise PeerError("an adjustment names a purchase if, and only if, it is a refund")
     _check_parties(adjustment)
     return adjustment
 
@@ -182,6 +229,24 @@ def _parse_gap(value: Value) -> GapExtent | None:
     raise PeerError("an adjustment's gap must be [] or [first_seq, last_seq, others]")
 
 
+def _parse_purchase(values: list[Value]) -> Purchase | None:
+    match values:
+        case []:
+            return None
+        case [[list(records), excluded_minor, list(goods)]] if goods and is_int_in(excluded_minor, 0, AMOUNT_MINOR_MAX):
+            taps = tuple(record for record in records if is_bytes_of(record, HASH_PREFIX_BYTES))
+            if len(taps) == len(records):
+                return Purchase(taps, excluded_minor, tuple(map(_parse_goods, goods)))
+    raise PeerError("a refund's purchase must be [taps, excluded, goods]")
+
+
+def _parse_goods(value: Value) -> tuple[int | None, int]:
+    match value:
+        case [rate, gross] if (rate is None or is_int_in(rate, 0, RATE_MAX)) and is_int_in(gross, 1, AMOUNT_MINOR_MAX):
+            return rate, gross
+    raise PeerError("a refund's goods must each be [rate, gross]")
+
+
 def _check_parties(one: ManagerAdjustment) -> None:
     is_correction, fills_gap = one.reason is Reason.CORRECTION, one.reason is Reason.MISSING_TAPS
     if fills_gap != (one.gap is not None):
@@ -191,6 +256,9 @@ def _check_parties(one: ManagerAdjustment) -> None:
     if one.reason is Reason.DUPLICATE_CREDIT:
         if one.sales_minor or one.serial is not None or not one.top_ups_minor <= one.wristband_minor <= 0:
             raise PeerError("a duplicate credit lowers the top-ups, and the wristband by at most as much")
+    elif one.reason is Reason.REFUND:
+        if one.top_ups_minor or one.venue_cost_minor or one.wristband_minor < 0:
+            raise PeerError("a refund raises the wristband, and lowers the sales by as much")
     elif (one.sales_minor or one.top_ups_minor) and not (is_correction or fills_gap):
         raise PeerError("only corrections and missing taps change sales or top-ups")
     if one.trader_minor and not (is_correction and one.trader):
@@ -212,9 +280,13 @@ def _show(adjustment: ManagerAdjustment) -> dict[str, DisplayValue]:
         "night": adjustment.night,
         "gap": [] if adjustment.gap is None else [adjustment.gap.first_seq, adjustment.gap.last_seq],
         "note": adjustment.note,
+        **({"taps": [tap.hex() for tap in adjustment.purchase.taps]} if adjustment.purchase else {}),
     }
 
 
-MANAGER_ADJUSTMENT: Final = EntryDefinition(
-    Kind.MANAGER_ADJUSTMENT, Lane.CONTROL, decode_manager_adjustment, _show, MANAGERS
-)
+def _define(kind: Kind) -> EntryDefinition[ManagerAdjustment]:
+    return EntryDefinition(kind, Lane.CONTROL, partial(decode_manager_adjustment, kind=kind), _show, MANAGERS)
+
+
+MANAGER_ADJUSTMENT: Final = _define(Kind.MANAGER_ADJUSTMENT)
+MANAGER_REFUND: Final = _define(Kind.MANAGER_REFUND)

@@ -33,6 +33,7 @@ RULES_GUEST_ACCOUNTS: Final = INTRODUCED_IN["carries_over"]
 RULES_PAYOUT_CORRECTIONS: Final = INTRODUCED_IN["corrects_payouts"]
 RULES_BARS: Final = INTRODUCED_IN["has_bars"]
 RULES_DEPOSIT_RETURNS: Final = INTRODUCED_IN["returns_deposits"]
+RULES_REFUNDS: Final = INTRODUCED_IN["has_manager_refunds"]
 RULES_NIGHTS: Final = INTRODUCED_IN["renews_caps_nightly"]
 
 

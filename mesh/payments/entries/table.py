@@ -33,7 +33,7 @@ from mesh.payments.entries.health import HEALTH
 from mesh.payments.entries.heartbeat import HEARTBEAT
 from mesh.payments.entries.latency import LATENCY
 from mesh.payments.entries.manager import BUNDLE_KEY, CARD_KEY, CHIP_KEY, DEVICE, VENUE_CHANGE
-from mesh.payments.entries.manager_adjustment import MANAGER_ADJUSTMENT
+from mesh.payments.entries.manager_adjustment import MANAGER_ADJUSTMENT, MANAGER_REFUND
 from mesh.payments.entries.night import CLOSE, NIGHT_END, WRITE_OFF
 from mesh.payments.entries.night_mark import FIRST_NIGHT, NIGHT_MARK, SIGN_OFF
 from mesh.payments.entries.reasons import describe_reason
@@ -69,7 +69,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     TAKINGS,
     *(SUPERVISORS, GIVEAWAY, FIRST_NIGHT),
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),
-    *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT),
+    *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT, MANAGER_REFUND),
     *(TAP, ABORT, ABORTED_CREDIT, BORNE, SALE, TILL, SUPPLEMENT, ADJUSTMENT, CARD_REFUND, REISSUE_OVERRIDE, PRINT),
     *(BANK_PAYOUT, PAYOUT_RELEASE, PAYOUT_REVERSAL, PAYOUT_CORRECTION),
     *(TICKET_LIST, TICKET_LOAD, TICKET_SUPPLEMENT, TICKET_ACK),

@@ -102,6 +102,9 @@ class Deal:
     is_cancelled: bool = False
     is_voided_off_chip: bool = False
     """True for a sale that was cancelled afterwards, and credited only to the account."""
+    voids: list[Deal] = field(default_factory=list)
+    refunds: list[Deal] = field(default_factory=list)
+    """What managers have given back of this sale."""
     states: tuple[ChipState, ...] = ()
     """The states that the device read and wrote, if the write reached the chip."""
     previous: Deal | None = None

@@ -6,11 +6,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import LogExtents
 from mesh.payments.views.night.registers import LogTotals
 from mesh.payments.views.night.report import AdjustedTotals
+from mesh.payments.views.register.vat import apportion, net_amount
+from mesh.payments.views.sales.postings import Posting, Postings, SalesAccount
 from mesh.payments.views.sales.running_totals import Totals
 
 
@@ -40,6 +43,20 @@ def adjusted_takings(logs: LogExtents, adjustments: Iterable[NightAdjustment]) -
         settled = totals if is_settled else Totals()
         unsettled = Totals() if is_settled else totals
         yield LogTotals(body.serial or 0, night, settled, unsettled, Totals())
+
+
+def adjusted_sales(body: ManagerAdjustment) -> Postings:
+    """Return the credits for an adjustment's sales. The office posts returned deposits without a register."""
+    if body.purchase is None:
+        is_return = body.reason is Reason.MISSING_TAPS and body.serial is None and body.sales_minor < 0
+        account = SalesAccount.DEPOSITS_RETURNED if is_return else SalesAccount.UNITEMISED
+        return (Posting(account, -body.sales_minor, PaymentMethod.WRISTBAND),)
+    goods = dict(body.purchase.goods)
+    postings = []
+    for rate, minor in zip(goods, apportion(body.wristband_minor, list(goods.values())), strict=True):
+        net_minor = None if rate is None else net_amount(minor, rate)
+        postings.append(Posting(SalesAccount.REFUNDS, minor, PaymentMethod.WRISTBAND, net_minor=net_minor, rate=rate))
+    return tuple(postings)
 
 
 def sum_adjustments(adjustments: Sequence[NightAdjustment], night: int | None) -> AdjustedTotals:

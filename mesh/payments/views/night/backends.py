@@ -16,6 +16,7 @@ from mesh.payments.entries.backend import TAG_BYTES, BackendProgress, Condition,
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
 from mesh.payments.entries.fields import KIND, TIME_MS
 from mesh.payments.entries.health import FaultCode
+from mesh.payments.entries.manager_adjustment import ADJUSTMENT_KINDS
 from mesh.payments.views.monitoring.backends import ProgressReport
 from mesh.payments.views.night.backend_status import (
     INCOMPLETE_RESEND,
@@ -277,7 +278,7 @@ def _delivered_kinds(content: int) -> set[int]:
         kinds.add(Kind.SALE)
     if content & Content.ACCOUNTS:
         return kinds.union(PAYOUT_KINDS)
-    return kinds - {Kind.MANAGER_ADJUSTMENT}
+    return kinds.difference(ADJUSTMENT_KINDS)
 
 
 def _unconfirmed_seqs(holdings: Holdings, log_id: bytes, head: int) -> range:

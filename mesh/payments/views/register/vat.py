@@ -38,7 +38,7 @@ def net_amounts(lines: Sequence[tuple[int, int | None]]) -> list[int | None]:
     for (rate, is_refund), indices in groups.items():
         grosses = [abs(lines[index][0]) for index in indices]
         sign = -1 if is_refund else 1
-        for index, net in zip(indices, _apportion(net_amount(sum(grosses), rate), grosses), strict=True):
+        for index, net in zip(indices, apportion(net_amount(sum(grosses), rate), grosses), strict=True):
             nets[index] = sign * net
     return nets
 
@@ -69,7 +69,7 @@ def _clamp(net_minor: int, gross_minor: int) -> int:
     return max(min(0, gross_minor), min(net_minor, max(0, gross_minor)))
 
 
-def _apportion(total: int, shares: Sequence[int]) -> list[int]:
+def apportion(total: int, shares: Sequence[int]) -> list[int]:
     """Split an amount in proportion to these shares."""
     whole = sum(shares) or 1
     parts = [total * share // whole for share in shares]

@@ -7,6 +7,7 @@
 * One for an unfinished top-up lapses when the till commits or aborts that tap, and yields to a gap with its top-ups.
 * One that settles an untrusted tap lapses when that tap leaves suspense.
 * The venue bears the debit of either if a till or a manager decides that the taps were not the guest's.
+* A refund counts as far as its purchase allows (:mod:`.views.wristbands.refunds`).
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAccount
 from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.history import ReadRecords
+from mesh.payments.views.wristbands.refunds import limit_refunds
 
 
 def latest_adjustments(adjustments: Iterable[SignedAdjustment]) -> list[SignedAdjustment]:
@@ -59,6 +61,7 @@ def apply_adjustments(
 
     current = [signed for signed in latest_adjustments(adjustments) if not has_lapsed(signed.body)]
     effective = tuple(inner for inner in current if not any(_contains(outer.body, inner.body) for outer in current))
+    effective = limit_refunds(account, effective)
     balance_minor = account.balance_minor + _net_minor(effective)
     return replace(account, balance_minor=balance_minor, adjustments=effective)
 
@@ -96,7 +99,7 @@ def forgive_disputed(account: WristbandAccount, *, disputes_all_gaps: bool) -> W
             return signed._replace(body=replace(body, wristband_minor=max(0, body.wristband_minor)))
         return signed
 
-    effective = tuple(forgive(as_signed[signed.entry_id]) for signed in account.adjustments)
+    effective = limit_refunds(account, (forgive(as_signed[signed.entry_id]) for signed in account.adjustments))
     change_minor = _net_minor(effective) - _net_minor(account.adjustments)
     return replace(account, balance_minor=account.balance_minor + change_minor, adjustments=effective)
 

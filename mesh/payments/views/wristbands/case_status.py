@@ -15,7 +15,7 @@ from mesh.payments.views.wristbands.account import (
 )
 from mesh.payments.views.wristbands.decisions import covering_decisions
 from mesh.payments.views.wristbands.disputes import disputable_taps
-from mesh.payments.views.wristbands.reimbursements import credits_for, net_debit
+from mesh.payments.views.wristbands.reimbursements import credits_for, reimbursable_minor
 from mesh.payments.views.wristbands.reissues import reviewed_minor, transferred_minor
 
 
@@ -82,8 +82,9 @@ def _is_reimbursed(account: WristbandAccount, conflict: ConflictBranches) -> boo
         if first.written == conflict.consumed:
             continue  # The placeholder for a guest who made no tap.
         branch = list(walk_branch(first, children))
+        due_minor = reimbursable_minor(account, disputable_taps(account, conflict.consumed, branch))
         for credit in till_credits:
             names_branch = any(tap.tap_id == credit.tap_id for tap in branch)
-            if names_branch and credit.amount_minor >= net_debit(disputable_taps(account, conflict.consumed, branch)):
+            if names_branch and credit.amount_minor >= due_minor:
                 return True
     return False

@@ -8,7 +8,12 @@ from typing import Final, TypeAlias
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.case_decision import CaseDecision, decode_case_decision, decode_case_ruling
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason, decode_manager_adjustment
+from mesh.payments.entries.manager_adjustment import (
+    ADJUSTMENT_KINDS,
+    ManagerAdjustment,
+    Reason,
+    decode_manager_adjustment,
+)
 from mesh.payments.entries.top_up_credit import TopUpCredit, decode_top_up_credit
 from mesh.payments.views.wristbands.account import (
     ReimbursementClaim,
@@ -21,15 +26,15 @@ _DECISIONS: Final[Mapping[int, Callable[[bytes], CaseDecision]]] = {
     Kind.CASE_DECISION: decode_case_decision,
     Kind.CASE_RULING: decode_case_ruling,
 }
-MANAGER_CLAIM_KINDS: Final = (Kind.CASE_DECISION, Kind.CASE_RULING, Kind.TOP_UP_CREDIT, Kind.MANAGER_ADJUSTMENT)
+MANAGER_CLAIM_KINDS: Final = (Kind.CASE_DECISION, Kind.CASE_RULING, Kind.TOP_UP_CREDIT, *ADJUSTMENT_KINDS)
 
 ManagerClaim: TypeAlias = CaseDecision | TopUpCredit | ManagerAdjustment
 
 
 def decode_manager_claim(kind: int, body: bytes) -> ManagerClaim:
     """Decode a body of one of :data:`MANAGER_CLAIM_KINDS`, or raise `PeerError`."""
-    if kind == Kind.MANAGER_ADJUSTMENT:
-        return decode_manager_adjustment(body)
+    if kind in ADJUSTMENT_KINDS:
+        return decode_manager_adjustment(body, kind)
     return _DECISIONS.get(kind, decode_top_up_credit)(body)
 
 
@@ -39,7 +44,7 @@ def decision_claim(decision: ManagerClaim, entry_id: bytes, log: int, seq: int) 
         return claim(consumed=decision.consumed, amount_minor=decision.amount_minor, kind=int(decision.kind))
     if isinstance(decision, TopUpCredit):
         return claim(consumed=b"", amount_minor=decision.amount_minor, kind=int(Kind.TOP_UP_CREDIT))
-    return claim(consumed=b"", amount_minor=0, kind=int(Kind.MANAGER_ADJUSTMENT))
+    return claim(consumed=b"", amount_minor=0, kind=int(Kind.MANAGER_ADJUSTMENT))  # Also for a refund.
 
 
 def signed_decisions(claims: Iterable[ReimbursementClaim]) -> Iterator[SignedDecision]:

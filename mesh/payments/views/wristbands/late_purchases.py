@@ -11,6 +11,7 @@ from mesh.payments.entries.transaction import Transaction
 from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.refunds import refunds_by_tap
 from mesh.payments.views.wristbands.risk import SPENDING
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
@@ -70,10 +71,11 @@ def find_late_purchases(
 
 
 def _debits_by_record(account: WristbandAccount) -> dict[bytes, int]:
-    """Return what each purchase cost after its voids, with the missing and untrusted taps that adjustments post."""
+    """Return what each purchase cost after its voids and refunds, with the taps that adjustments post."""
     spending = [tap for tap in account.counted if tap.operation in SPENDING]
     sale_records = {(tap.author, tap.tap_id): tap.written for tap in spending}
-    debits = {tap.written: -tap.delta_minor for tap in spending if not tap.voided}
+    refunded = refunds_by_tap(account)
+    debits = {tap.written: -tap.delta_minor - refunded[tap.written] for tap in spending if not tap.voided}
     for tap in spending:
         if tap.voided:
             debits[sale_records[tap.author, tap.voided]] -= tap.amount_minor

@@ -26,6 +26,7 @@ _ACTIVITIES: Final = {
     Reason.CORRECTION: _("Correction by the organiser"),
     Reason.OWN_PURCHASES: _("Spent or paid out with the replaced wristband"),
     Reason.DUPLICATE_CREDIT: _("Ticket credit that was cancelled or loaded twice"),
+    Reason.REFUND: _("Purchase refunded"),
 }
 _UNNAMED_ITEMS: Final = {
     LineKind.GOODS: _("Other item"),

@@ -75,6 +75,7 @@ class Movement:
     taps: tuple[Transaction, ...] = ()
     note: str = ""
     """The manager's note, which guests must not see."""
+    receipt: SaleBody | None = None
 
 
 class AccountHistory(NamedTuple):
@@ -129,6 +130,7 @@ def _tap_movements(source: CaseSource, account: WristbandAccount) -> Iterator[Mo
             ),
             is_part_payment=len(parts) < len(sale.tenders),
             taps=parts,
+            receipt=sale,
         )
 
 

@@ -26,6 +26,7 @@ from dataclasses import dataclass, replace
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.case_decision import CaseDecision
+from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.top_up_credit import TopUpCredit
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.formats.rules_history import Rules, rules_of
@@ -40,23 +41,31 @@ from mesh.payments.views.wristbands.account import (
     walk_branch,
 )
 from mesh.payments.views.wristbands.adjustments import forgive_disputed
-from mesh.payments.views.wristbands.claims import decision_claim, signed_decisions, signed_top_up_credits
+from mesh.payments.views.wristbands.claims import (
+    decision_claim,
+    has_adjustment,
+    signed_decisions,
+    signed_top_up_credits,
+)
 from mesh.payments.views.wristbands.decisions import effective_decisions
 from mesh.payments.views.wristbands.missing_top_ups import credit_missing_top_ups, effective_top_up_credits
+from mesh.payments.views.wristbands.refunds import refunded_minor
 
 
 def claims_under(rules: int, claims: Iterable[ReimbursementClaim]) -> list[ReimbursementClaim]:
     """Return the claims that this version of the accounting rules recognises."""
-    return [claim for claim in claims if not claim.decision or _is_recognised(claim.kind, rules_of(rules))]
+    return [claim for claim in claims if not claim.decision or _is_recognised(claim, rules_of(rules))]
 
 
-def _is_recognised(kind: int, rules: Rules) -> bool:
+def _is_recognised(claim: ReimbursementClaim, rules: Rules) -> bool:
+    if has_adjustment([claim], (Reason.REFUND,)):
+        return rules.has_manager_refunds
     return {
         Kind.CASE_DECISION: rules.has_decisions,
         Kind.CASE_RULING: rules.disputes_single_taps,
         Kind.TOP_UP_CREDIT: rules.credits_missing_top_ups,
         Kind.MANAGER_ADJUSTMENT: rules.has_adjustments,
-    }[Kind(kind)]
+    }[Kind(claim.kind)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +84,11 @@ class SpendBranch:
 def net_debit(taps: Iterable[Transaction]) -> int:
     """Return debits minus credits in minor units, or 0 if that is negative."""
     return max(0, -sum(tap.delta_minor for tap in taps))
+
+
+def reimbursable_minor(account: WristbandAccount, taps: Sequence[Transaction]) -> int:
+    """Return the net debit of these taps, less what managers have refunded of them."""
+    return max(0, net_debit(taps) - refunded_minor(account, taps))
 
 
 def spend_branches(account: WristbandAccount) -> list[SpendBranch]:
@@ -101,7 +115,7 @@ def apply_reimbursements(account: WristbandAccount, claims: Iterable[Reimburseme
         decisions=effective_decisions(signed_decisions(claims)),
         top_up_credits=effective_top_up_credits(signed_top_up_credits(claims)),
     )
-    paid = _Credits()
+    paid = _Credits(account)
     till_disputes: list[disputes.Dispute] = []
     till_claims = (claim for claim in claims if not claim.decision)
     for claim in till_claims:
@@ -178,7 +192,8 @@ def cap_left_minor(account: WristbandAccount, consumed: bytes, cap_minor: int) -
 class _Credits:
     """The reimbursements of one wristband. Each tap is attributed to the first double spend that is credited for it."""
 
-    def __init__(self) -> None:
+    def __init__(self, account: WristbandAccount) -> None:
+        self._account = account
         self.granted: list[Reimbursement] = []
         self.by_record = Counter[bytes]()
         self._case_by_tap: dict[Transaction, bytes] = {}
@@ -198,7 +213,7 @@ class _Credits:
         """
         for tap in taps:
             self._case_by_tap.setdefault(tap, consumed)
-        debit_minor = net_debit(tap for tap in taps if self._case_by_tap[tap] == consumed)
+        debit_minor = reimbursable_minor(self._account, [tap for tap in taps if self._case_by_tap[tap] == consumed])
         due_minor = min(claimed_minor, debit_minor)
         amount_minor = due_minor - self.by_record[consumed]
         if cap_minor is not None:

@@ -18,6 +18,7 @@ from mesh.payments.views.wristbands.account import ConflictBranches, WristbandAc
 from mesh.payments.views.wristbands.case_status import find_resolution
 from mesh.payments.views.wristbands.losses import LossAccount
 from mesh.payments.views.wristbands.missing_writes import unexplained_reads
+from mesh.payments.views.wristbands.refunds import refunded_minor
 from mesh.payments.views.wristbands.reimbursements import credits_for
 
 SPENDING: Final = frozenset(
@@ -123,6 +124,7 @@ def _uncredited_spending(
             inner = {tap.written for tap in disputed[key]} & branches.keys()
             enclosed |= inner
             credited_minor = sum(credited[case] for case in {key, *inner})
+            credited_minor += refunded_minor(account, disputed[key])
             uncredited[key] = max(0, _spent(disputed[key]) - credited_minor)
     return uncredited
 

@@ -199,6 +199,8 @@ class Counters:
         deal.wristband, deal.by_owner, deal.moment = chip.wristband, person.is_owner, None
         deal.cash = amount if flow is Flow.MONEY and not by_card else 0
         deal.is_by_card = by_card
+        if intent.operation is Operation.VOID:
+            self.deals[intent.about].voids.append(deal)
         lines = () if intent.order is None else intent.order.content.lines
         deal.deposit = -sum(line.gross_minor for line in lines if line.kind in {LineKind.CUP_OUT, LineKind.CUP_BACK})
         self.deals[intent.tap_id], self.people[deal], self._open[intent.tap_id] = deal, person, station

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
 
 from mesh.core.chain import KnownHead
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Lane
 from mesh.errors import LocalError
 from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.payouts.selection import StoredClaim
@@ -205,6 +205,6 @@ class Festival:
         with self.refusable(told):
             if (plan := draft(self.office)).adjustments:
                 self.story.append(f"Office runs '{told}': posts {[one.amounts for one in plan.adjustments]}")
-                self.venue.publish(Kind.MANAGER_ADJUSTMENT, *(body for _, body in plan.entries))
+                self.venue.publish(plan.adjustments[0].kind, *(body for _, body in plan.entries))
                 return plan
         return None

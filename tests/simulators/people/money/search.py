@@ -12,6 +12,7 @@ from gateway.settlement.journal.reading import read_journal
 from tests.simulators.people import runner
 from tests.simulators.people.money import bars, blocks, checks, closing, coverage, cups, drawers, frauds, journal  # noqa: F401  # Some only register actions.
 from tests.simulators.people.money.festival import Festival
+from tests.simulators.people.money.refunds import settle_refunds
 from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
 from tests.simulators.people.money.table import (
     AFTER,
@@ -121,6 +122,7 @@ def play(festival: Festival, history: History) -> Outcome:
         checks.check_wristbands(festival)
         checks.check_guest_page(festival)
         closing.settle(festival)
+        settle_refunds(festival)
         statements = closing.trader_statements(festival)
         books = read_journal(festival.office, festival.claims)
         tolerance = NamedTolerance(festival, books) if history.is_hurried else Tolerance(festival)

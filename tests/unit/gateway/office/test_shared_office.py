@@ -39,7 +39,7 @@ HELP_DESK = (
 MANAGER = HELP_DESK | routes("GET", "/lists/product /lists/person /lists/staff.csv /cases/proof /changes")
 MANAGER |= routes("POST", "/wristbands/unblock")
 MANAGER |= routes("POST", "/lists/product /lists/prices /lists/person /lists/staff /lists/stock")
-MANAGER |= routes("POST", "/cases/resolve /cases/charge /backends/retry /backends/remove /confirm")
+MANAGER |= routes("POST", "/cases/resolve /cases/charge /wristbands/refund /backends/retry /backends/remove /confirm")
 ALLOWED = {"viewer": VIEWER, "help_desk": HELP_DESK, "manager": MANAGER}
 
 

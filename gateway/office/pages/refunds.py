@@ -1,0 +1,23 @@
+"""Refund a purchase from its row in a wristband's history."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from gateway.office.handlers import Done, Routes, Submission
+from gateway.office.text.adjustments import signed_text
+from mesh.office.adjustments.plan import AdjustmentPlan, adjust
+from mesh.office.adjustments.refunds import plan_purchase_refund
+
+routes = Routes()
+
+
+@routes.action("/wristbands/refund", "Refunding the purchase")
+def refund(form: Submission) -> Done:
+    def review(plan: AdjustmentPlan) -> None:
+        if plan.adjustments:
+            form.confirm("refund_preview.html", button="Refund", plan=plan)
+
+    request = {name: form.text(name) for name in ("wristband", "tap", "amount", "version")}
+    plan = adjust(form.venue, partial(plan_purchase_refund, **request), review)
+    return Done(signed_text(plan), *plan.notes) if plan.adjustments else Done("This refund was already made.")

@@ -1,0 +1,44 @@
+"""A manager refunds purchases. Bars void them regardless, as one does that has not heard of the refund."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from mesh.office.adjustments.refunds import plan_purchase_refund, refundable_amounts
+from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
+from mesh.payments.views.wristbands.cases import branch_name
+from tests.simulators.people.money.festival import Assertion, Festival, action
+from tests.simulators.people.money.steps import Step
+from tests.simulators.people.truth import Flow, euros, total
+
+
+@action
+def refund_purchase(festival: Festival, step: Step) -> None:
+    """The guest complains of their last purchase. The manager refunds what its row offers, or half of that."""
+    guest = festival.person(step).guest
+    purchases = [deal for deal in guest.of(Flow.GOODS) if deal.by_owner and deal.cents < 0 and deal.states]
+    if not purchases or (band := purchases[-1].wristband) is None:
+        return
+    sale = purchases[-1]
+    row = branch_name(record_hash(sale.states[-1].data[:RECORD_BYTES]))
+    offered = refundable_amounts(festival.office, festival.counters.cards[band]).get(row, 0)
+    left = sale.deposit - sale.cents - total(sale.refunds)
+    festival.require(offered <= left, Assertion.PAID_ONCE, f"{euros(left)} is left, and {euros(offered)} is offered")
+    cents = offered // 2 if step.choice % 2 else offered
+    request = {"wristband": festival.number(band), "tap": row, "amount": f"{cents / 100:.2f}"}
+    plan = partial(plan_purchase_refund, **request, version=str(len(sale.refunds)))
+    if cents and festival.adjust(f"adjust refund {band.name} {euros(cents)}", plan):
+        refund = festival.truth.add(guest, Flow.GOODS, festival.venue.office.name, cents)
+        refund.bar = sale.bar
+        refund.night = sale.night
+        sale.refunds.append(refund)
+
+
+def settle_refunds(festival: Festival) -> None:
+    """A guest whose purchase was also voided is owed its price only once, but may have spent both."""
+    for guest in festival.truth.guests:
+        for sale in list(guest.deals):
+            is_voided = sale.is_voided_off_chip or any(not void.is_cancelled for void in sale.voids)
+            for refund in sale.refunds if is_voided else ():
+                festival.truth.retract(guest, refund.place, refund.cents, refund.knew)
+                refund.cents = 0
