@@ -24,6 +24,7 @@ class Change(NamedTuple):
     route: str
     title: str
     details: list[str]
+    """Only earlier releases wrote any."""
 
 
 def record_change(venue: Path, change: Change) -> None:

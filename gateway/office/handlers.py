@@ -25,6 +25,8 @@ from mesh.web.templates import render_template
 
 
 class Page:
+    """A template and its values. An action that changes the event includes a `summary`, as `Done` describes it."""
+
     def __init__(self, template: str, /, **context: object) -> None:
         self.template, self.context = template, context
 
@@ -37,7 +39,11 @@ class Download:
 
 
 class Done:
-    """A successful action. Its lines and links appear on the page `to`, by default the one with the form."""
+    """A successful action. Its lines and links appear on the page `to`, by default the one with the form.
+
+    The first line is its summary: one sentence that says who gets what. Changes keeps it, so it must make sense on
+    its own, and have no PIN, code or bank details.
+    """
 
     def __init__(self, *lines: str, to: str | None = None, links: Mapping[str, str] | None = None) -> None:
         self.lines, self.to, self.links = lines, to, links or {}

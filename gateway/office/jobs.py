@@ -5,7 +5,6 @@ A job and its result belong to the user who submitted it. Each user's jobs run i
 
 from __future__ import annotations
 
-import re
 import secrets
 import time
 from collections import defaultdict
@@ -14,7 +13,6 @@ from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 
 import trio
-from jinja2.filters import do_striptags
 
 from gateway.office.change_log import Change, record_change
 from gateway.office.form_data import FormData
@@ -35,16 +33,7 @@ UNCHANGING_ROUTES: Final = {
     *("/team/invite", "/team/cancel"),
 }
 """These forms do not change the event, so they hold up no other user, and are not in the list of changes."""
-_DESCRIBED_ROUTES: Final = (
-    *("/lists/", "/cases/", "/team/", "/devices/", "/closing/", "/adjustments/", "/traders/"),
-    *("/settings/limits", "/payouts/codes", "/backends/"),
-)
-"""Prefixes. Other changes are listed by title only, because their text may have a PIN or a guest's bank details."""
 _FIRST_STEP_ROUTE: Final = "/closing/settle"
-_NOT_FACTS: Final = re.compile(
-    r'<p class="(?:note|warning)">.*?</p>|(?s:<summary>Change<.*?</details>)|<input[^>]*"> <span>.*?</span>'
-)
-"""A preview's advice, and the options that were not chosen."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,15 +158,12 @@ class Jobs:
 
 
 def _describe_change(job: Job, outcome: Outcome) -> Change:
-    """Describe a job by the preview that its owner confirmed, or else by its result. Fields may hold secrets."""
-    title, details = job.action.label, list(outcome.lines) if isinstance(outcome, Done) else [job.data.text("name")]
-    if job.confirmed is not None:
-        facts = _NOT_FACTS.sub("", job.confirmed.html)
-        blocks = re.split(
-            r"</(?:h\d|p|li|tr|dd|summary|fieldset)>", re.sub(r"</(?:td|th|dt)>(?!\s*</tr>)", " | ", facts)
-        )
-        title, *details = [text for block in blocks if (text := do_striptags(block))] or [title]
-    if isinstance(outcome, Failed):
-        title, details = f"Failed: {title}", [outcome.message]
-    lines = [render(line, {}) for line in details if line] if job.route.startswith(_DESCRIBED_ROUTES) else []
-    return Change(unix_ms(), job.owner.name, job.owner.role.label, job.route, title.removesuffix("?"), lines)
+    """Keep only the action's summary. Its fields, preview, advice and errors may have a PIN or bank details."""
+    match outcome:
+        case Done(lines=[summary, *_]) | Page(context={"summary": str(summary)}):
+            title = render(summary, {})
+        case Failed():
+            title = f"Failed: {job.action.label}"
+        case _:
+            title = job.action.label
+    return Change(unix_ms(), job.owner.name, job.owner.role.label, job.route, title, details=[])

@@ -30,6 +30,7 @@ TOPICS: Final = {
     "/lists": "prices",
     "/lists/person": "permissions",
     "/lists/vouchers": "vouchers",
+    "/overview": "dashboard",
     "/payouts": "payouts",
     "/sales": "reports",
     "/sales/giveaways": "permissions",

@@ -30,7 +30,7 @@ SHARED_ROUTES: Final = {
     },
     # These show wristband numbers, which by default suffice for a reissue.
     OfficeRole.HELP_DESK: {
-        *("GET /", "GET /wristbands", "GET /cases", "GET /cases/show", "GET /backends"),
+        *("GET /", "GET /overview", "GET /wristbands", "GET /cases", "GET /cases/show", "GET /backends"),
         *("POST /wristbands/block", "GET /job"),
     },
     OfficeRole.MANAGER: {
@@ -55,6 +55,11 @@ class User:
     @property
     def is_organiser(self) -> bool:
         return self.role is OfficeRole.ORGANISER
+
+    @property
+    def home(self) -> str:
+        """The page with this role's own task."""
+        return {OfficeRole.VIEWER: "/sales", OfficeRole.HELP_DESK: "/wristbands"}.get(self.role, "/")
 
     def may(self, method: str, address: str) -> bool:
         route = f"{method} {re.split('[?#]', address)[0]}"

@@ -101,10 +101,10 @@ class OfficeServer:
         if "pair" in request.query:
             reason = f"this browser is already paired as {user.name}. The organiser must remove that pairing first"
             return self._refuse(HTTPStatus.CONFLICT, reason)
+        if (request.method, request.path) == ("GET", "/") and user.home != "/":
+            return _redirect(user.home)
         if user.may(request.method, request.path):
             return user
-        if request.path == "/":
-            return _redirect("/sales")
         return self._refuse(HTTPStatus.FORBIDDEN, f"the role {user.role.label} does not allow this. Ask the organiser")
 
     async def _respond(self, request: Request) -> Response:

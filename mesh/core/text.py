@@ -96,10 +96,10 @@ def format_count(number: int, singular: str, plural: str = "") -> str:
     return f"{number:,} {singular if number == 1 else plural or singular + 's'}"
 
 
-def format_list(items: Sequence[str], shown_max: int) -> str:
+def format_list(items: Sequence[str], shown_max: int, *, separator: str = ", ") -> str:
     """Join the first `shown_max` items, and count the others, as in "Bar A, Bar B and 3 more"."""
     more = len(items) - shown_max
-    return ", ".join(items[:shown_max]) + (f" and {more} more" if more > 0 else "")
+    return separator.join(items[:shown_max]) + (f" and {more} more" if more > 0 else "")
 
 
 def suggest_name(name: str, known: Collection[str], heading: str) -> str:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from mesh.core.certificate import DeviceCertificate
@@ -32,7 +32,7 @@ from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.questions import questions_of
 from mesh.payments.views.wristbands.reimbursements import preview_decision
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
-from mesh.payments.views.wristbands.replacements import held_back_minor
+from mesh.payments.views.wristbands.replacements import assess_replaced, held_back_minor, with_successors
 from mesh.payments.views.wristbands.resolution import (
     CannotResolve,
     DecisionDraft,
@@ -55,6 +55,8 @@ class RecordedDecision:
     """The wristband's balance before and after."""
     charge: ChargeDraft | None = None
     """The transfers between the wristband and its replacements that follow from the decision."""
+    guest_balances: Mapping[bytes, tuple[int, int]] = field(default_factory=dict)
+    """The balances of the wristband and its replacements, before and after."""
 
     @property
     def after(self) -> DoubleSpendCase:
@@ -144,12 +146,16 @@ def _plan_decision(
     wristbands = source.wristband_source()
     if charge is not None:
         draft = replace(draft, is_new=True)
-    balances = charge.balances[card] if charge else preview_balance(wristbands, card, {card: draft.account})
+        balances = charge.balances
+    else:
+        replaced = assess_replaced(wristbands.cards, card, draft.account)
+        successors = with_successors(wristbands.cards, replaced.kept, card) if replaced else ()
+        balances = {owned: preview_balance(wristbands, owned, {card: draft.account}) for owned in (card, *successors)}
     taps = () if draft.decision.action is CaseAction.WRITE_OFF else list_taps(source, card)
     posted = (tap for tap in taps if tap.transaction.is_posted)
     disputed = tuple(tap for tap in posted if tap.transaction.written in draft.decision.disputed)
     outdated = _outdated_devices(views, min(config.rules, RULES_ACCOUNTS))
-    return RecordedDecision(case, draft, config.currency, outdated, disputed, balances, charge)
+    return RecordedDecision(case, draft, config.currency, outdated, disputed, balances[card], charge, balances)
 
 
 async def record_charge(

@@ -75,6 +75,11 @@ def option(terminal: str, page: str = "") -> str:
     return with_console_text(page, terminal)
 
 
+def replace_at_till(number: str) -> str:
+    """Name the till's command on a terminal, and its button on a page."""
+    return option(f"'reissue {number}'", "'Replace wristband'")
+
+
 def remedies_in(message: str) -> list[Remedy]:
     return [part.remedy for part in parts_of(message) if isinstance(part, _PageWording)]
 

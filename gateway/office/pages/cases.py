@@ -19,6 +19,8 @@ from gateway.office.text.cases import (
     decision_lines,
     describe_guests_share,
     describe_operation,
+    summarise_charge,
+    summarise_decision,
     top_up_note,
 )
 from gateway.office.text.cases_find import search_top_ups
@@ -28,7 +30,7 @@ from gateway.office.text.claims import claim_documents
 from gateway.office.wristband_search import search_wristband
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, TapmeshError
-from mesh.messages import message_of
+from mesh.messages import message_of, render
 from mesh.office.adjustments.refunds import refundable_amounts
 from mesh.office.cases import RecordedAnswer, RecordedDecision, record_answer, record_charge, record_decision
 from mesh.office.payouts.claims import open_claims
@@ -55,7 +57,11 @@ from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
-_WORDING: Final = {"operation": describe_operation, "top_up_note": top_up_note, "balance_notes": balance_notes}
+_WORDING: Final = {
+    "operation": lambda tap: render(describe_operation(tap), {}),
+    "top_up_note": top_up_note,
+    "balance_notes": balance_notes,
+}
 
 routes = Routes()
 
@@ -155,7 +161,7 @@ def charge(form: Submission) -> Done:
     name = form.text("case")
     recorded = trio.run(record_charge, form.venue, name, form.text("amount") or None, review)
     page = f"/cases/show?{urlencode({'case': name})}" if recorded.replaced.shortfall_minor else "/cases"
-    return Done(*charge_lines(recorded), to=page)
+    return Done(summarise_charge(recorded), *charge_lines(recorded), to=page)
 
 
 @routes.action("/cases/resolve", "Resolving the case")
@@ -175,7 +181,7 @@ def resolve(form: Submission) -> Done:
     review = partial(_confirm_decision, form)
     recorded = trio.run(record_decision, form.venue, name, action, keep, first, last, review)
     page = f"/wristbands?{urlencode({'number': name})}" if first else f"/cases/show?{urlencode({'case': name})}"
-    return Done(*decision_lines(recorded, is_informed=True), to=page)
+    return Done(summarise_decision(recorded), *decision_lines(recorded, is_informed=True), to=page)
 
 
 def _answer(form: Submission) -> Done:
@@ -195,6 +201,7 @@ def _answer(form: Submission) -> Done:
 
 
 def _confirm_decision(form: Submission, planned: RecordedDecision, share: str = "") -> None:
+    share = share or summarise_decision(planned)
     disputed = [tap_fields(tap, planned.after.account) for tap in planned.disputed]
-    shown = {"number": wristband_number(planned.before.card), "planned": planned, "disputed": disputed, "share": share}
+    shown = {"wristband_number": wristband_number, "planned": planned, "disputed": disputed, "share": share}
     form.confirm("resolve_preview.html", button="Resolve", charge_lines=charge_lines, **shown, **_WORDING)

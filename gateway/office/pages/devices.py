@@ -17,6 +17,7 @@ from gateway.office.text.revoke import found_lines, preview_lines
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import plain_name, same_device_name
 from mesh.core.kinds import SELLING, Role
+from mesh.core.text import format_list
 from mesh.dashboard.text import natural_order
 from mesh.errors import LocalError
 from mesh.limits import JOIN_CSV_BYTES_MAX
@@ -50,6 +51,7 @@ ROLES: Final = {
     Role.SETTLEMENT: "Settlement service: keeps the ledger, usually on the gateway",
     Role.COURIER: "Courier: carries sales between zones",
 }
+_DEVICES_NAMED_MAX: Final = 10
 
 routes = Routes()
 
@@ -164,6 +166,8 @@ def _codes_page(form: Submission, invitations: Sequence[InvitationResult], notes
     context |= {"slips": slips, "skipped": [one for one in invitations if not (one.code or one.gets_zone)]}
     port = form.office.joining.wait_until_listening() if slips else None
     root = open_authority(form.venue / AUTHORITY_DIRECTORY).root
+    invited = format_list([place.name for place, *_ in slips], _DEVICES_NAMED_MAX)
+    context.setdefault("summary", f"Created a join code for {invited}." if slips else "No device needed a join code.")
     return Page("join_codes.html", notes=notes, root=root, joining=form.office.joining, port=port, **context)
 
 
@@ -176,7 +180,7 @@ def withdraw(form: Submission) -> Done:
 @routes.action("/devices/moved", "Saving")
 def moved(form: Submission) -> Done:
     confirm_moved(form.venue)
-    return Done("The office now uses this directory. Do not use the original any more.")
+    return Done("The office now uses this directory.", "Do not use the original any more.")
 
 
 @routes.action("/devices/replace", "Replacing the device")
@@ -199,7 +203,9 @@ def replace(form: Submission) -> Page:
             form.confirm("replace_preview.html", button=f"Replace {device.name}", zone=zone, **shown, **facts)
 
     cutoff = _cutoff(form) if condition == "missing" else None
-    return _codes_page(form, trio.run(replace_device, form.venue, device, zone, cutoff, review), advice, **facts)
+    invitations = trio.run(replace_device, form.venue, device, zone, cutoff, review)
+    summary = f"{device.name}, which was {condition}, gets a join code for its replacement."
+    return _codes_page(form, invitations, advice, summary=summary, **facts)
 
 
 @routes.action("/devices/found", "Saving")
@@ -211,7 +217,9 @@ def found_device(form: Submission) -> Done:
         form.confirm("found_preview.html", button=f"Mark as {state}", device=device, is_back=is_back, lines=lines)
 
     device = trio.run(partial(mark_found, form.venue, form.text("device"), is_back=is_back, review=review))
-    return Done(f"{device.name} is marked as {state}. This applies at each bar once it has synced.", to="/devices")
+    return Done(
+        f"{device.name} is marked as {state}.", "This applies at each register once it has synced.", to="/devices"
+    )
 
 
 @routes.action("/devices/retire", "Retiring the device")
@@ -221,7 +229,7 @@ def retire_device(form: Submission) -> Done:
         form.confirm("retire_preview.html", button=f"Retire {device.name}", device=device, **roles)
 
     device, _ = trio.run(partial(retire, form.venue, form.text("device"), review=review))
-    lines = [f"{device.name} is retired. Its name can be used again."]
+    lines = [f"{device.name} is retired.", "Its name can be used again."]
     if device.roles & SELLING:
         lines.append(WriteOffPermanently(device.fingerprint).offer("Nights wait for it until it is written off."))
     return Done(*lines, to="/devices")
@@ -237,7 +245,7 @@ def revoke_device(form: Submission) -> Done:
             form.confirm("revoke_preview.html", button=action, heading=action, is_revoked=is_revoked, **shown)
 
     result = trio.run(partial(revoke, form.venue, form.text("device"), _cutoff(form), review=review))
-    summary = f"{result.device.name} is revoked. Each device refuses it once the revocation has arrived there."
+    summary = f"{result.device.name} is revoked, and each device refuses it once the revocation has arrived there."
     if result.was_revoked:
         summary = f"The cutoff of {result.device.name} {'was changed' if result.is_new else 'stays as it is'}."
     return Done(summary, *_key_advice(result.keys, form.venue), to="/devices")

@@ -19,7 +19,7 @@ from gateway.office.text.lists import (
     stock_rows,
 )
 from mesh.core.device_name import matches_search
-from mesh.core.text import format_count
+from mesh.core.text import format_count, format_list
 from mesh.dashboard.text import natural_order
 from mesh.errors import LocalError
 from mesh.limits import PRICES_CSV_BYTES_MAX, STAFF_CSV_BYTES_MAX, STOCK_CSV_BYTES_MAX
@@ -42,7 +42,8 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.lists.stock import StockPlaces
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
-_SENDING: Final = "The last table shows which bars have confirmed it."
+_SENDING: Final = "The last table shows which registers have confirmed it."
+_CHANGES_NAMED_MAX: Final = 5
 _STALE: Final = "The list was changed elsewhere after you opened the form. This preview compares with the newest list."
 _PRODUCT_RENAMED: Final = "A renamed product counts as a new one. Earlier sales and stock stay under the old name."
 _PERSON_RENAMED: Final = "A renamed person counts as a new one, with a new PIN. Earlier sales stay under the old name."
@@ -136,7 +137,7 @@ def _publish_prices(form: Submission, source: ListSource, edit_warnings: Sequenc
 
     if (imported := import_prices(form.venue, source, notes.add, review)).is_unchanged:
         return Done(imported.summary, *notes, to="/lists")
-    return Done(f"The price list is being published. {_SENDING}", to="/lists")
+    return Done(_describe_publication("price list", imported.review.changes), _SENDING, to="/lists")
 
 
 # -- Staff -------------------------------------------------------------------------------------------------------------
@@ -179,7 +180,8 @@ def _publish_staff(form: Submission, source: ListSource, warnings: Sequence[str]
     imported, pins = import_staff(form.venue, source, notes.add, review)
     if imported.is_unchanged:
         return Done("The staff list is unchanged.", *notes, to="/lists")
-    return Page("pins.html", pins=pins) if pins else Done(f"The staff list is being published. {_SENDING}", to="/lists")
+    summary = _describe_publication("staff list", list(describe_staff_changes(imported)))
+    return Page("pins.html", summary=summary, pins=pins) if pins else Done(summary, _SENDING, to="/lists")
 
 
 # -- Stock and syncing -------------------------------------------------------------------------------------------------
@@ -195,7 +197,7 @@ def deliver_stock(form: Submission) -> Done:
 
     if (recorded := import_delivery(form.venue, data, notes.add, review, again=form.flag("again"))) is None:
         raise LocalError("this delivery is already recorded, so nothing changed. For a repeat delivery, tick the box")
-    return Done(f"Recorded {describe_delivery(recorded)}")
+    return Done(f"Recorded a delivery of {describe_delivery(recorded)}")
 
 
 @routes.action("/publish", "Syncing with all devices")
@@ -204,6 +206,11 @@ def publish(form: Submission) -> Done:
     if not (devices or has_ledger):
         raise LocalError("no device was reached. Check that this computer is on the devices' network")
     return Done(f"Synced with {format_count(devices, 'device')}{' and the ledger' if has_ledger else ''}.")
+
+
+def _describe_publication(name: str, changes: Sequence[str]) -> str:
+    named = f" ({format_list(changes, _CHANGES_NAMED_MAX, separator='; ')})" if changes else ""
+    return f"The {name} is being published to all registers{named}."
 
 
 def _version(published: Catalogue | StaffList | None) -> str:

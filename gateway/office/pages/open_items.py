@@ -6,7 +6,7 @@ import hashlib
 from typing import Final
 
 from gateway.office.handlers import Action, Done, Routes, Submission
-from gateway.office.text.closing import by_topic, settled_text
+from gateway.office.text.closing import by_topic, summarise_closing
 from mesh.office.closing.outcome import OPEN, Answers
 from mesh.office.closing.plan import ClosingPlan, has_unsigned_outcomes, plan_closing, settle_doubts
 from mesh.office.manager import manager_holdings
@@ -54,7 +54,7 @@ def _settle(form: Submission, answers: Answers, *, is_first_step: bool) -> Done:
 
     plan = settle_doubts(form.venue, answers, review)
     form.office.left_open = {row_id for row_id, option in answers.changes.items() if option == OPEN}
-    return Done(settled_text(plan), *plan.notes)
+    return Done(summarise_closing(plan), *plan.notes)
 
 
 def _read_answers(form: Submission) -> Answers:

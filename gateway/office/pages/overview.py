@@ -14,12 +14,14 @@ from gateway.office.progress import Progress
 from gateway.office.setup_steps import setup_steps
 from mesh.dashboard.page import render_page
 from mesh.errors import LocalError
+from mesh.messages import sentences
 from mesh.web.markup import Markup
 
 routes = Routes()
 
 
 @routes.page("/")
+@routes.page("/overview")
 def overview(visit: Visit) -> Page:
     with visit.replica(with_stores=False) as replica:
         report = replica.report
@@ -62,16 +64,17 @@ def _find_setup_steps(visit: Visit) -> dict[str, Step] | None:
 @routes.action("/warnings/acknowledge", "Acknowledging the warning")
 def acknowledge(form: Submission) -> Done:
     key, replica = form.text("warning"), form.office.loader.latest
-    if replica is None or key not in warning_keys(replica.report).values():
+    problems = {key: problem for problem, key in warning_keys(replica.report).items()} if replica else {}
+    if key not in problems:
         raise LocalError("this warning has changed or cleared, so it was not acknowledged. Check the list again")
     form.office.acknowledged.record(key, is_acknowledged=True)
-    return Done()
+    return Done(sentences("Acknowledged:", problems[key].text))
 
 
 @routes.action("/warnings/restore", "Restoring the warning")
 def restore(form: Submission) -> Done:
     form.office.acknowledged.record(form.text("warning"), is_acknowledged=False)
-    return Done()
+    return Done("Everyone sees the warning among the problems again.")
 
 
 @routes.page("/sync")

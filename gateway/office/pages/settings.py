@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
@@ -34,7 +35,7 @@ from mesh.payments.views.config.settings import settings_in
 from mesh.payments.views.membership.chip_keys import KeySettings
 
 _RATE_PARTS: Final = ("velocity_taps", "velocity_minutes")
-_SAVED: Final = "Saved. The Lists page shows which bars have the new settings."
+_SENDING: Final = "The Lists page shows which registers have the new settings."
 
 routes = Routes()
 
@@ -126,19 +127,23 @@ def save_limits(form: Submission) -> Done:
             warning=" ".join(chip_limit_lines(plan.after)),
         )
 
-    change = change_limits(form.venue, _edited(form, "limits"), review)
-    return Done(_SAVED if change.has_effect else "The limits are unchanged.")
+    typed = _edited(form, "limits")
+    change = change_limits(form.venue, typed, review)
+    if not change.has_effect:
+        return Done("The limits are unchanged.")
+    values = (f"{limit.label}: {describe_value(limit, change.after)}" for limit in _settings_of(typed))
+    return Done(f"Saved new limits for all registers ({'; '.join(values)}).", _SENDING)
 
 
 @routes.action("/settings/period", "Starting the next period")
 def next_period(form: Submission) -> Done:
     change_limits(form.venue, {}, end_period=_whole_number(form.text("period"), "The period"))
-    return Done(_SAVED)
+    return Done("All registers get a new period, in which their offline limits start again.", _SENDING)
 
 
 @routes.action("/settings/venue", "Saving the settings")
 def change_venue(form: Submission) -> Done:
-    return _apply(form, SettingsChange(typed=_edited(form, "venue")))
+    return _save_typed(form, _edited(form, "venue"))
 
 
 @routes.action("/settings/ledger", "Saving the addresses")
@@ -147,7 +152,7 @@ def change_ledger(form: Submission) -> Done:
     if warning := trio.run(check_ledger_address, form.venue, typed.get("ledger")):
         lines = [advise(Caution("WARNING: "), f"{warning}. Devices keep any address that works.")]
         form.confirm("text_preview.html", button="Save it anyway", title="The ledger does not respond", lines=lines)
-    return _apply(form, SettingsChange(typed=typed))
+    return _save_typed(form, typed)
 
 
 @routes.action("/settings/guest-page", "Writing the guest page's settings")
@@ -161,7 +166,7 @@ def download_guest_page_settings(form: Submission) -> Download:
 def change_zones(form: Submission) -> Done:
     zone = form.text("zone")
     if form.flag("remove"):
-        return _apply(form, SettingsChange(removed_zones=(zone,)))
+        return _apply(form, SettingsChange(removed_zones=(zone,)), f"Removed the zone {zone}.")
     config = read_config(form.venue)
     if zone in form.all("was_zone") and zone not in config.zones:
         raise LocalError(f"the zone {zone} was removed after you opened this page. Nothing was saved")
@@ -169,29 +174,42 @@ def change_zones(form: Submission) -> Done:
     typed = _merged(form, "minutes", current, "Courier interval") if form.all("minutes") else current
     minutes = _whole_number(typed or "0", "The courier interval")
     couriers = () if minutes == int(current or 0) else ((zone, minutes),)
-    return _apply(form, SettingsChange(added_zones=() if zone in config.zones else (zone,), courier_zones=couriers))
+    change = SettingsChange(added_zones=() if zone in config.zones else (zone,), courier_zones=couriers)
+    interval = f", with a courier every {minutes} min" if minutes else ""
+    return _apply(form, change, f"Saved the zone {zone}{interval}.")
 
 
 @routes.action("/settings/reissue", "Saving the settings")
 def change_reissue_code(form: Submission) -> Done:
-    return _apply(form, SettingsChange(reissue_code=form.flag("on")))
+    proof = "its access code, or the manager's new PIN" if form.flag("on") else "no access code"
+    return _apply(form, SettingsChange(reissue_code=form.flag("on")), f"To replace a wristband, guests need {proof}.")
 
 
 @routes.action("/settings/rules", "Switching the accounting rules")
 def upgrade_rules(form: Submission) -> Done:
-    return _apply(form, SettingsChange(newest_rules=True))
+    return _apply(form, SettingsChange(newest_rules=True), "All devices get the newest accounting rules.")
 
 
-def _apply(form: Submission, change: SettingsChange) -> Done:
+def _settings_of(typed: Mapping[str, str]) -> list[Setting]:
+    return [setting for setting in (*settings_in(), *LIMITS) if setting.form and setting.key in typed]
+
+
+def _save_typed(form: Submission, typed: Mapping[str, str]) -> Done:
+    labels = ", ".join(setting.label for setting in _settings_of(typed))
+    return _apply(form, SettingsChange(typed=typed), f"Saved new settings for all devices: {labels}.")
+
+
+def _apply(form: Submission, change: SettingsChange, summary: str) -> Done:
     result = trio.run(change_settings, form.venue, change)
-    lines = list(result.notes)
+    lines = [summary, _SENDING] if result.has_changed else ["The settings are unchanged."]
+    lines += result.notes
     if result.pin:
         lines.append(f"Manager's PIN, to replace a wristband without its code: {result.pin}. Write it down now.")
     if "vat_number" in change.typed and (warning := vat_number_warning(result.config.vat_number)):
         lines.append(warning)
     if warning := missing_seller_warning(result.config):
         lines.append(advise(Caution("WARNING: "), warning, "."))
-    return Done(*lines, _SAVED if result.has_changed else "The settings are unchanged.")
+    return Done(*lines)
 
 
 @routes.action("/settings/keys", "Sending the wristband keys")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import zip_longest
 from typing import Final, TypeAlias
 
@@ -15,8 +15,9 @@ from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_time, money_format, operation_label
 from mesh.payments.formatting.table import format_table
-from mesh.payments.remedies import Caution, ChangeLimits, ShowCase, advise
+from mesh.payments.remedies import Caution, ChangeLimits, ShowCase, advise, option, replace_at_till
 from mesh.payments.views.wristbands.cases import DoubleSpendCase, branch_name
+from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk
 
@@ -136,7 +137,7 @@ def balance_notes(account: Fields, money: _Money) -> Iterator[str]:
     for branch in account.get("branches", ()):
         if new := branch["replacement"]:
             used, left = money(new["used_minor"]), money(new["balance_minor"])
-            yield f"The replacement on branch {branch['name']} has spent or paid out {used}, and has {left} left."
+            yield f"Replacement {branch['taps'][0]['moved_to']} has spent or paid out {used}, and has {left} left."
 
 
 def _adjustment_row(one: Fields, money: _Money) -> tuple[str, ...]:
@@ -250,13 +251,38 @@ def proof_lines(proof: Fields) -> Iterator[str]:
 
 
 def describe_guests_share(recorded: RecordedAnswer) -> str:
+    reimbursed_minor = recorded.decision.after.credited_minor if recorded.decision else 0
     money = recorded.currency.format
-    balances = recorded.draft.balances.items()
-    shares = [f"{money(after)} on wristband {wristband_number(card)}" for card, (_, after) in balances if after > 0]
-    if not shares:
-        return "The guest gets nothing, because no balance is left."
+    share = _describe_share(recorded.card, reimbursed_minor, recorded.draft.charge, recorded.draft.balances, money)
     held = f", less up to {money(recorded.held_back_minor)} for a previous one" if recorded.held_back_minor else ""
-    return f"The guest gets {' and '.join(shares)}{held}."
+    return f"{share}{held}."
+
+
+def summarise_decision(recorded: RecordedDecision) -> str:
+    case = recorded.after
+    money = recorded.currency.format
+    return _describe_share(case.card, case.credited_minor, recorded.charge, recorded.guest_balances, money) + "."
+
+
+def summarise_charge(charge: ChargeDraft) -> str:
+    return _describe_share(charge.replaced.card, 0, charge, charge.balances, charge.currency.format) + "."
+
+
+def _describe_share(
+    card: bytes,
+    reimbursed_minor: int,
+    charge: ChargeDraft | None,
+    balances: Mapping[bytes, tuple[int, int]],
+    money: _Money,
+) -> str:
+    effects = [f"gets {money(reimbursed_minor)} back from the venue"] if reimbursed_minor else []
+    if charge is not None and charge.amount_minor:
+        effects.append(f"is charged {money(charge.amount_minor)}")
+    left = [
+        f"{money(after)} on wristband {wristband_number(owned)}" for owned, (_, after) in balances.items() if after > 0
+    ]
+    effects.append(f"ends up with {' and '.join(left) or 'no balance'}")
+    return f"The guest of wristband {wristband_number(card)} {', and '.join(effects)}"
 
 
 def answer_lines(recorded: RecordedAnswer) -> Iterator[str]:
@@ -277,7 +303,7 @@ def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator
         yield "This decision was already in effect, so nothing changed."
     keeping = "" if action is CaseAction.WRITE_OFF else f", keeping branch {kept}"
     result = "reimbursement deferred" if draft.decision.is_deferred else _PAST_TENSE[action.name.lower()].lower()
-    yield f"Case {case.id}: {result}{keeping}."
+    yield advise(f"Case {case.id}: {result}", option(keeping), ".")
     taps = (tap for branch in case.branches for tap in branch.taps if tap.transaction.is_posted)
     disputed = [tap for tap in taps if tap.transaction.written in draft.decision.disputed]
     if disputed and action is not CaseAction.WRITE_OFF:
@@ -335,16 +361,19 @@ def _outdated_lines(devices: Sequence[str]) -> Iterator[str]:
 def _next_step(case: DoubleSpendCase, action: CaseAction, balance_minor: int, money: _Money) -> str:
     number = wristband_number(case.card)
     if action is CaseAction.UNBLOCK and case.is_replaced:
-        return "The replacement wristband on that branch can pay again. The others stay blocked."
+        return "The chosen replacement wristband can pay again. The others stay blocked."
     if action is CaseAction.UNBLOCK and case.is_blocked:
         return advise("Another case still blocks the wristband", ShowCase(number).phrase(": see '{}'.", "."))
     if action is CaseAction.UNBLOCK:
         return f"The guest's wristband can pay again once the readers have synced. Balance: {money(balance_minor)}."
     if balance_minor > 0:
-        return (
-            f"The wristband stays blocked. At a till, 'reissue {number}' moves its {money(balance_minor)} to a new one."
+        control = replace_at_till(number)
+        return advise(
+            "The wristband stays blocked. At a till, ", control, f" moves its {money(balance_minor)} to a new one."
         )
     overdraft = f" It is overdrawn by {money(-balance_minor)}, which is the venue's loss." if balance_minor else ""
+    if case.is_replaced:
+        return f"The old wristband stays blocked.{overdraft}"
     return f"The wristband stays blocked, and has no money left.{overdraft}"
 
 

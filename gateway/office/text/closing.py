@@ -52,6 +52,19 @@ def settled_text(plan: ClosingPlan) -> str:
     return f"{text} Left open: {left:,}." if left else text
 
 
+def summarise_closing(plan: ClosingPlan) -> str:
+    settled = [row for row in plan.outcomes if row.entries]
+    if not settled:
+        return settled_text(plan)
+    money = plan.currency.format
+    credited = money(sum(max(0, row.guest_minor) for row in settled))
+    charged = money(sum(max(0, -row.guest_minor) for row in settled))
+    return (
+        f"Settled {format_count(len(settled), 'item')} of {len(plan.outcomes):,}: guests get {credited} and are "
+        f"charged {charged}, at a cost of {money(plan.cost_minor)} to the organiser."
+    )
+
+
 def closing_document(plan: ClosingPlan) -> dict[str, Json]:
     def fields(row: Outcome) -> dict[str, Json]:
         return {

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, tzinfo
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Operation
 from mesh.core.text import format_count
+from mesh.messages import with_console_text
 from mesh.payments.formats.currency import Currency
 from mesh.payments.service.notice_text import roles_text
 
@@ -22,6 +23,8 @@ def operation_label(operation: Operation, *, is_void: bool = False) -> str:
         return "top-up void"
     if operation is Operation.DEPOSIT_RETURN:
         return "deposit return"
+    if operation is Operation.REISSUE:
+        return with_console_text("balance transfer", "reissue")
     return "first top-up" if operation is Operation.ISSUE else operation.name.lower().replace("_", "-")
 
 

@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import Final
 
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, cases_of
+from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, cases_of
 from mesh.payments.views.wristbands.decisions import unblocking_decisions
 from mesh.payments.views.wristbands.late_cash import assess_late_cash, charged_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
@@ -40,7 +40,7 @@ _REPLACEMENT_OPTIONS: Final[dict[str, str]] = {
 }
 _CLONE_OPTIONS: Final[dict[str, str]] = {
     Choice.DEFER: "Unknown: pay the undisputed balance, and decide the rest later",
-    Choice.REIMBURSE: "Unknown: reimburse all but the cheapest branch, without cash payouts",
+    Choice.REIMBURSE: "Unknown: reimburse all but the cheapest history, without cash payouts",
     Choice.GUEST: "All the guest's: do not reimburse",
 }
 
@@ -106,14 +106,14 @@ def _ask_which_replacement(cards: Wristbands, case: DoubleSpendCase) -> Question
 
 
 def _ask_about_clone(case: DoubleSpendCase) -> Question:
-    options = _CLONE_OPTIONS | {branch.name: _label_branch(branch) for branch in case.branches if not branch.is_reissue}
+    options = _CLONE_OPTIONS | {
+        branch.name: f"Only history {number} ({branch.taps[0].device}) is the guest's: reimburse the rest"
+        for number, branch in enumerate(case.branches, start=1)
+        if not branch.is_reissue
+    }
     was_refused = (
         case.decision is not None and case.decision.body.action is CaseAction.WRITE_OFF and not case.is_deferred
     )
     if was_refused:
         options = {Choice.GUEST: options[Choice.GUEST], **options}
     return Question(Topic.CLONE, case.card, case, options, is_open=case.resolution is None)
-
-
-def _label_branch(branch: Branch) -> str:
-    return f"Only branch {branch.name} ({branch.taps[0].device}) is the guest's: reimburse the rest"

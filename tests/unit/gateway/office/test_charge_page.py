@@ -42,7 +42,7 @@ def test_purchases_from_before_a_replacement_are_charged(tmp_path):
         )
         assert "Choose one of the answers" in browser.submit(page, "/cases/resolve", keep="nobody").text
         preview = browser.submit(page, "/cases/resolve")
-        share = f"The guest gets EUR 193.50 on wristband {wristband_number(new.card)}."
+        share = f"ends up with EUR 193.50 on wristband {wristband_number(new.card)}."
         assert share in preview.text
         assert "from EUR 200.00 to EUR 193.50" in preview.text
         for name in (number, wristband_number(new.card)):
@@ -79,7 +79,7 @@ def test_previews_and_the_csv_include_missing_taps(tmp_path):
         page = browser.get(f"/cases/show?case={cloned.card.hex()}")
         keep = command_json(event, "cases", "show", cloned.card.hex())["cases"][0]["branches"][0]["name"]
         preview = browser.submit(page, "/cases/resolve", decision="credit", keep=keep)
-        assert "Guest: balance 34.00 36.00" in preview.text
+        assert f"Guest: balance of {wristband_number(cloned.card)} 34.00 36.00" in preview.text
         assert "moves its EUR 36.00" in browser.confirm(preview).text
     shown = [command_json(event, "cases", "history", band.card.hex())["balance_minor"] for band in (new, cloned)]
     assert shown == [18_250, 3600]

@@ -58,7 +58,7 @@ def test_changed_row_is_previewed_before_it_is_signed_and_can_be_revised(ended):
         assert "Nothing is signed yet" in changed.text and "Reject Change" in changed.text and not ended.listed()
         assert "Settle open items Done" in browser.confirm(changed).text and ended.balance() == 200_00
         changes = browser.get("/changes").text
-        assert "Reject" in changes and "Leave open" not in changes
+        assert "Settled 1 item of 1: guests get EUR 0.00" in changes and "Leave open" not in changes
         revision = {"wristband": ended.number, "decide": "accept"}
         browser.confirm(browser.submit(browser.get("/adjustments"), "/adjustments/missing-taps", **revision))
     assert ended.balance() == 250_00
@@ -84,7 +84,7 @@ def test_every_action_that_finalises_money_begins_with_the_preview(ended):
         assert not ended.listed()
         payment = browser.confirm(browser.submit(page, "/adjustments/paid", wristband=ended.number, amount="250"))
         assert "Paid by hand" in payment.text and 'role="alert"' not in payment.html and ended.balance() == 250_00
-        assert "Settle these open items first" in browser.get("/changes").text
+        assert "Settled 1 item of 1: guests get EUR 50.00" in browser.get("/changes").text
         browser.confirm(payment)
     assert ended.balance() == 0
 

@@ -34,7 +34,9 @@ def routes(method, paths):
 VIEWER = routes("GET", "/sales /sales/csv /sales/cashiers /sales/giveaways /sales/z-reports /sales/z-report /sync")
 VIEWER |= routes("GET", "/lists /lists/prices.csv /devices /devices/bars /devices/show")
 HELP_DESK = (
-    VIEWER | routes("GET", "/ /wristbands /cases /cases/show /backends /job") | routes("POST", "/wristbands/block")
+    VIEWER
+    | routes("GET", "/ /overview /wristbands /cases /cases/show /backends /job")
+    | routes("POST", "/wristbands/block")
 )
 MANAGER = HELP_DESK | routes("GET", "/lists/product /lists/person /lists/staff.csv /cases/proof /changes")
 MANAGER |= routes("POST", "/wristbands/unblock")
@@ -160,6 +162,11 @@ def test_pages_offer_only_the_roles_routes_and_show_no_command_or_secret(event, 
     assert {"/sales/z-report", "/devices/show", "/lists"} <= {urlsplit(address).path for address in addresses}
 
 
+@pytest.mark.parametrize(("role", "path"), [("viewer", "/sales"), ("help_desk", "/wristbands"), ("manager", "/")])
+def test_role_opens_on_its_own_task(team, role, path):
+    assert team[role].get("/").url.path == path
+
+
 def test_help_desk_finds_a_wristband_by_number_printed_code_or_ticket(event, team):
     def find(text):
         return team["help_desk"].get(f"/wristbands?number={text}").text
@@ -171,7 +178,7 @@ def test_help_desk_finds_a_wristband_by_number_printed_code_or_ticket(event, tea
     lost, replacement = find(event.lost_number), find(event.replacement_number)
     assert f"replaced by {event.replacement_number}" in lost and "must claim with the new one" in lost
     assert f"It replaces {event.lost_number}" in replacement and "Claim: none" in replacement
-    assert "A till can load EUR 15.00" in find(UNUSED_TICKET)
+    assert "A top-up desk can load EUR 15.00" in find(UNUSED_TICKET)
     assert "its wristband is unused" in find(event.unused_code)
     for unknown in (TICKET.upper(), "1001-4569-3807-1243-9006"):
         assert "No printed code or ticket matches" in find(unknown)
@@ -187,7 +194,7 @@ def test_only_its_owner_sees_or_confirms_a_job_and_the_change_names_them(laptop,
         done = mia.confirm(preview)
         assert "being published" in done.text and "being published" not in laptop.get(done.url.raw_path.decode()).text
         changes = laptop.get("/changes?search=mia").text
-        assert re.search("<b>Mia Manager Publish the staff list .*Zoe.* <b>Mia is paired", changes)
+        assert re.search("<b>Mia Manager The staff list is being published .*Zoe.* <b>Mia is paired", changes)
         assert "86420975" not in changes and "is paired" not in mia.get("/changes").text
 
 
@@ -207,12 +214,12 @@ def test_manager_is_told_that_another_has_decided_the_case_meanwhile(tmp_path):
         laptop.paired("Mia", "manager") as mia,
     ):
         address = f"/cases/show?case={event.cloned_number}"
-        first, second = re.findall(r"Branch (\w+):", mia.get(address).text)
+        first, second = re.findall(r'value="([0-9a-f]{6})"', mia.get(address).html)
         preview = mia.submit(mia.get(address), "/cases/resolve", keep=first)
         laptop.confirm(laptop.submit(laptop.get(address), "/cases/resolve", keep=second))
         assert "already been decided" not in preview.text and "already been decided" in mia.confirm(preview).text
         changes = mia.get(f"/changes?search={event.cloned_number}").text
-        assert "Office computer Organiser Unblock" in changes and "wristband | blocked | can pay" in changes
+        assert re.search(r"Organiser The guest of wristband \S+ gets EUR \S+ back from the venue, and ends up", changes)
         assert "is blocked" not in laptop.get(f"/wristbands?number={event.cloned_number}").text
 
 
@@ -237,7 +244,7 @@ def long_job(laptop, monkeypatch, route):
 def test_slow_page_holds_up_none_that_needs_only_the_report(laptop, team):
     team["help_desk"].get("/sales")
     with laptop.office.loader.read(0):
-        assert [team["help_desk"].get(path).status for path in ("/", "/sales", "/cases")] == [200] * 3
+        assert [team["help_desk"].get(path).status for path in ("/overview", "/sales", "/cases")] == [200] * 3
 
 
 def test_backup_does_not_hold_up_a_manager(laptop, team, monkeypatch):
