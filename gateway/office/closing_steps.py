@@ -45,7 +45,7 @@ def closing_steps(
     awaited = [progress.night.number for progress in nights if awaited_devices([progress])]
     steps = dict.fromkeys(TITLES, Step(Status.WAITING, ""))
     incomplete = awaited if report.is_complete else [*awaited, report.night]
-    steps["bars"] = _nights_step(incomplete, "is not complete", "Every bar is accounted for.")
+    steps["bars"] = _nights_step(incomplete, "is not complete", "Every register is accounted for.")
     if incomplete and not awaited:  # Such as while the ledger has yet to confirm the office's last decision.
         steps["bars"] = steps["bars"]._replace(text=f"Night {report.night} is not complete. {report.verdict}")
     steps["settle"] = Step(Status.WAITING, "Only the taps of lost devices can be settled so far.")

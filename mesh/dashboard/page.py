@@ -16,7 +16,7 @@ from mesh.dashboard import sections
 from mesh.dashboard.backends import render_backends
 from mesh.dashboard.text import amount, clock, name_list
 from mesh.dashboard.zone_map import render_map
-from mesh.dashboard.zones import count_states, group_by_zone
+from mesh.dashboard.zones import Zone, count_states, group_by_zone
 from mesh.payments.formatting.partial_amounts import PartialAmounts
 from mesh.payments.views.night.backend_problems import BACKEND_CODES, without_repeated_faults
 from mesh.payments.views.night.faults import FAULT_CODES
@@ -60,13 +60,20 @@ def render_page(
     urgent = _tonight(report, amounts), problems, sections.cases(report), sections.stops(report)
     devices = sections.devices(report, amounts, zones, remedy)
     first = urgent, devices, sections.losses(report), sections.drawers(report, amounts)
-    network = render_map(report, zones), sections.latency(report), sections.gateways(report), sections.couriers(report)
     main = tag(
         "main",
         tag("div.column", first),
-        tag("div.column", _money(report, amounts), render_backends(report, remedy), network),
+        tag("div.column", _money(report, amounts), render_backends(report, remedy), _diagnostics(report, zones)),
     )
     return render([_verdict(report, pending), main])
+
+
+def _diagnostics(report: NightReport, zones: Sequence[Zone]) -> Markup:
+    """Folded away, because whatever needs action is among the problems."""
+    network = render_map(report, zones), sections.latency(report), sections.gateways(report), sections.couriers(report)
+    source = f"These figures are from the device “{report.observer.name}”."
+    check = sections.section("reconciliation", "Reconciliation", map(sections.note, (_sources(report), source)))
+    return tag("details", tag("summary", "Diagnostics"), network, check, id="diagnostics")
 
 
 def headline(report: NightReport) -> str:
@@ -96,8 +103,9 @@ def _verdict(report: NightReport, pending: Sequence[Problem]) -> Markup:
     shape, mark = _SIGNS[light]
     sign = tag("svg.sign", tag("path", stroke="none", d=shape), tag("path", fill="none", d=mark), viewBox="0 0 100 100")
     state = "complete" if report.is_complete else "provisional"
-    observer = report.observer.name + ("" if report.observer.is_running else ", which is not running")
-    place = f"{report.venue}, night {report.night}: {state}. Source: {observer}."
+    place = f"{report.venue}, night {report.night}: {state}."
+    if not report.observer.is_running:
+        place += f" Source: {report.observer.name}, which is not running."
     summary = tag("p", tag("b", " ".join(facts)), " ", tag("span", place))
     return tag("header.band", sign, tag("h1", title), summary, id="verdict", data_light=light)
 
@@ -140,7 +148,7 @@ def _money(report: NightReport, amounts: PartialAmounts) -> Markup:
     bar = tag("progress", max=settled_minor + pending_minor, value=settled_minor, aria_label="Settled share of sales")
     is_share_known = bool(settled_minor or pending_minor) and not amounts.bars
     caveat = sections.note(amounts.caveat()) if amounts.bars else None
-    content = steps, bar if is_share_known else None, sections.note(_sources(report)), caveat
+    content = steps, bar if is_share_known else None, caveat
     return sections.section("money", f"Where the money is, whole event, {report.currency}", content)
 
 

@@ -71,6 +71,8 @@ def _folded_table(
 
 
 def _operation(tap: CaseTap) -> str:
+    if tap.operation == "reissue":
+        return "balance transfer"
     return "top-up void" if tap.is_top_up_void else tap.operation.replace("_", "-")
 
 
@@ -92,7 +94,7 @@ def cases(report: NightReport) -> Markup:
 
     ordered = sorted(report.cases, key=lambda case: (case.resolution is not None, -sum(case.risk)))
     content = _fold("cases", ordered, lambda some: map(card, some)) if ordered else note("None reported.")
-    return section("cases", "Double spends", content)
+    return section("cases", "Disputed purchases", content)
 
 
 def _block_status(report: NightReport, case: Case) -> Markup | None:
@@ -133,11 +135,11 @@ def devices(
 
     def zone_table(zone: Zone) -> Markup:
         summary = tag("summary", tag("b", zone.name), " ", count_states(zone.devices))
-        table = _table(("Bar", "State", "Unsettled"), map(row, zone.devices[:ROWS_MAX]))
+        table = _table(("Register", "State", "Unsettled"), map(row, zone.devices[:ROWS_MAX]))
         return tag("details", summary, table, omitted(zone.devices), id=f"zone-{zone.name}", open=is_open)
 
     tables = [zone_table(zone) for zone in zones if zone.devices]
-    return section("devices", f"Bars and tills, {report.currency}", tables or note("No bars or tills yet."))
+    return section("devices", f"Registers, {report.currency}", tables or note("No registers yet."))
 
 
 def device_state(report: NightReport, device: SellingDevice, lag_entries: int = 0) -> str:

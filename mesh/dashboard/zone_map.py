@@ -233,7 +233,7 @@ def _couriers(report: NightReport, box: _Box) -> Iterator[Content]:
         yield _label("courier", courier.name, box.width - 36, x=30, y=y)
         yield _label("", seen, box.width - 32, x=30, y=y + _LINE - 2)
         if sources:
-            load = f"Has sales from {format_count(len(sources), 'bar')}"
+            load = f"Has sales from {format_count(len(sources), 'register')}"
             yield _label("", load, box.width - 32, x=30, y=y + 2 * (_LINE - 2))
 
 

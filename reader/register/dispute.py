@@ -122,7 +122,9 @@ def _named_side(device: Device, card: bytes, side_number: str) -> SpendBranch:
             _(
                 "{side_number} is not in the list (1 to {count}). To dispute the purchases numbered 1, type 'reissue "
                 "{number} not 1'. Nothing was changed"
-            ).format(side_number=repr(side_number), count=len(sides), number=number)
+            )
+            .vary(on_page="the list has changed. Tap the wristband again. Nothing was changed")
+            .format(side_number=repr(side_number), count=len(sides), number=number)
         )
     return sides[int(side_number) - 1]
 

@@ -137,9 +137,7 @@ def _select_wristband(number: Sequence[str], device: Device, last: LastPresented
         return find_wristband("".join(number), device.cards.cards())
     is_unusable = isinstance(last, Red) and last.refusal.reason in REISSUE_REASONS
     if last is None or not is_unusable or last.card not in device.cards.cards():
-        raise CannotReissue(
-            _("enter the number of the wristband to replace, like reissue 3f9a-77c2. Nothing was changed")
-        )
+        raise CannotReissue(_("enter the number of the wristband to replace, like 3f9a-77c2. Nothing was changed"))
     return last.card
 
 

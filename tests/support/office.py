@@ -26,6 +26,8 @@ COMMAND_ONLY = (
     "venue (release|revoke --(list|help|exclude-payouts))|wristband personalise|join CODE"
 )
 """What the office cannot do. Every page that a test opens is checked for any other command."""
+JARGON = re.compile(r"\b([Bb]ranch|[Rr]eissu|(of|from) \d+ bars?\b(?! night)|(?<![.\d])\d+ (other )?bars\b)")
+"""Nor may any page have these words, or count registers as bars."""
 
 
 class Document(HTMLParser):
@@ -80,6 +82,14 @@ class OfficeBrowser:
     def get(self, path):
         return self._finished(self.http.get(path))
 
+    def walk(self, *start):
+        """Yield the address and the document of each page that links lead to."""
+        addresses = list(start)
+        for address in addresses:
+            yield address, (page := self.get(address))
+            links = {link.partition("#")[0] for link in page.links if link.startswith("/")}
+            addresses += sorted(links.difference(addresses))
+
     def post(self, action, fields, files=None):
         return self._finished(self.http.post(action, data=fields, files=files, headers={"origin": self.origin}))
 
@@ -128,6 +138,7 @@ class OfficeBrowser:
         assert not (command := re.search(rf"\btapmesh (?!{COMMAND_ONLY}|tapmesh )[a-z].{{,60}}", document.text)), (
             command[0]
         )
+        assert not (jargon := JARGON.search(document.text)), document.text[max(0, jargon.start() - 60) :][:160]
         return document
 
 

@@ -42,6 +42,7 @@ class TeamEvent(GuestEvent):
         self.order(self.band, (BEER, 2))
 
         lost, replacement = self.issue(3, 2000), Wristband(self.venue, 4)
+        self.order(lost, (BEER, 1))
         replacement.reissue(self.till, lost, lost.balance)
         self.lost_number, self.replacement_number = wristband_number(lost.card), wristband_number(replacement.card)
 

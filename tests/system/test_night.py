@@ -43,7 +43,7 @@ def test_two_nights_with_a_restart_a_dead_reader_and_a_write_off(tmp_path, stack
     eventually(lambda: states(night(b.directory)) == {"Bar A": "active", "Bar B": "active", "Spare": "silent"})
     count_and_close(b, "105")
     count_and_close(a, "107")
-    eventually(lambda: night(gate)["verdict"] == "2 of 3 bars are accounted for")
+    eventually(lambda: night(gate)["verdict"] == "2 of 3 registers are accounted for")
     assert "night write-off Spare --night 1" in run(TAPMESH, "night", gate).stdout
     assert "for night 1" in run_ok(
         TAPMESH, "night", "write-off", "Spare", "--tonight", "--venue", office, *OFFLINE, peer
@@ -89,7 +89,7 @@ def test_manager_closes_the_night_of_a_reader_that_can_only_stop(tmp_path, stack
 def test_bad_requests_name_their_cause(tmp_path):
     office = create_office(tmp_path / "event")
     gate = enrol(office, "Gate", "gateway")
-    assert night(gate)["verdict"] == "No bars found"
+    assert night(gate)["verdict"] == "No registers found"
     for arguments, cause in (
         ((), "no device directory"),
         ((tmp_path,), "no enrolled device"),

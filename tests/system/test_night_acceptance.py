@@ -127,7 +127,7 @@ def test_dashboard_shows_each_problem_and_the_night_completes_when_the_dead_read
     count_and_close(f, "105")
     for bar in (a, b, d, e):
         bar.request("close", "closed")
-    festival.carry_until(lambda report: report["verdict"] == "5 of 6 bars are accounted for")
+    festival.carry_until(lambda report: report["verdict"] == "5 of 6 registers are accounted for")
     close = ("night", "close", "--dir", festival.gate, "--out")
     refused = run(TAPMESH, *close, tmp_path / "early")
     assert refused.returncode and "Bar C" in refused.stdout + refused.stderr and not (tmp_path / "early").exists()

@@ -52,7 +52,7 @@ def test_archive_is_complete_once_the_dead_reader_has_returned(tmp_path, hsm):  
         a.start(peer_option(gateway), nfc=False)
         sell(a, "5")
         count_and_close(a, "105")
-        eventually(lambda: night(gate)["verdict"] == "1 of 2 bars is accounted for")
+        eventually(lambda: night(gate)["verdict"] == "1 of 2 registers is accounted for")
         eventually(lambda: "Gate Running" in (text := " ".join(show().split())) and "(not closed: Bar B)" in text)
         status = json.loads(run_ok(TAPMESH, "status", ledger, "--json"))
         assert [one["serial"] for one in status["settlement"]["contacts"]] == [night(gate)["observer"]["serial"]]

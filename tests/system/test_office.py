@@ -132,8 +132,9 @@ def resolve_clone(event):
     event.look("overview")
     user.go("Open the case")
     user.unfold("Resolve the case")
-    branch = re.search(r"Branch (\w+): EUR 7.00 spent", user.text())[1]
-    user.tab.run(f"document.querySelector('[name=keep][value=\"{branch}\"]').focus()")  # As the arrow keys would.
+    number = re.search(r"History (\d): EUR 7.00 spent", user.text())[1]
+    label = f"[...document.querySelectorAll('label')].find((label) => label.innerText.includes('history {number}'))"
+    user.tab.run(f"{label}.control.focus()")  # As the arrow keys would.
     user.tab.press(" ")
     user.go("Preview")
     user.see("reimbursed for this case 0.00 4.00")

@@ -59,7 +59,7 @@ class Event:
             if by_courier:
                 trio.run(self.phone.visit, *self.stops)
             self.user.go("Overview")
-            shown = self.user.see("Bars and tills")
+            shown = self.user.see("Registers, EUR")
             assert self.user.tab.run(ADVICE) == []
             return all(text in shown for text in texts)
 
@@ -78,10 +78,10 @@ def test_overview_suggests_no_remedy_in_two_ordinary_nights(tmp_path, require_pr
                 bar.request("sign in 4711", "signed_in")
                 sell(bar, price)
             event.expect(f"Night {night}, EUR {2 * price}.00 sales")
-            event.expect(f"Night {night}, EUR {3 * price}.00 sales", "3 of 3 bars are open", by_courier=True)
+            event.expect(f"Night {night}, EUR {3 * price}.00 sales", "3 of 3 registers are open", by_courier=True)
             count_and_close(truck, 100 + price)
-            event.expect("2 of 3 bars are open")
+            event.expect("2 of 3 registers are open")
             for bar in (main, forest):
                 count_and_close(bar, 100 + price)
-            event.expect("2 of 3 bars are accounted for")
+            event.expect("2 of 3 registers are accounted for")
             event.expect(f"Night {night} is complete", by_courier=True)

@@ -31,7 +31,9 @@ class Phone(Visitor):
     def pair(self, laptop, name, role):
         self.visit(laptop.invite(name, role), "Confirmation code")
         laptop.confirm_pairing(self.page.run("document.body.innerText"))
-        self.sees("Sales, deposits and tips" if role == "viewer" else "Double spends")
+        self.sees(
+            {"viewer": "Sales, deposits and tips", "help_desk": "Find a wristband", "manager": "Diagnostics"}[role]
+        )
 
     def inspect(self, picture):
         """Return what is wrong with the page, and keep a screenshot. A phone zooms out of a page that is too wide."""
@@ -60,7 +62,6 @@ def test_help_desk_answers_while_a_manager_changes_a_price_and_the_laptop_backs_
         program, laptop = start()
         desk.pair(laptop, "Hana", "help_desk")
         manager.pair(laptop, "Mia", "manager")
-        desk.visit("/wristbands", "Find a wristband")
         manager.visit("/lists/product?name=Beer 0.4", "Time-based prices")
         manager.submit("/lists/product", price="4.80")
         manager.sees("Publish the price list?")
@@ -78,7 +79,7 @@ def test_help_desk_answers_while_a_manager_changes_a_price_and_the_laptop_backs_
         _, laptop = start()
         desk.submit("/wristbands", number=TICKET)
         desk.sees("EUR 21.00")
-        assert re.search(r"Mia Manager Publish the price list .*EUR 4\.80, was EUR 4\.50", laptop.get("/changes").text)
+        assert re.search(r"Mia Manager The price list .*EUR 4\.80, was EUR 4\.50", laptop.get("/changes").text)
         assert "Hana no longer has access" in laptop.submit(laptop.get("/team"), "/team/remove").text
         desk.sees("Ask the organiser for a QR code")
 
@@ -96,7 +97,7 @@ def test_pages_fit_a_phone_and_are_accessible(tmp_path, require_program, role):
         searches = [f"/wristbands?{query}" for query in (f"number={TICKET}", "number=wrong", "till=Entrance")]
         pages = {
             "viewer": [*sales, "/lists", "/devices", "/devices/bars", *details],
-            "help_desk": ["/", *searches, "/cases", f"/cases/show?case={event.cloned_number}"],
+            "help_desk": ["/overview", *searches, "/cases", f"/cases/show?case={event.cloned_number}"],
             "manager": ["/lists", "/lists/product", "/changes"],
         }
         phone = Phone(browser)
@@ -110,6 +111,31 @@ def test_pages_fit_a_phone_and_are_accessible(tmp_path, require_program, role):
             phone.visit(address, "Anna")
             findings += phone.inspect(tmp_path / f"{role}-{number}.png")
     assert findings == []
+
+
+def test_no_page_overflows_a_phone_with_everything_unfolded(tmp_path, require_program):
+    with (
+        TeamEvent(tmp_path) as event,
+        running_office(event.office) as laptop,
+        Chromium(require_program("chromium"), tmp_path / "profile", *OPTIONS) as browser,
+    ):
+        pages = laptop.walk("/", f"/wristbands?number={event.lost_number}")
+        addresses = {page.url.path: address for address, page in pages if page.html}
+        phone = Phone(browser)
+        phone.visit(f"{laptop.origin}/#{laptop.token}", "Diagnostics")
+        assert not re.search("Site map|Settings", phone.page.run("document.body.innerText"))
+        phone.page.run("document.querySelector('#menu-button').click()")
+        phone.sees("Settings")
+        phone.page.picture(tmp_path / "menu.png")
+        widths = {}
+        for address in addresses.values():
+            phone.visit(address, "Menu")
+            phone.page.run(
+                "for (const part of document.querySelectorAll('details')) { part.name = ''; part.open = true }"
+            )
+            widths[address] = phone.page.run("document.documentElement.scrollWidth")
+    assert {"/cases/show", "/summary", "/settings"} <= addresses.keys()
+    assert {address: width for address, width in widths.items() if width > 390} == {}
 
 
 def test_guest_page_fits_a_phone_and_is_accessible(tmp_path, require_program):

@@ -8,7 +8,7 @@ from functools import partial
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.closing import chosen_night
 from gateway.office.pages.open_items import SETTLE_FIRST
-from gateway.office.text.adjustments import manual_adjustments, plan_notes, plan_tables, signed_text
+from gateway.office.text.adjustments import manual_adjustments, plan_notes, plan_tables, summarise_adjustments
 from mesh.core.kinds import SELLING
 from mesh.office.adjustments.expiry import expire_balances, plan_restoration
 from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_correction, plan_payment
@@ -41,7 +41,7 @@ def _run(form: Submission, action: Callable[..., AdjustmentPlan], to: str = "/ad
             form.confirm("adjustment_preview.html", button="Sign", tables=plan_tables(plan), notes=plan.notes)
 
     plan = action(form.venue, review=review)
-    return Done(signed_text(plan), *(() if plan.adjustments else plan_notes(plan)), to=to)
+    return Done(summarise_adjustments(plan), *(() if plan.adjustments else plan_notes(plan)), to=to)
 
 
 def sign_plan(form: Submission, draft: Draft, to: str = "/adjustments") -> Done:

@@ -12,7 +12,7 @@ from gateway.office.closing_steps import TITLES, closing_steps
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
 from gateway.office.pages.summary import office_journal
-from gateway.office.text.adjustments import plan_notes, plan_tables, signed_text
+from gateway.office.text.adjustments import plan_notes, plan_tables, summarise_adjustments
 from mesh.core.certificate import DeviceCertificate
 from mesh.dashboard.text import natural_order
 from mesh.errors import LocalError
@@ -37,7 +37,7 @@ from mesh.shell.system.runtime import unix_ms
 
 _ARCHIVES: Final = "archives"
 _DECISIONS: Final = {
-    "unused": (SignOffType.WRITTEN_OFF, "written off for night {}"),
+    "unused": (SignOffType.WRITTEN_OFF, "not used in night {}"),
     "closed": (SignOffType.CLOSED, "closed for night {}"),
     "lost": (SignOffType.LOST, "written off permanently"),
 }
@@ -97,7 +97,7 @@ def decide(form: Submission) -> Done:
     if answer not in {*_DECISIONS, "stolen"}:
         raise LocalError("choose a decision under 'Was it stolen?'. Nothing was changed")
     if answer == "stolen":
-        advice = "Revoke each stolen device, with the time of the theft. Then return to Closing."
+        advice = "Nothing changed yet. Revoke each stolen device, with the time of the theft. Then return to Closing."
         return Done(Caution(advice), to=f"/devices/remove?{urlencode({'device': next(iter(bars)).fingerprint})}")
     sign_off_type, outcome = _DECISIONS[answer]
     outcome = outcome.format(night)
@@ -107,7 +107,10 @@ def decide(form: Submission) -> Done:
         form.confirm("sign_off_preview.html", button="Confirm", tables=list(plan_tables(plan)), **facts)
 
     results, plan = sign_off_and_post(form.venue, list(bars), sign_off_type, night, reason, review)
-    names, posted = ", ".join(result.device.name for result in results), [signed_text(plan)] if plan.adjustments else []
+    names, posted = (
+        ", ".join(result.device.name for result in results),
+        [summarise_adjustments(plan)] if plan.adjustments else [],
+    )
     return Done(f"{outcome.capitalize()}: {names}.", *posted, *plan_notes(plan))
 
 
@@ -117,7 +120,7 @@ def _selected_bars(form: Submission, night: int) -> dict[DeviceCertificate, Sell
         bars = night_report(holdings, unix_ms(), night=night).devices
     selected = {known[bar.serial]: bar for bar in bars if bar.serial in form.all("device")}
     if not selected:
-        raise LocalError("select at least one bar. Nothing was changed")
+        raise LocalError("select at least one register. Nothing was changed")
     return selected
 
 
@@ -143,7 +146,8 @@ def archive(form: Submission) -> Done:
         )
     untrusted = archived.checked.untrusted
     return Done(
-        f"Wrote {archived.path}, with {archived.checked.entries:,} entries. Keep a copy on another disk.",
+        f"Archived night {number}, with {archived.checked.entries:,} entries.",
+        f"Wrote {archived.path}. Keep a copy on another disk.",
         *(f"Missing: {line}" for line in missing_lines(archived.checked.report)),
         *(Caution(f"Warning: a log of {name} has a fork or an invalid signature.") for name in untrusted),
         links={f"Download {archived.path.name}": download_address(archived.path)},
@@ -161,11 +165,11 @@ def end(form: Submission) -> Done:
     night = parse_night(form.text("night"))
     form.confirm("end_preview.html", button="End the event", night=night)
     as_manager(form.venue, partial(end_event, night=night))
-    return Done(f"The event ends with night {night}. Later sales and payouts appear as corrections.", to="/closing")
+    return Done(f"The event ends with night {night}.", "Later sales and payouts appear as corrections.", to="/closing")
 
 
 @routes.action("/closing/resume", "Resuming the event")
 def resume(form: Submission) -> Done:
     form.confirm("end_preview.html", button="Resume the event", night=None)
     as_manager(form.venue, resume_event)
-    return Done("The event has resumed. Any corrections are ordinary nights again.", to="/closing")
+    return Done("The event has resumed.", "Any corrections are ordinary nights again.", to="/closing")

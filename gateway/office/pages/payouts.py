@@ -15,6 +15,7 @@ from gateway.office.payout_connections import connect_office
 from gateway.office.payout_steps import claims_in_no_run, payout_steps
 from gateway.office.text import bank_outcomes
 from gateway.office.text import payouts as reports
+from mesh.core.text import format_count
 from mesh.errors import LocalError, StorageError
 from mesh.limits import STATEMENT_BYTES_MAX
 from mesh.messages import message_of
@@ -30,8 +31,10 @@ from mesh.office.payouts.release import ExportOptions
 from mesh.office.payouts.return_list import read_returns
 from mesh.office.payouts.returns import Outcome, Return, Returns
 from mesh.office.payouts.run_limits import RunLimits
-from mesh.office.payouts.runs import FILE_METHODS, find_runs, select_run
-from mesh.payments.views.wristbands.payouts import PayoutState
+from mesh.office.payouts.runs import FILE_METHODS, find_runs, select_run, total_minor
+from mesh.office.venue import read_config
+from mesh.payments.formats.currency import Currency
+from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
 _BANK_FILES: Final = "bank"
 _ALL_RUNS: Final = "all"
@@ -123,7 +126,11 @@ def run(form: Submission) -> Done | Page:
     limits = RunLimits(int(count) if count else None, form.text("max_total"), form.flag("all_runs"))
     use_page, allow_missing_taps = not form.flag("no_page"), form.flag("allow_missing_taps")
     plan, run_ids = _office(form).create_runs(review, limits, use_page=use_page, allow_missing_taps=allow_missing_taps)
-    return Done(reports.signed_text(run_ids)) if run_ids else Page("run.html", **show(plan))
+    if not run_ids:
+        return Page("run.html", summary="No payout run was signed.", **show(plan))
+    total = plan.currency.format(sum(payment.payable.amount_minor for payment in plan.payments))
+    summary = f"Approved {total} in payouts and donations for {format_count(len(plan.payments), 'wristband')}."
+    return Done(summary, reports.signed_text(run_ids))
 
 
 @routes.action("/payouts/payer", "Storing the account")
@@ -145,7 +152,13 @@ def export(form: Submission) -> Done:
     exported = _office(form).export(names, options, directory, None, use_page=not form.flag("no_page"))
     paths = [*(path for _, paths in exported.runs for path in paths), exported.entries]
     links = {f"Download {path.name}": download_address(path) for path in paths if path}
-    return Done(*filter(None, reports.export_lines(exported)), links=links)
+    payouts = [payout for result, _ in exported.runs if result.files for payout in result.files.payouts]
+    summary = f"Exported {_describe_payouts(payouts, read_config(form.venue).currency)}."
+    return Done(summary, *filter(None, reports.export_lines(exported)), links=links)
+
+
+def _describe_payouts(payouts: Sequence[SignedPayout], currency: Currency) -> str:
+    return f"{format_count(len(payouts), 'guest payout')}, {currency.format(total_minor(payouts))} in all"
 
 
 def _chosen_file(form: Submission) -> tuple[str, str]:
@@ -174,7 +187,10 @@ def cancel_file(form: Submission) -> Done:
         return _confirm(form, "Cancel the file", bank_outcomes.cancel_preview(reversal, name, suffix))
 
     cancelled = cancel_run(_office(form), name, review, not_submitted=True, file=suffix)
-    return Done(f"Payouts cancelled: {len(cancelled.payouts):,}. Their claims stay in force: sign a new run.")
+    return Done(
+        f"Cancelled {_describe_payouts(cancelled.payouts, cancelled.currency)}.",
+        "Their claims stay in force: sign a new run.",
+    )
 
 
 @routes.action("/payouts/cancel", "Cancelling the run")
@@ -183,7 +199,9 @@ def cancel(form: Submission) -> Done:
         return _confirm(form, "Cancel the run", bank_outcomes.cancel_preview(reversal, form.text("run"), None))
 
     cancelled = cancel_run(_office(form), form.text("run"), review)
-    return Done(f"Payouts cancelled: {len(cancelled.payouts):,}. The next run includes their claims.")
+    return Done(
+        f"Cancelled {_describe_payouts(cancelled.payouts, cancelled.currency)}.", "The next run includes their claims."
+    )
 
 
 @routes.action("/payouts/returned", "Recording the returned transfer")
@@ -211,7 +229,7 @@ def paid(form: Submission) -> Done:
     name, _, suffix = form.text("file").removeprefix("payouts-").partition(".")
     names = [name] if suffix in FILE_METHODS else form.text("payments").replace(",", " ").split()
     corrected = record_paid(_office(form), names, review, suffix if suffix in FILE_METHODS else None)
-    return Done(f"Payouts recorded as paid: {len(corrected.payouts):,}.")
+    return Done(f"Recorded as paid: {_describe_payouts(corrected.payouts, corrected.currency)}.")
 
 
 def _confirm(form: Submission, button: str, preview: bank_outcomes.Preview, notes: Sequence[str] = ()) -> bool:

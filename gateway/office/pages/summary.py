@@ -74,7 +74,8 @@ def enter_totals(form: Submission) -> Done:
         form.confirm("totals_preview.html", button="Record", preview=preview)
 
     is_new = record_totals(form.venue, form.text("cash"), form.text("card"), review)
-    return Done(recorded_text(is_new=is_new))
+    summary = f"The organiser received {form.text('cash')} in cash and {form.text('card')} by card."
+    return Done(summary, recorded_text(is_new=is_new))
 
 
 @routes.page("/summary/csv")
@@ -95,4 +96,4 @@ def import_numbers(form: Submission) -> Done:
     prepare_directory(path.parent)
     with explain_write_errors(path):
         replace_file(path, data)
-    return Done(f"Account numbers saved: {len(numbers)}. They replace any earlier ones.", *notes)
+    return Done(f"Account numbers saved: {len(numbers)}.", "They replace any earlier ones.", *notes)

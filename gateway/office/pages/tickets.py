@@ -50,7 +50,10 @@ def add_up(form: Submission) -> Page:
 @routes.action("/tickets/refunds", "Preparing the refund lists", first=SETTLE_FIRST)
 def offer_refunds(form: Submission) -> Done:
     address = f"/tickets/refunds.csv?decimal_comma={'on' if form.flag('decimal_comma') else ''}"
-    return Done("Download the lists.", links={"Never loaded": address, "Cancelled": f"{address}&cancelled=on"})
+    return Done(
+        "The lists of ticket credit to refund are ready.",
+        links={"Never loaded": address, "Cancelled": f"{address}&cancelled=on"},
+    )
 
 
 @routes.page("/tickets/refunds.csv")
@@ -114,8 +117,12 @@ def import_list(form: Submission) -> Done:
 
     plan = import_credit(form.venue, shop, form.all("product"), review, withdraw_absent=form.flag("withdraw_absent"))
     form.office.shop_lists = {}
-    unchanged = [] if plan.has_changes else [*text.absent_text(plan), *text.plan_notes(plan)]
-    return Done(text.imported_text(plan), *unchanged, to="/tickets")
+    if not plan.has_changes:
+        return Done(text.imported_text(plan), *text.absent_text(plan), *text.plan_notes(plan), to="/tickets")
+    added = plan.currency.format(plan.added.amount_minor)
+    withdrawn = plan.currency.format(plan.withdrawn.amount_minor)
+    summary = f"Ticket holders get {added} of new credit, and {withdrawn} of unloaded credit is withdrawn."
+    return Done(summary, text.imported_text(plan), to="/tickets")
 
 
 @routes.action("/tickets/charge", "Charging the duplicates")

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from mesh.core.text import format_count
+from mesh.core.text import format_count, format_list
 from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.formatting.table import format_section, format_table, join_sections
@@ -17,6 +17,7 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.system.output import Json
 
 _ROWS_MAX: Final = 20
+_EFFECTS_NAMED_MAX: Final = 5
 _AMOUNTS: Final = ("Guests", "Sales", "Top-ups less payouts", "Trader")
 REASON_LABELS: Final = {
     Reason.MISSING_TAPS: "Missing taps",
@@ -121,6 +122,27 @@ def signed_text(plan: AdjustmentPlan) -> str:
     if plan.summary:
         return plan.summary
     return f"Signed {format_count(len(plan.adjustments), 'adjustment')}." if plan.adjustments else "Nothing was signed."
+
+
+def summarise_adjustments(plan: AdjustmentPlan) -> str:
+    """Say who gains or loses what. Notes are left out, because people type bank details into them."""
+    if plan.summary or not plan.adjustments:
+        return signed_text(plan)
+    cards = {body.card for body in plan.adjustments if body.card}
+    guests = f"wristband {wristband_number(min(cards))}" if len(cards) == 1 else f"{len(cards):,} wristbands"
+    changes = Counter[str]()
+    for body in plan.adjustments:
+        party = party_label(plan, body) or "the venue"
+        accounts = (guests, f"the sales of {party}", f"the top-ups of {party}", body.trader)
+        changes.update(dict(zip(accounts, body.amounts, strict=True)))
+    effects = [
+        f"{plan.currency.format(abs(minor))} {'to' if minor > 0 else 'from'} {account}"
+        for account, minor in changes.items()
+        if minor
+    ]
+    reasons = "; ".join(sorted({_reason_label(body).lower() for body in plan.adjustments}))
+    effect = format_list(effects, _EFFECTS_NAMED_MAX) or (guests if cards else party_label(plan, plan.adjustments[0]))
+    return f"Signed {format_count(len(plan.adjustments), 'adjustment')} ({reasons}): {effect}."
 
 
 def plan_document(plan: AdjustmentPlan) -> dict[str, Json]:

@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from mesh.core.kinds import SELLING, Kind, Operation
 from mesh.core.text import format_count, format_list
 from mesh.errors import PeerError
+from mesh.messages import render
 from mesh.office.cutoff.effect import CutoffEffect, wristbands_of
 from mesh.office.cutoff.history import HistoryEntry
 from mesh.office.cutoff.plan import CutoffPlan, CutoffPosition, CutoffPreset, as_options, naming_entries
@@ -44,6 +45,7 @@ _KIND_NAMES: Final[dict[int, str]] = {
     Kind.END: "close or shutdown",
     Kind.RECEIPT: "acknowledgement",
     Kind.ACK_BATCH: "acknowledgement batch",
+    Kind.REISSUE_OVERRIDE: "approval of a replacement",
     Kind.SALE: "receipt",
     Kind.TILL: "drawer or sign-in",
     Kind.VENUE_CHANGE: "configuration change",
@@ -88,7 +90,7 @@ def _describe(entry: HistoryEntry, money: _Money) -> str:
         if entry.kind == Kind.TAP and (cards := wristbands_of(entry)):
             tap = decode_tap(entry.body)
             label = operation_label(tap.operation, is_void=is_top_up_void(tap))
-            return f"{label} {money(tap.amount_minor)}, wristband {wristband_number(cards[0])}"
+            return f"{render(label, {})} {money(tap.amount_minor)}, wristband {wristband_number(cards[0])}"
         if entry.kind == Kind.SALE:
             sale = decode_sale(entry.body)
             return f"receipt {sale.number}, {money(sum(tender.amount_minor for tender in sale.tenders))}"
@@ -238,7 +240,9 @@ def _summarise_transactions(transactions: Sequence[Transaction], money: _Money) 
     sums: dict[Operation, list[int]] = {}
     for transaction in {transaction.entry_id: transaction for transaction in transactions}.values():
         sums.setdefault(transaction.named_operation, []).append(transaction.amount_minor)  # A reissue has two sides.
-    return ", ".join(f"{len(each)} x {total_label(one)} ({money(sum(each))})" for one, each in sorted(sums.items()))
+    return ", ".join(
+        f"{len(each)} x {render(total_label(one), {})} ({money(sum(each))})" for one, each in sorted(sums.items())
+    )
 
 
 def _kind(kind: int) -> str:

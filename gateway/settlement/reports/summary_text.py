@@ -54,7 +54,7 @@ def information_rows(summary: ClosingSummary) -> dict[str, int]:
         "Payouts signed, but not yet exported": summary.pending_minor,
         "Transfers returned by the bank": summary.returned_minor,
         "Payouts in doubt, counted as owed": summary.in_doubt_minor,
-        "Reissued after a payout, counted as owed and lost": summary.paid_before_reissue_minor,
+        "Replaced after a payout, counted as owed and lost": summary.paid_before_reissue_minor,
         "Ticket credit never loaded, to refund in the shop": summary.unloaded_credit_minor,
         "Ticket credit loaded at a lost till, tickets unknown": summary.untied_credit_minor,
         "Of that, loaded twice or cancelled, but counted as paid in": summary.excess_credit_minor,

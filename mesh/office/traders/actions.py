@@ -60,9 +60,11 @@ async def assign(
         await append_edit(office.manager, ConfigEdit(bars=Bars(traders=(details,))))
         office.has_signed = True
     await office.sign(filter(None, [assignment]))
-    lines = [f"Added the trader {trader.name}."] if office.book.get(name) is None else []
+    lines = []
     if labels := ", ".join(one.name for one in registers):
         lines.append(f"Assigned to {trader.name}, {text.nights_text(nights or drafts.ALL_NIGHTS)}: {labels}.")
+    if office.book.get(name) is None:
+        lines.append(f"Added the trader {trader.name}.")
     lines.append(f"Commission for {trader.name}, whole event: {text.commission_text(commission)}.")
     lines.append(f"Once its registers have synced, their receipts say: {', '.join(trader_lines(details))}.")
     lines += filter(None, [vat_number_warning(details.vat_number)])

@@ -11,7 +11,7 @@ const decimals = () => about.decimals ?? 2;
 const amount = (minor) => (minor / 10 ** decimals()).toFixed(decimals()).replace(/\B(?=(\d{3})+(?!\d))/g, "\u2009");
 const clock = (time) => new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
 const AND = _("and"), OR = _("or");
-const list = (names) => names.length < 3 ? names.join(` ${AND} `) : _("{count} bars", { count: names.length });
+const list = (names) => names.length < 3 ? names.join(` ${AND} `) : _("{count} registers", { count: names.length });
 
 // --- Money -----------------------------------------------------------------------------------------------------------
 

@@ -33,7 +33,7 @@ class PartialAmounts:
         return "unknown" if self.bars and not known_minor else self._money(known_minor)
 
     def caveat(self) -> str:
-        return f"Payments may be missing from {format_count(len(self.bars), 'bar')}." if self.bars else ""
+        return f"Payments may be missing from {format_count(len(self.bars), 'register')}." if self.bars else ""
 
     def _partial(self, known_minor: int) -> str:
         # The known part is no lower bound, because refunds and payouts may be missing too.

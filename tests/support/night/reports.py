@@ -103,7 +103,7 @@ def troubled_night():
     )
     pairs = ("Till", "Bar A", 0), ("Till", "Gateway", 0), ("Bar A", "Bar B", 12), ("Bar B", "Gateway", 0)
     return NightReport(
-        *("Riverside", "EUR", 2, 1, False, "3 of 6 bars are silent", NOW_MS),
+        *("Riverside", "EUR", 2, 1, False, "3 of 6 registers are silent", NOW_MS),
         observer=Observer("Gateway", "Gateway", True, NOW_MS - 4000),
         earlier_nights=(),
         problems=problems,
@@ -131,7 +131,7 @@ def complete_night():
     return replace(
         report,
         is_complete=True,
-        verdict="All 6 bars are accounted for",
+        verdict="All 6 registers are accounted for",
         problems=(),
         devices=devices,
         backlogs=(),
@@ -155,7 +155,7 @@ def festival_night(bar_name="Bar {}", zone_name="Field {}"):
     silent = [silence(device) for device in devices if device.state is DeviceState.SILENT]
     return replace(
         report,
-        verdict="60 of 200 bars are accounted for",
+        verdict="60 of 200 registers are accounted for",
         problems=(*silent, *report.problems[3:], *report.problems[5:] * 29),
         devices=tuple(devices),
         gateways=(Gateway("Gateway", "Gateway", Presence(True, NOW_MS, zone_name.format(4)), True, None, 0),),

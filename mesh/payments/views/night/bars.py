@@ -208,7 +208,7 @@ class BarDescription:
 def unsettled_problems(bars: Iterable[SellingDevice]) -> Iterator[Problem]:
     """Yield one problem for all bars that have finished, but whose entries the ledger has not acknowledged."""
     if waiting := [bar for bar in bars if bar.unsettled_entries and bar.state not in OPEN_STATES]:
-        subject = waiting[0].name if len(waiting) == 1 else f"{len(waiting)} bars"
+        subject = waiting[0].name if len(waiting) == 1 else f"{len(waiting)} registers"
         text = f"{subject}: {_entries(sum(bar.unsettled_entries for bar in waiting))} not been settled yet."
         amount = sum(bar.money.unsettled_minor for bar in waiting)
         yield Problem("unsettled", Severity.BLOCKING, subject, text, SETTLE, amount or None)

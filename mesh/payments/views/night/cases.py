@@ -120,7 +120,7 @@ def _summarise(case: DoubleSpendCase) -> Case:
 def _problem(case: DoubleSpendCase, wording: Wording, remedies: Remedies) -> Problem:
     number, at_risk_minor = wristband_number(case.card), case.at_risk_minor
     first, *others = dict.fromkeys(branch.taps[0].device for branch in case.branches)
-    places = f"{first} and {len(others)} other bars" if len(others) > 1 else " and ".join((first, *others))
+    places = f"{first} and {len(others)} other registers" if len(others) > 1 else " and ".join((first, *others))
     event = "Double spend" if case.decision is None else "New double spend"
     text = f"{event} of wristband {number} at {places}: {case.risk.describe(wording.money)}."
     if case.is_use_after_reissue:

@@ -8,7 +8,15 @@ from typing import Final
 
 from mesh.core.kinds import Role
 from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.remedies import CorrectAmount, ListAdjustments, ListCases, SettleDoubts, ShowCase, advise
+from mesh.payments.remedies import (
+    CorrectAmount,
+    ListAdjustments,
+    ListCases,
+    SettleDoubts,
+    ShowCase,
+    advise,
+    replace_at_till,
+)
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.remedies import SETTLE_LATER, at_office
@@ -184,7 +192,7 @@ def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Word
             number = wristband_number(card)
             successors = " and ".join(map(wristband_number, assessment.kept))
             text = f"Wristband {number} was replaced by {successors}, but still has {wording.money(left_minor)}."
-            remedy = advise(f"To move it, type 'reissue {number}' at a till, or ", at_office(CorrectAmount()))
+            remedy = advise("To move it, use ", replace_at_till(number), " at a till, or ", at_office(CorrectAmount()))
             yield Problem("left_on_replaced", Severity.WARNING, number, text, remedy, left_minor)
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.core.text import format_count
 from mesh.payments.remedies import EndEvent, Enrol, Publish, advise
 from mesh.payments.views.night.bars import SETTLE
 from mesh.payments.views.night.division import DeviceProgress, NightProgress
@@ -37,9 +38,9 @@ class Verdict:
     def headline(self) -> str:
         devices, night = self.progress.devices, self.progress.night
         if not devices:
-            return "No bars found"
+            return "No registers found"
         if not all(device.is_complete for device in devices):
-            return _count_bars(devices, self.timing)
+            return _count_registers(devices, self.timing)
         if not all(one.is_complete for one in self.earlier):
             return "An earlier night is incomplete"
         if not self.is_complete:
@@ -87,11 +88,13 @@ class Verdict:
             subject, verb = _names(unopened, remedies), "has" if len(unopened) == 1 else "have"
             text = f"{subject} closed night {number - 1}, and {verb} not reported opening night {number}."
             if self.timing.phase is Phase.SELLING:
-                remedy = "If a bar is already selling, connect it or send a courier there."
+                remedy = "If a register is already selling, connect it or send a courier there."
                 yield Problem("not_opened", Severity.WARNING, subject, text, remedy, occurrence=str(number))
                 return
             write_off = remedies.write_off((one.part.device for one in unopened), number)
-            remedy = advise("Start each bar that is in use, and close the night there. For the others, ", write_off)
+            remedy = advise(
+                "Start each register that is in use, and close the night there. For the others, ", write_off
+            )
             yield Problem("not_opened", Severity.BLOCKING, subject, text, remedy)
             if 2 * len(unopened) >= len(self.progress.devices):
                 text = f"Night {number} may have been started by a late sale or payout."
@@ -123,7 +126,7 @@ class Verdict:
             yield Problem("closes_apart", Severity.WARNING, subject, text, remedy)
 
 
-def _count_bars(devices: Sequence[DeviceProgress], timing: NightTiming) -> str:
+def _count_registers(devices: Sequence[DeviceProgress], timing: NightTiming) -> str:
     """A bar that awaits its courier is not silent. It counts as open once it has made contact."""
     states = Counter(device.state for device in devices)
     total = len(devices) - sum(states[state] for state in _OUT_OF_SERVICE)
@@ -136,12 +139,12 @@ def _count_bars(devices: Sequence[DeviceProgress], timing: NightTiming) -> str:
         number, predicate = states[DeviceState.SILENT], "silent"
     else:
         number, predicate = states[DeviceState.ACTIVE], "open"
-    noun, verb = "bar" if total == 1 else "bars", "is" if 1 in {number, total} else "are"
-    return f"{number} of {total} {noun} {verb} {predicate}"
+    verb = "is" if 1 in {number, total} else "are"
+    return f"{number} of {format_count(total, 'register')} {verb} {predicate}"
 
 
 def _names(devices: Sequence[DeviceProgress], remedies: Remedies) -> str:
     if len(devices) > _NAMES_MAX:
-        return f"{len(devices)} bars"
+        return f"{len(devices)} registers"
     *first, last = (remedies.label(one.part.device) for one in devices)
     return f"{', '.join(first)} and {last}" if first else last

@@ -391,13 +391,13 @@ def prove_case(case: DoubleSpendCase, root: VenueRoot) -> DoubleSpendProof:
     """Build a case's proof from the first tap of each branch, or raise :class:`NoProof`."""
     if not case.conflict.consumed:
         raise NoProof(
-            f"case {case.id} has no proof: its reissues named different records of the wristband, and a proof shows "
-            "one record spent twice. 'tapmesh log show' prints the signed entries"
+            f"case {case.id} has no proof: its replacements named different records of the wristband, and a proof "
+            "shows one record spent twice. 'tapmesh log show' prints the signed entries"
         )
     starts = (branch.taps[0] for branch in case.branches)
     firsts = [tap for tap in starts if tap.transaction in case.conflict.facts and not tap.transaction.is_stand_in]
     if len(firsts) < 2:
-        problem = f"case {case.id} has no proof, because only one of its branches starts with a signed tap"
+        problem = f"case {case.id} has no proof, because only one of its histories starts with a signed tap"
         history = ShowWristband(wristband_number(case.card))
         raise NoProof(problem, history.phrase(". '{}' lists the signed taps", ""))
     signed = [(tap.genesis.entry, tap.entry.data) for tap in firsts if tap.entry is not None][:DOUBLE_SPEND_TAPS_MAX]

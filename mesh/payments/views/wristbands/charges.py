@@ -61,7 +61,7 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
     if replaced is None:
         raise CannotResolve(f"wristband {wristband_number(card)} was not replaced. Give the old wristband's number")
     if awaits_unblock(source, replaced):
-        raise CannotResolve("this account was reissued twice. First unblock one of the replacements")
+        raise CannotResolve("this wristband was replaced twice. First unblock one of the replacements")
     charge_minor = _choose_charge_minor(replaced, amount_minor, config.currency)
     return draft_transfers(
         source, replaced, config.currency, charge_minor=charge_minor, netted_minor=replaced.netted_minor

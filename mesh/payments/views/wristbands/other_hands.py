@@ -13,7 +13,7 @@ from mesh.core.device_name import folded_name
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
-from mesh.payments.remedies import ShowCase, ShowWristband, option
+from mesh.payments.remedies import ShowCase, ShowWristband, option, replace_at_till
 from mesh.payments.views.wristbands.account import (
     Basis,
     WristbandAccount,
@@ -122,8 +122,9 @@ def _refuse_reissue(name: str | None, taps: Iterable[BranchTap]) -> None:
         new = tap.moved_to
         if new and branch_name(tap.transaction.written) == (name or "").strip().lower():
             raise NoSuchCase(
-                f"tap {name} moved the balance to wristband {wristband_number(new)}. If someone else has that one, "
-                f"'reissue {wristband_number(new)}' at a till blocks it and returns the rest. Then dispute its ",
+                f"tap {name} moved the balance to wristband {wristband_number(new)}. If someone else has that one, ",
+                replace_at_till(wristband_number(new)),
+                " at a till blocks it and returns the rest. Then dispute its ",
                 ShowWristband(wristband_number(new)).phrase("purchases: see '{}'", "purchases"),
             )
 
@@ -196,7 +197,7 @@ def _is_of_lost_wristband(case: DoubleSpendCase) -> bool:
 def _open_case(source: CaseSource, card: bytes, account: WristbandAccount, start: Transaction) -> DoubleSpendCase:
     """Fork the history before a tap."""
     if any(tap.consumed == start.consumed and tap != start for tap in account.history):
-        problem = f"tap {branch_name(start.written)} is invalid, or starts a branch of another case"
+        problem = f"tap {branch_name(start.written)} is invalid, or is part of another case"
         raise NoSuchCase(problem, ShowCase(wristband_number(card)).phrase(". See '{}'", ""))
     (untapped,) = _untapped_branch(source, account, start).taps
     fork = describe_fork([untapped.transaction, start], index_by_record_read(account.history), Basis.CLAIM)

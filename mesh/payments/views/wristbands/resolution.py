@@ -23,7 +23,6 @@ from mesh.payments.views.wristbands.cases import (
     CaseSource,
     DoubleSpendCase,
     branch_choices,
-    branch_name,
     read_tap,
 )
 from mesh.payments.views.wristbands.decisions import other_branches, rejected_records
@@ -82,7 +81,7 @@ def draft_decision(
         raise CannotResolve("choose the guest's own branch", option(" with --keep"), ": ", branch_choices(case))
     elif action is CaseAction.CREDIT and kept.is_reissue and case.is_double_reissue:
         raise CannotResolve(
-            "this account was reissued twice, and a credit would leave the replacements blocked. Unblock one"
+            "this wristband was replaced twice, and a credit would leave the replacements blocked. Unblock one"
         )
     else:
         decision = _credit(case, action, kept, previous, config, disputed)
@@ -257,23 +256,23 @@ def _check_unblock(
     if shows_spent_record or decision.own:
         raise CannotResolve(
             "the balance on the guest's wristband has since been spent elsewhere, so it cannot be unblocked. Credit "
-            "it, and reissue it at a till"
+            "it, and replace it at a till"
         )
     others = [signed for signed in case.account.decisions if signed.body.consumed != case.conflict.consumed]
     if kept.first_record in rejected_records(replace(case.account, decisions=tuple(others))):
-        raise CannotResolve(f"branch {kept.name} belongs to a copy that the decision on another case has rejected")
+        raise CannotResolve("these taps belong to a copy that the decision on another case has rejected")
     if above_cap_minor:
         money = config.currency.format
         raise CannotResolve(
-            f"the other branches spent {money(above_cap_minor)} more than the reimbursement cap of "
+            f"the other copies spent {money(above_cap_minor)} more than the reimbursement cap of "
             f"{money(config.caps.copy_minor)}, so the wristband would show more than its real balance. ",
             ChangeLimits().phrase("Raise the cap with '{} --copy-cap'", "Raise the cap"),
-            ", or credit the case and reissue the wristband at a till",
+            ", or credit the case and replace the wristband at a till",
         )
     if (stray := _find_unattributed_tap(source, case)) is not None:
         raise CannotResolve(
             f"some taps of this wristband are missing, so a later tap at {source.genesis(stray.log).certificate.name} "
-            "could belong to any copy. Wait until they have synced, or credit the case and reissue the wristband at "
+            "could belong to any copy. Wait until they have synced, or credit the case and replace the wristband at "
             "a till"
         )
 
@@ -297,8 +296,7 @@ def _check_superseding(
 ) -> None:
     if decision.kept != previous.kept and has_paid:
         raise CannotResolve(
-            f"branch {branch_name(previous.kept)} was unblocked and has been used since. Keeping another branch would "
-            "pay the same money twice"
+            "another copy was unblocked and has been used since. Keeping this one would pay the same money twice"
         )
     if (has_paid or _has_left_account(case)) and _overdraws(case, decision):
         raise CannotResolve("the earlier credit was larger, and the guest has already moved or spent it")

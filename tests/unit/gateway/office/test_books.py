@@ -160,7 +160,7 @@ def test_night_is_written_off_archived_and_ended(event, tmp_path):
     with office_of(event) as browser:
         page = browser.get("/closing?night=1")
         assert "Night 1: not complete" in page.text and "<b>Bar" not in page.html
-        assert "Select at least one bar" in browser.submit(page, "/closing/sign-off").text
+        assert "Select at least one register" in browser.submit(page, "/closing/sign-off").text
         assert "It is not complete" in browser.submit(page, "/closing/archive").text
         waiting = re.findall(r'name="device" value="(\d+)"', page.html)
         report = command_json(event, "night", "--night", "1", code=6)

@@ -67,10 +67,10 @@ def test_new_event_asks_for_a_backup_that_restores(tmp_path):
 def test_silent_bar_is_counted_on_every_page_and_is_written_off_under_closing(browser, venue):
     assert "tapmesh" not in browser.get("/closing").text
     enrol(venue, "Bar A")
-    overview = browser.wait_for("/", "No recent update from 1 bar")
+    overview = browser.wait_for("/", "No recent update from 1 register")
     assert "Write off" not in overview.text and "tapmesh night" not in overview.text
     assert "Write off" in browser.get("/closing").text
-    assert "No recent update from 1 bar" in browser.get("/sales").text
+    assert "No recent update from 1 register" in browser.get("/sales").text
 
 
 def test_guest_page_settings_equal_those_of_the_command(browser, venue, tmp_path):

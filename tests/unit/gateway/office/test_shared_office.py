@@ -21,7 +21,7 @@ from mesh.web.tls import server_context
 from tests.support.backends.webhook import write_certificate
 from tests.support.deadline import DEADLINE_S
 from tests.support.guest_page import IBAN, OTHER_IBAN, create_office
-from tests.support.office import OfficeBrowser, running_office
+from tests.support.office import JARGON, OfficeBrowser, running_office
 from tests.support.team_event import HOLDER, TICKET, UNUSED_TICKET, TeamEvent
 
 pytestmark = pytest.mark.full
@@ -150,15 +150,14 @@ def test_upload_without_the_role_is_refused_unread(team):
 def test_pages_offer_only_the_roles_routes_and_show_no_command_or_secret(event, team, role):
     addresses = ["/"] if role == "viewer" else ["/", f"/wristbands?number={event.number}"]
     hidden = [HOLDER, IBAN, *([event.number, event.cloned_number] if role == "viewer" else [])]
-    for address in addresses:
-        page = team[role].get(address)
+    for address, page in team[role].walk(*addresses):
         links = {link.partition("#")[0] for link in page.links} - {""}
         offered = {("POST" if "_token" in fields else "GET", action) for action, fields in page.forms}
         assert page.status == 200 and offered | {("GET", urlsplit(link).path) for link in links} <= ALLOWED[role], (
             address
         )
         assert not re.search("tapmesh [a-z]", page.text) and not [one for one in hidden if one in page.text], address
-        addresses += sorted(links.difference(addresses))
+        addresses.append(address)
     assert {"/sales/z-report", "/devices/show", "/lists"} <= {urlsplit(address).path for address in addresses}
 
 
@@ -205,6 +204,22 @@ def test_list_of_changes_keeps_no_pin_or_bank_details(event, laptop):
     stored = (event.office / "changes.jsonl").read_text("utf-8")
     assert "/settings/reissue" in stored and "/payouts/import" in stored and "New bar" in stored
     assert pin not in stored and HOLDER not in stored
+
+
+def test_pages_say_who_gets_what_without_jargon(tmp_path):
+    with TeamEvent(tmp_path) as event, running_office(event.office) as laptop:
+        lost = f"/wristbands?number={event.lost_number}"
+        preview = laptop.submit(laptop.get(lost), "/cases/resolve")
+        sentence = (
+            f"The guest of wristband {event.lost_number} gets EUR 4.50 back from the venue, "
+            f"and ends up with EUR 20.00 on wristband {event.replacement_number}."
+        )
+        assert sentence in preview.text
+        result = laptop.confirm(preview).text
+        assert sentence in result and "no money left" not in result
+        pages = {address: page.text for address, page in laptop.walk(lost, *ROUTES.pages)}
+    assert sentence in pages["/changes"] and re.search(r"\d of \d registers", pages["/"])
+    assert [address for address, text in pages.items() if JARGON.search(text)] == []
 
 
 def test_manager_is_told_that_another_has_decided_the_case_meanwhile(tmp_path):

@@ -62,16 +62,16 @@ def test_complete_night_is_not_green_while_it_is_stale_or_a_device_has_a_fault(c
 @pytest.mark.parametrize(
     ("code", "severity", "light", "title"),
     [
-        ("reissue_override", Severity.WARNING, "plain", "3 of 3 bars are open"),
+        ("reissue_override", Severity.WARNING, "plain", "3 of 3 registers are open"),
         ("disk_full", Severity.WARNING, "amber", "1 problem needs action"),
         ("uplink_down", Severity.BLOCKING, "amber", "1 problem needs action"),
     ],
 )
 def test_banner_colour_agrees_with_its_words(code, severity, light, title):
     night, problems = troubled_night(), (Problem(code, severity, "Till", "Text.", "Remedy."),)
-    page = parse(replace(night, verdict="3 of 3 bars are open", devices=night.devices[:3], problems=problems))
+    page = parse(replace(night, verdict="3 of 3 registers are open", devices=night.devices[:3], problems=problems))
     assert (page[0].get("data-light"), page.find(".//h1").text) == (light, title)
-    assert "3 of 3 bars are open" in text_of(page, "verdict")
+    assert "3 of 3 registers are open" in text_of(page, "verdict")
 
 
 def test_acknowledged_fault_is_neither_amber_nor_green():
@@ -83,7 +83,7 @@ def test_yesterday_is_neither_green_nor_shown_as_current():
     report = replace(complete_night(), unix_ms=NOW_MS + 20 * HOUR_MS)
     assert parse(report)[0].get("data-light") == "plain"
     stale = replace(report, observer=replace(report.observer, is_stale=True))
-    assert parse(stale).find(".//h1").text == "Last known: All 6 bars are accounted for"
+    assert parse(stale).find(".//h1").text == "Last known: All 6 registers are accounted for"
 
 
 def test_bars_that_await_a_courier_are_not_shown_as_silent():
@@ -125,7 +125,8 @@ def test_the_map_has_every_device_and_shows_lag_couriers_and_the_uplink():
     assert len(parse(festival_night()).findall(".//*[@id='map']//g/g/title")) == 200 + 1
     text = text_of(parse(troubled_night()), "map")
     assert all(
-        part in text for part in ("12 to sync", "2 silent", "Phone 7", "Has sales from 2 bars", "Ledger: no connection")
+        part in text
+        for part in ("12 to sync", "2 silent", "Phone 7", "Has sales from 2 registers", "Ledger: no connection")
     )
     assert text.index("forest") < text.index("No connection") < text.index("main")
     assert text.count("No connection") == 1
@@ -181,7 +182,7 @@ def test_resolved_case_shows_its_cost_and_the_money_adds_up():
     )
     assert "EUR 4.50 lost" in text_of(page, "cases") and "at risk" not in text_of(page, "cases")
     assert "10.50 on wristbands" in text_of(page, "money")
-    assert "Total 54.50 = 50.00 top-ups less payouts + 4.50 lost" in text_of(page, "money")
+    assert "Total 54.50 = 50.00 top-ups less payouts + 4.50 lost" in text_of(page, "diagnostics")
 
 
 def test_rows_tell_devices_with_the_same_name_apart():

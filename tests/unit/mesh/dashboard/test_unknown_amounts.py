@@ -52,7 +52,7 @@ def test_sales_of_a_bar_that_is_out_of_contact_are_unknown(situation):
     assert page.find(".//*[@id='money']/progress") is None
     for scope in (ScopeKind.EVENT, ScopeKind.NIGHT):
         text = printed(replace(report, scope=scope))
-        assert "at bars unknown" in text and "Tent Open unknown" in text and "may be missing from 1 bar" in text
+        assert "at bars unknown" in text and "Tent Open unknown" in text and "may be missing from 1 register" in text
 
 
 @pytest.mark.parametrize("device", [CONNECTED, CLOSED], ids=["connected", "closed"])

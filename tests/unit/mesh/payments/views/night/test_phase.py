@@ -84,14 +84,14 @@ def test_replaced_devices_do_not_count_as_bars_that_could_be_open():
     event.sign_off(broken, SignOffType.RETIRED), event.write_off(lost)
     spare = Bar(event, "Spare")
     main.sell(), spare.sell()
-    assert event.report(main, spare).verdict == "2 of 2 bars are open"
+    assert event.report(main, spare).verdict == "2 of 2 registers are open"
 
 
 def test_truck_that_closes_early_does_not_start_the_close():
     event = Festival("Main", "Lake", "Truck")
     main, lake, truck = event.bars
     main.sell(), lake.sell(), truck.sell(), truck.close(), event.wait(5)
-    assert event.report(main, lake).verdict == "2 of 3 bars are open" and not advice(event.report(main, lake))
+    assert event.report(main, lake).verdict == "2 of 3 registers are open" and not advice(event.report(main, lake))
     for report in (event.report(main), event.report()):
         assert set(advice(report)) == {"Check its power. Connect it, or send a courier there."}
     main.close()

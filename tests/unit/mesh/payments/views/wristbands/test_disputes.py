@@ -106,7 +106,7 @@ def test_missing_writes_at_the_fork_do_not_hide_it_in_any_order(scene, on_genuin
         replica = Replica([scene.office, *logs])
         assert [case.card for case in replica.cases()].count(scene.guest.card) == 1
         assert not replica.accepts(scene.guest) and not replica.accepts(copy)
-    with pytest.raises(NoProof, match="only one of its branches"):
+    with pytest.raises(NoProof, match="only one of its histories"):
         prove_case(*scene.cases(), VENUE.root)
     scene.resolve(keep="Bar A")
     assert scene.balance() == 9500
