@@ -226,8 +226,10 @@ def drawers(report: NightReport, amounts: PartialAmounts) -> Markup | None:
 
     def row(drawer: Drawer) -> Sequence[Content]:
         name = labels.get(drawer.serial) or drawer.device
-        if drawer.counted_minor is None or drawer.difference_minor is None:
+        if drawer.counted_minor is None:
             return name, amounts.of_bar(drawer.serial, drawer.expected_minor), "Not yet", "–"
+        if drawer.difference_minor is None:
+            return f"{name}, Z report {drawer.z}", "No float", amount(report, drawer.counted_minor), "–"
         return (
             f"{name}, Z report {drawer.z}",
             amount(report, drawer.expected_minor),

@@ -157,13 +157,15 @@ def _tap_notice_text(screen: Amber, currency: Currency, abilities: Abilities) ->
     )
     if previous.unfinished is not None and previous.unfinished.tap_id == screen.tap_id:
         text, previous = _cancelled_torn_tap_text(order), PreviousOrder()
+    elif notice is TapNotice.NOT_THE_ONE_THAT_PAID and screen.info is BALANCE_SYNC and screen.basket is not None:
+        variant = screen.basket.note
     elif notice in _ASK_FOR_TAP and screen.basket is not None:
         basket = screen.basket
         if basket.corrects is not None:
             variant = join(": ", (order, correction_prompt(basket, currency)))
         elif basket.operation is Operation.VOID and basket.order is None:
             variant = sentences(with_full_stop(order), prompts.CANCELLATION)
-        elif basket.info is BALANCE_SYNC:
+        elif basket.info is BALANCE_SYNC and not basket.note:
             variant = _("Sync balance: tap the same wristband again, or cancel.")
         how = prompts.split_prompt(basket, currency, abilities) or prompts.top_up_method(basket, abilities)
         prompt = _prompt_without_tap(order, basket, currency, abilities) or sentences(variant or text, how)

@@ -227,7 +227,7 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
     elif basket.card and basket.is_refund and not pays_guest:
         staff = _("Tap the guest's own wristband.")
     elif basket.info is BALANCE_SYNC:
-        staff = _("Tap the same wristband again to update its balance.")
+        staff = basket.note or _("Tap the same wristband again to update its balance.")
     elif basket.card and basket.operation is Operation.VOID:
         staff = _("Tap the wristband that paid.") if basket.order else prompts.CANCELLATION
     elif basket.card:

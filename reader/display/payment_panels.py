@@ -27,7 +27,7 @@ from reader.payments.abilities import Abilities
 from reader.payments.handler import PendingPayment
 from reader.payments.table import HANDLERS, payment_choices
 from reader.payments.top_up_voids import CARD_REFUND_DUE
-from reader.payments.top_ups import ARM_AGAIN, TAP_CONFIRMS
+from reader.payments.top_ups import ARM_AGAIN, CASH_OR_CARD, TAP_CONFIRMS
 from reader.payments.voucher import is_limited_to_goods
 from reader.tap.cancellation import can_cancel
 from reader.tap.events import OrderSettled
@@ -59,8 +59,9 @@ def open_order_panel(
         due, choices = currency.format(order.due_minor), (handler.command, *others, Choice.CANCEL)
         return Panel(Light.AMBER, pending.notice.title, due, pending.attendee, pending.staff, choices)
     is_armed = isinstance(phase, Armed)
+    is_declined = not is_armed and not basket.asks_method
     cancel = (Choice.CANCEL,) if can_cancel(order, is_armed=is_armed) else ()
-    choices = (*payment_choices(basket, abilities, is_armed=is_armed), *cancel, *(() if is_armed else new_orders))
+    choices = (*payment_choices(basket, abilities, is_armed=is_armed), *cancel, *(new_orders if is_declined else ()))
     if basket.is_paid_by_card:
         panel = _paid_top_up(basket, is_armed=is_armed)
     elif order is not None and order.is_card_refund:
@@ -150,6 +151,8 @@ def _unpaid(basket: Basket, currency: Currency, abilities: Abilities) -> Panel:
         title = OPERATIONS[basket.operation].waiting_title
         staff = sentences(_("Not refunded yet."), give_back_text(basket, currency, abilities))
         return Panel(Light.PLAIN, title, "", _("One moment, please."), staff)
+    if basket.asks_method:
+        return Panel(Light.PLAIN, basket.info.waiting_title, attendee=_("Please pay."), staff=CASH_OR_CARD.staff)
     staff = _("Take another payment.")
     if basket.operation in TOP_UPS:
         staff = _("Try the card again, or take cash and {choose}.").format(choose=ARM_AGAIN)

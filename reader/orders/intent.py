@@ -74,6 +74,8 @@ class Basket:
     supervisor: int = 0
     credit: CreditPart | None = None
     """The ticket's credit that this top-up loads, or that this void frees."""
+    asks_method: bool = False
+    """True for a top-up that accepts no tap until staff have chosen cash or card."""
 
     @property
     def corrected_minor(self) -> int:

@@ -52,9 +52,7 @@ class CashHandler(handler.PaymentHandler):
     def obstacle(self, abilities: Abilities) -> str:
         if not abilities.takes_cash:
             return NO_CASH
-        text = _("open the drawer before you take cash: enter the float, like 'float 100'").vary(
-            on_page="open the drawer first: touch More, Cash drawer, Open drawer"
-        )
+        text = _("open the drawer before you take cash: enter the float, like 'float 100'")
         return "" if abilities.has_open_drawer else text
 
     def parse(self, words: list[str], parse_amount: Callable[[list[str]], int]) -> handler.Pay | None:

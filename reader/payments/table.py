@@ -38,6 +38,8 @@ def takes_cards(abilities: Abilities) -> bool:
 
 def payment_choices(basket: Basket, abilities: Abilities, *, is_armed: bool = True) -> tuple[str, ...]:
     """Return the commands that can settle `basket` here. A basket that is not armed needs one for a tap too."""
+    if basket.asks_method:
+        return _direct_choices([HANDLERS[PaymentMethod.CASH], HANDLERS[PaymentMethod.CARD]], abilities)
     order, operation = basket.order, basket.operation
     required = None if order is None else order.required_method
     can_arm = not is_armed and required in {None, PaymentMethod.WRISTBAND} and abilities.can_tap(operation)

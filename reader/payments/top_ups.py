@@ -24,6 +24,7 @@ from reader.wristbands.order_checks import check_order, next_tap
 
 ARM_AGAIN: Final = type_or_touch("type 'wristband'", _("Wristband"))
 TAP_CONFIRMS: Final = _("Tapping the wristband also confirms that the card was charged.")
+CASH_OR_CARD: Final = handler.PaymentNotice("cash_or_card", "", "", _("Cash or card?"))
 NOT_POSSIBLE: Final = handler.PaymentNotice(
     "top_up_not_possible",
     _("NOT CHARGED"),
@@ -57,7 +58,7 @@ def pay_top_up(request: handler.Pay, basket: Basket, context: handler.PaymentCon
             order = order_for_amount(basket.amount_minor, basket.tap_id, 0, basket.cashier)
             return handler.AwaitTerminal(replace(order, top_up=basket.operation, cash_increment=basket.cash_increment))
         case handler.Pay(PaymentMethod.CASH | PaymentMethod.WRISTBAND, amount_minor=None):
-            return handler.AwaitWristband(basket)
+            return handler.AwaitWristband(replace(basket, asks_method=False))
         case _:
             return None
 

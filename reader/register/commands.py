@@ -125,21 +125,28 @@ class Register:
                 return notice_reply("signed_in", _("SIGNED OUT"), _("Nobody is signed in here."), cashier=0, name="")
             case ["clock", *words]:
                 return await self.clock.execute(" ".join(words), partial(self.permissions.require_supervisor, screen))
-            case ["float", *amount]:
-                minor = self._amount(" ".join(amount), "float 100")
-                await self.drawer.open(minor, partial(self.permissions.authorise, screen), self.before_float)
-                self._kick_drawer()
-                text = _("Opening float: {amount}.").format(amount=self._money(minor))
-                return notice_reply("drawer", _("DRAWER OPEN"), text, float_minor=minor)
+            case ["float", amount, "then"]:  # It must not change the night of the order that asked for it.
+                return await self._open_drawer(amount, screen, None)
+            case ["float", *words]:
+                return await self._open_drawer(" ".join(words), screen, self.before_float)
             case ["put", "in", *rest]:
                 return await self._move_cash(TillAction.PUT_IN, "put in 20", rest, screen)
             case ["take", "out", *rest]:
                 return await self._move_cash(TillAction.TAKE_OUT, "take out 50 ice", rest, screen)
-            case ["count", *amount]:
-                minor = self._amount(" ".join(amount), "count 82.50")
+            case ["count", *words]:
+                minor = self._amount(" ".join(words), "count 82.50")
                 return await self._reports.close_day(minor, self.cashiers.at(screen), screen)
             case _:
                 return await self._look_up(line, screen)
+
+    async def _open_drawer(
+        self, amount: str, screen: str, before: Callable[[], Awaitable[object]] | None
+    ) -> RegisterReply:
+        minor = self._amount(amount, "float 100")
+        await self.drawer.open(minor, self.cashiers.at(screen), before)
+        self._kick_drawer()
+        text = _("Opening float: {amount}.").format(amount=self._money(minor))
+        return notice_reply("drawer", _("DRAWER OPEN"), text, float_minor=minor)
 
     def _check_cash_command(self, verb: str) -> None:
         """Refuse cash at a bar that takes none. A drawer that is still open can be emptied and counted."""

@@ -23,7 +23,7 @@ from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.entries.till import NOT_COUNTED, TillAction, TillBody, decode_till
 from mesh.payments.running.device import Device
-from mesh.payments.views.register.day import BusinessDay, business_days, days_of_shifts
+from mesh.payments.views.register.day import BusinessDay, add_till, business_days, days_of_shifts
 from mesh.payments.views.register.replay import replay_days
 from mesh.payments.views.sales.journal import Journal, fields_of, post_shifts
 from mesh.payments.views.sales.log_order import RegisterLog
@@ -45,6 +45,14 @@ class RegisterError(LocalError):
 
 class WrongPin(RegisterError):
     """A PIN was wrong, which delays further attempts."""
+
+
+class FloatNeeded(RegisterError):
+    """Cash cannot move until the shift has a float. A page asks for it, and repeats the command."""
+
+    def __init__(self) -> None:
+        text = _("open the drawer first: enter the float, like 'float 100'. Nothing was changed")
+        super().__init__(text.vary(on_page="The drawer is not open yet."))
 
 
 class Drawer:
@@ -76,20 +84,16 @@ class Drawer:
                 self.state = state
 
     async def open(
-        self,
-        amount_minor: int,
-        authorise: Callable[[Amounts], Giveaway],
-        before: Callable[[], Awaitable[object]] | None = None,
+        self, amount_minor: int, cashier: int, before: Callable[[], Awaitable[object]] | None = None
     ) -> None:
         """Record the opening float and start accepting cash. `before` runs only if the float is accepted."""
         self._require_closed()
-        cashier, drafts = _authorise_float(await self.day(), authorise)
         if before is not None:
             await before()  # Outside the lock, because it may end the previous night's shift.
         async with self._lock:
             self._require_closed()
             body = TillBody(TillAction.FLOAT, cashier, amount_minor)
-            await self._append(body, replace(self.state, is_open=True), drafts)
+            await self._append(body, replace(self.state, is_open=True))
 
     def _require_closed(self) -> None:
         if self.state.is_open:
@@ -104,10 +108,7 @@ class Drawer:
         """Record cash that is put in or taken out other than by a sale."""
         async with self._lock:
             if not self.state.is_open:
-                text = _("open the drawer first: enter the float, like 'float 100'. Nothing was changed").vary(
-                    on_page="open the drawer first: touch More, Cash drawer, Open drawer"
-                )
-                raise RegisterError(text)
+                raise FloatNeeded
             giveaway = authorise({GiveawayReason.CASH_OUT: amount_minor} if action is TillAction.TAKE_OUT else {})
             body = TillBody(action, giveaway.cashier, amount_minor, note)
             await self._append(body, self.state, giveaway_drafts(giveaway))
@@ -140,13 +141,11 @@ class Drawer:
                 version, day = self._device.history.version, await self.day()
                 if counted_minor is None and (self.state.is_open or day.has_moved_cash):
                     raise RegisterError(COUNT_FIRST)
-                amount_minor, note = (day.expected_minor, NOT_COUNTED) if counted_minor is None else (counted_minor, "")
-                body = TillBody(TillAction.CLOSE, cashier, amount_minor, note, day.closing)
+                body = day.closing_entry(counted_minor, cashier)
                 if await self._device.with_pen(partial(self._close_if_unchanged, head, version, day, body)):
                     break
             self.state = replace(self.state, is_open=False)
-        day.drawer.counted_minor, day.drawer.is_unused, day.closed_by = amount_minor, counted_minor is None, cashier
-        day.closed_ms = self._device.surroundings.unix_ms()
+        add_till(day, body, self._device.surroundings.unix_ms())
         return day
 
     def _close_if_unchanged(
@@ -171,16 +170,6 @@ class Drawer:
             raise RegisterError(text)
         _write_till(body, replace(self.state, is_open=False), writer)
         return True
-
-
-def _authorise_float(day: BusinessDay, authorise: Callable[[Amounts], Giveaway]) -> tuple[int, list[EntryDraft]]:
-    """Return the float's cashier, and an entry for each cashier who took cash before it. Only top-ups can do that."""
-    taken = {cashier: minor for cashier, minor in day.cash_top_ups.items() if cashier and minor > 0}
-    approval = authorise({GiveawayReason.BEFORE_FLOAT: sum(taken.values())} if taken else {})
-    drafts = []
-    for cashier, minor in taken.items():
-        drafts += giveaway_drafts(Giveaway({GiveawayReason.BEFORE_FLOAT: minor}, cashier, approval.supervisor))
-    return approval.cashier, drafts
 
 
 def _refuse_during_order(store: BatchStore) -> None:

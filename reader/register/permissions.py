@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from mesh.limits import SCREENS_REMEMBERED_MAX
 from mesh.messages import Message, _, join, message_of, with_console_text
 from mesh.payments.device.closing import reader_night
-from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
+from mesh.payments.entries.giveaway import Amounts, Giveaway
 from mesh.payments.entries.staff import NO_CASHIER
 from mesh.payments.running.device import Device
 from mesh.payments.views.giveaways.rules import RULES, exceeds_limit
@@ -187,8 +187,7 @@ class Permissions:
             return Giveaway(amounts, cashier, request.supervisor)
         if not self._exceeds_limit(cashier, amounts, replaces):
             return Giveaway(amounts, cashier)
-        # A supervisor who enters a float has not seen the cash that others took before it.
-        if self._cashiers.is_supervisor_at(screen) and GiveawayReason.BEFORE_FLOAT not in amounts:
+        if self._cashiers.is_supervisor_at(screen):
             return Giveaway(amounts, cashier, cashier)
         request.shown, request.is_waiting = amounts, True
         text = _("{action} is above your limit for tonight: {how}. Nothing was changed")

@@ -36,6 +36,7 @@ from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import in_doubt_minor, paid_out_minor
 from mesh.payments.views.wristbands.reissues import outgoing_reissues, record_after_reissue
+from mesh.payments.views.wristbands.replacements import current_replacements
 from mesh.payments.views.wristbands.statement import AccountStatement, records_replaced, wristband_statement
 from mesh.payments.views.wristbands.witnesses import witnessing_taps
 from reader.display import assistance
@@ -88,6 +89,8 @@ async def parse_account_command(
             _refuse_if_moved_twice(device, card)
             cashier = signer() if await _check_request(device, card, request) else None
             is_recorded = request.side is not None and await reimburse_side(device, card, request.side, authorise)
+            if sync := await _sync_replacement(device, card, sighted):
+                return sync
             order = await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
             if cashier is not None:
                 override = ReissueOverride(card, order.amount_minor, cashier)
@@ -101,7 +104,8 @@ async def parse_account_command(
                 raise CannotReissue(
                     _("tap the wristband without an order first, then sync its balance. Nothing was changed")
                 )
-            return await _correct(device, last.card, last.account.signed_record, sighted(last.card))
+            statement = await _statement(device, last.card, [last.account.signed_record, *sighted(last.card)])
+            return _correct(device, last.card, last.account.signed_record[:RECORD_BYTES], statement)
         case _:
             return None
 
@@ -160,6 +164,24 @@ async def _reissue(
     return NewOrder(Operation.REISSUE, amount_minor, await _record_to_consume(device, card, statement), note=note)
 
 
+async def _sync_replacement(device: Device, old: bytes, sighted: Callable[[bytes], Sequence[bytes]]) -> NewOrder | None:
+    """Return the balance sync that puts late money on the guest's current wristband, whose account has it already."""
+    current = current_replacements(device.cards, old)
+    if len(current) != 1 or (await _statement(device, old, sighted(old))).movable_minor:
+        return None
+    (card,) = current
+    statement = await _statement(device, card, sighted(card))
+    if not statement.newest:
+        return None
+    # The chip may hold the record of an aborted tap, which the statement leaves out.
+    records = [sealed[:RECORD_BYTES] for sealed in sighted(card)]
+    newest = max([statement.newest, *records], key=lambda record: decode_record(record).seq)
+    if statement.balance_minor <= decode_record(newest).balance:
+        return None
+    note = _("Tap the replacement, wristband {number}, to update its balance.").format(number=wristband_number(card))
+    return replace(_correct(device, card, newest, statement), note=note)
+
+
 def with_sync_warning(order: NewOrder, device: Device, now_s: float) -> NewOrder:
     """Add a warning to a replacement's prompt if some bars' sales may not have arrived."""
     if order.operation is not Operation.REISSUE or order.card:
@@ -210,19 +232,19 @@ async def _record_to_consume(device: Device, card: bytes, statement: AccountStat
     return min({record_after_reissue(record) for record in replaced} - replaced, default=statement.newest)
 
 
-async def _correct(device: Device, card: bytes, signed_record: bytes, sighted: Sequence[bytes]) -> NewOrder:
-    statement, number = await _statement(device, card, [signed_record, *sighted]), wristband_number(card)
+def _correct(device: Device, card: bytes, record: bytes, statement: AccountStatement) -> NewOrder:
+    number = wristband_number(card)
     if statement.missing or stale_credit_minor(device.views, card):
         reason = _("the balance of wristband {number} cannot be synced yet.").format(number=number)
         cause = (
             with_full_stop(_missing_text(device, statement)) if statement.missing else _("Please ask at the office.")
         )
         raise CannotReissue(sentences(reason, cause, _("Nothing was changed")))
-    if statement.balance_minor <= decode_record(signed_record[:RECORD_BYTES]).balance:
+    if statement.balance_minor <= decode_record(record).balance:
         raise CannotReissue(
             _("the balance of wristband {number} is already up to date. Nothing was changed").format(number=number)
         )
-    return NewOrder(Operation.REISSUE, statement.balance_minor, signed_record[:RECORD_BYTES], card)
+    return NewOrder(Operation.REISSUE, statement.balance_minor, record, card)
 
 
 async def _statement(device: Device, card: bytes, sighted: Sequence[bytes]) -> AccountStatement:

@@ -1,7 +1,7 @@
 // The card's buttons for the reader's current state. `app` is the App of page.js.
 import { PAYMENT_LABELS } from "./catalogue.js";
 import { likelyCash, money, roundMoney, typedMoney } from "./money.js";
-import { voidTopUp } from "./order_prompts.js";
+import { askFloat, voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
 
 const NOTES_SHOWN = 4, NOTES_MAX = 6; // Beside the exact amount, and after Cash was touched.
@@ -25,7 +25,8 @@ export function cardActions(app) {
   const receipt = state.has_top_up_receipt && (state.light === "green" || !state.ms || app.isDismissed) ? [command(TEXTS.receipt, "receipt topup"), button(TEXTS.takeBack, () => voidTopUp(app))]
     : can("receipt") && !state.ms ? [command(TEXTS.receipt, "receipt")] : [];
   const [unpaid] = app.orders.unpaid;
-  const { step } = state.night, night = step && state.light === "plain" && !state.table.length ? [command(...step, true)] : [];
+  // After a count, another shift may follow, so closing the night is not highlighted.
+  const { step } = state.night, night = step && state.light === "plain" && !state.table.length ? [command(...step, step[1] !== "close")] : [];
   if (!unpaid || !app.sells || state.light === "green" || state.table.length) return { buttons: [...night, ...receipt] };
   return { caption: TEXTS.notPaid(app.describe(unpaid)), buttons: [...unpaidActions(app, unpaid), ...night, ...receipt] };
 }
@@ -56,7 +57,8 @@ function paymentActions(app, can, command) {
 
   const cash = PAYMENT_LABELS.get("cash");
   const method = (choice) => {
-    if (choice === "float") return ask(cash, TEXTS.ask.floatFirst, "float");
+    // After the float, staff still have to say which banknote pays for a sale.
+    if (choice === "float") return due > 0 ? button(cash, () => askFloat(app)) : command(cash, "cash");
     if (choice === "cash" && notes) return open(cash, "cash");
     return PAYMENT_LABELS.has(choice) ? command(PAYMENT_LABELS.get(choice), choice) : [];
   };

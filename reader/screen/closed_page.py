@@ -36,9 +36,10 @@ POLL_S: Final = 1.0
 PROBE_BYTES: Final = 1024 * 1024
 ELSEWHERE: Final = _("Use another reader: this one cannot save sales. Earlier sales are safe.")
 UNFINISHED: Final = _(
-    "If the last order did not turn green, do not serve it. Cancel it once this reader works again, to refund any "
-    "charge."
+    "If the last order did not turn green, do not serve it yet. Once this reader works again, tap the same wristband "
+    "to finish it. If the guest has left or paid elsewhere, cancel it instead, to refund any charge."
 )
+"""A failed disk cannot record that an order was given up, so this offers the same choice as the restart."""
 
 
 @dataclass(slots=True)

@@ -14,8 +14,8 @@ export class Closing {
   count() {
     const { desk } = this.app, { confirm } = TEXTS.drawer;
     desk.ask(TEXTS.ask.count, "amount", TEXTS.ok, async (counted) => {
-      const drawer = await fetchJson("/drawer"), difference = drawer ? toMinor(counted) - drawer.expected_minor : 0;
-      const verdict = !drawer ? "" : !difference ? confirm.matches : (difference < 0 ? confirm.short : confirm.over)(money(Math.abs(difference)));
+      const expected = (await fetchJson("/drawer"))?.expected_minor ?? null, difference = toMinor(counted) - expected;
+      const verdict = expected === null ? "" : !difference ? confirm.matches : (difference < 0 ? confirm.short : confirm.over)(money(Math.abs(difference)));
       desk.menu([confirm.counted(counted), verdict, confirm.ask].join(" "), () => [
         { name: confirm.again, act: () => { desk.close(); this.count(); } },
         { name: confirm.close, act: () => this.endShift(counted) },
@@ -75,12 +75,9 @@ export class Closing {
     ], { wide: true });
   }
 
-  // A desk takes cash even without a float, and would then expect yesterday's cash in its drawer.
   openNight() {
-    const { app } = this, { desk } = app;
-    desk.close();
-    app.do("open");
-    if (app.orderCommand === "topup" && !app.about.has_open_drawer) desk.ask(TEXTS.ask.float, "amount", TEXTS.ok, (value) => app.do(`float ${value}`));
+    this.app.desk.close();
+    this.app.do("open");
   }
 
   // Called when the selling view returns.

@@ -75,16 +75,17 @@ export function more(app) {
   const printZ = () => (app.about.prints ? [entry(TEXTS.drawer.printZ, commandAction(app, "print z"))] : []);
   const count = entry(TEXTS.drawer.count, () => app.closing.count());
 
-  const drawer = () => (app.about.has_open_drawer ? [
+  const moveCash = () => [
     ...(app.about.takes_cash ? [entry(TEXTS.drawer.putIn, amount(TEXTS.ask.putIn, TEXTS.ok, "put in"))] : []),
     entry(TEXTS.drawer.takeOut, amount(TEXTS.ask.takeOut, TEXTS.ok, "take out")),
-    count,
-  ] : [
+  ];
+  const drawer = () => (app.about.has_open_drawer ? [...moveCash(), count] : [
     entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float")),
     night(commandAction(app, "close")),
-    ...(can("topup") ? [count] : []), // A till takes cash even without a float. This keeps its position.
+    ...(can("topup") ? [count] : []), // Typed top-ups need no float. This keeps its position.
     ...printZ(),
     ...nextNight(),
+    ...moveCash(),
   ]);
 
   const wristbands = () => [

@@ -54,6 +54,8 @@ class NightCommands:
             raise RegisterError(_CORRECTING)
         if line in _VERBS:
             return await (self._close(screen) if _VERBS[line] == CLOSE else self._keeper.open_on_request())
+        if self._is_stall and line.startswith("float "):  # Each of a stall's shifts is a night.
+            line = line.removesuffix(" then")
         before, result = self._keeper.night.number, await self._register.execute(line, screen)
         match line.split(), result:
             case ["float", *_amount], RegisterReply() as reply:

@@ -56,3 +56,14 @@ export function voidTopUp(app) {
     { wide: true },
   );
 }
+
+// Ask for the shift's float. `repeat` sends the command that needed it again, unless another order has begun meanwhile.
+export function askFloat(app, repeat) {
+  const before = app.state.open_order;
+  app.desk.close();
+  app.desk.ask(TEXTS.ask.floatFirst, "amount", TEXTS.ok, (amount) => {
+    const float = `float ${amount} then`;
+    if (repeat && (!app.state.open_order || app.state.open_order === before)) repeat(`${float} `);
+    else app.do(float);
+  });
+}

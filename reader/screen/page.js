@@ -9,7 +9,7 @@ import { watchKeyboard } from "./keyboard.js";
 import { askForProof, askForReplacementPin, askSupervisor, signIn } from "./menus.js";
 import { money, setDecimals, toMinor, typedMoney } from "./money.js";
 import { Order, Prices } from "./order.js";
-import { confirmTopUp } from "./order_prompts.js";
+import { askFloat, confirmTopUp } from "./order_prompts.js";
 import { Orders } from "./orders.js";
 import { Preview } from "./preview.js";
 import { QuantityKeys } from "./quantity.js";
@@ -46,7 +46,7 @@ class App {
     this.takenOver = ""; // The id of another screen's open order that staff are finishing here.
     this.isSignInDue = false; // True from a sign-out until the desk is free to ask for a PIN.
     this.signIns = 0; // How often the reader has accepted a PIN from this page.
-    this.repeat = () => {}; // Sends the latest command again, after a supervisor's approval.
+    this.repeat = () => {}; // Sends the latest command again, after a supervisor's approval or the float.
     this.look = { theme: "dark", stands: "across", ...load("look") };
     this.preview = new Preview();
     this.wire = new Wire(screen.id, {
@@ -147,6 +147,7 @@ class App {
     if (this.isOwn || !this.isFree) play(state.sound);
     if (state.pin?.[0] === "approve") askSupervisor(this, state.pin[1]);
     else if (state.pin?.[0].startsWith("reissue")) askForReplacementPin(this, ...state.pin);
+    else if (state.pin?.[0] === "float") askFloat(this, this.repeat);
     else if (state.pin || (this.isSigningIn && state.refuses)) signIn(this);
     else if (this.isSigningIn) this.onSignedIn();
     this.isSigningIn = false;
@@ -170,7 +171,7 @@ class App {
     this.isAdding = false;
     const order = this.restore(saved);
     if (this.hasPrices) this.order.join(order);
-    else this.desk.typed ||= typedMoney(order.total);
+    else if (!this.desk.isOpen) this.desk.typed ||= typedMoney(order.total);
   }
 
   onDisconnect(reason) {
@@ -299,7 +300,11 @@ class App {
   }
 
   submitDraft(approval, command = this.orderCommand) {
-    this.repeat = (given) => this.isEntering && this.submitDraft(given, command);
+    const { typed } = this.desk;
+    this.repeat = (given) => {
+      this.desk.typed = typed; // The question has cleared the keypad.
+      if (this.isEntering) this.submitDraft(given, command);
+    };
     const order = this.orders.takeDraft();
     if (!this.hasPrices) order.setTyped(this.desk.amount, { isTopUp: command === "topup" });
     this.orders.submit(order, { approval });

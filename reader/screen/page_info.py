@@ -152,8 +152,10 @@ class PageInfo:
         """Return who is signed in at a screen that may pair tablets, or None if it may not."""
         return self._register.cashiers.name_at(screen) if self._register.permissions.may_pair_tablets(screen) else None
 
-    async def expected_cash(self) -> int:
-        return (await self._register.drawer.day()).expected_minor
+    async def expected_cash(self) -> int | None:
+        """Return None for a shift without a float."""
+        day = await self._register.drawer.day()
+        return day.expected_minor if day.drawer.has_float else None
 
     async def receipts(self) -> list[ReceiptSummary]:
         """The last sales of this register, newest first."""

@@ -26,6 +26,8 @@ WebSocket messages::
 Stale commands are dropped because a repeated touch could charge a wristband that is still on the reader twice.
 `missed` lets the page keep the order.
 
+A state's `pin` asks for a PIN, or for the float (reader/screen/float_prompt.py).
+
 A page names its screen with a random id: in the WebSocket's query as `KEY&screen=ID`, and in a header for `/about`.
 A client that names none is a screen of its own for as long as it stays connected.
 """
@@ -180,7 +182,7 @@ def encode_outcomes(outcomes: Mapping[bytes, str]) -> str:
     return json.dumps({"outcomes": {order_id.hex(): outcome for order_id, outcome in outcomes.items()}})
 
 
-def encode_drawer(expected_minor: int) -> str:
+def encode_drawer(expected_minor: int | None) -> str:
     return json.dumps({"expected_minor": expected_minor})
 
 

@@ -25,7 +25,7 @@ from reader.payments.table import HANDLERS
 from reader.register import access_codes
 from reader.register.bar import own_names
 from reader.register.commands import Register
-from reader.register.drawer import RegisterError
+from reader.register.drawer import FloatNeeded, RegisterError
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG, FiscalDeadline
 from reader.register.last_top_up import build_correction, ends_with_top_up
 from reader.register.own_sales import scan_own_entries
@@ -37,6 +37,7 @@ from reader.register.revocation import REVOKED, starts_payment
 from reader.register.tickets import build_load
 from reader.screen.command_parser import normalise_command, parse_command, parse_correction
 from reader.screen.displays import LineDisplay
+from reader.screen.float_prompt import FLOAT_THEN_COMMAND, require_float
 from reader.screen.live import LiveScreen
 from reader.screen.night_commands import NightCommands
 from reader.screen.order_approval import authorise_order, may_give_away, refuse_second_refund, unfinished_giveaways
@@ -76,6 +77,11 @@ class StaffInput:
 
     async def handle_line(self, line: str, origin: Origin = TYPED) -> None:
         """Execute one command. An invalid line or a refused order ends the armed one; a drawer command does not."""
+        if answer := FLOAT_THEN_COMMAND.fullmatch(line):
+            await self.handle_line(answer["float"], origin)
+            if not self._abilities().has_open_drawer:
+                return
+            line = answer["command"]
         line, ticket = self._resolve_scan(line)
         try:
             command = await self._execute_or_parse(line, origin, ticket)
@@ -85,8 +91,7 @@ class StaffInput:
                 await self._checkout.send(InvalidCommand(reason))  # Or the next tap would complete the earlier order.
                 return
             self._lines.show_rejection(reason)
-            pin_prompt = (error.verb, error.title) if isinstance(error, PinNeeded) else None
-            self._live.show_rejection(reason, origin.screen, pin_prompt)
+            self._live.show_rejection(reason, origin.screen, _prompt_for(error))
             return
         if isinstance(command, RegisterReply):
             self.show_reply(command, origin.screen)
@@ -134,6 +139,8 @@ class StaffInput:
             await self._until_processed()  # It may complete a refund that was just entered.
         if self._device.is_revoked and starts_payment(command, self._live.machine):
             raise RegisterError(REVOKED)
+        if origin.screen != CONSOLE:  # Programs that type orders cannot answer a question.
+            command = require_float(command, self._live.machine.phase, self._abilities())
         if (obstacle := self._quota_obstacle(command) or self._obstacle(command)) is not None:
             raise RegisterError(obstacle)
         if isinstance(command, RefundOrder | VoidLastSale):
@@ -300,3 +307,10 @@ class StaffInput:
                 return HANDLERS[method].obstacle(abilities.for_refund() if is_refund else abilities) or None
             case _:
                 return None
+
+
+def _prompt_for(error: LocalError) -> tuple[str, str] | None:
+    """Return the verb and the title of the input that a page asks for after this refusal."""
+    if isinstance(error, PinNeeded):
+        return error.verb, error.title
+    return ("float", "") if isinstance(error, FloatNeeded) else None

@@ -177,7 +177,7 @@ export const TEXTS = {
     issue: _("First top-up (optional)"),
     reissue: _("Number of the lost wristband"),
     float: _("Opening float: how much cash is in the drawer?"),
-    floatFirst: _("First count the float: how much is in the drawer before this sale?"),
+    floatFirst: _("Opening float: how much is in the drawer before this payment?"),
     quantity: _("How many?"),
     returned: (name) => _("{name}: how many are returned?", { name }),
     putIn: _("Cash added to the drawer"),

@@ -43,6 +43,7 @@ class NewOrder:
     """True if a manager's PIN was entered with the order."""
     supervisor: int = 0
     credit: CreditPart | None = None
+    asks_method: bool = False
 
     def to_basket(self, nonce: bytes, begun_ms: int) -> Basket:
         """`nonce` is 16 fresh random bytes, and `begun_ms` is Unix time."""
@@ -62,6 +63,7 @@ class NewOrder:
             reason=self.reason,
             is_overridden=self.is_overridden,
             credit=self.credit,
+            asks_method=self.asks_method,
         )
 
 

@@ -80,6 +80,9 @@ ORDER_TIMEOUT_S: Final = 120
 DECLINED_ORDER_TIMEOUT_S: Final = 60
 """Time during which a declined order can still be paid by another method."""
 
+METHOD_TIMEOUT_S: Final = 600
+"""Lifetime of a top-up that waits for its method. Staff may be counting the float, and no tap can complete it."""
+
 GIVE_UP_NOTICES: Final = (TapNotice.CANNOT_FOLLOW, NOT_POSSIBLE)
 """The notices whose only instruction is to cancel."""
 
@@ -127,6 +130,8 @@ def has_timed_out(state: TapState, now_us: int) -> bool:
     match state.phase:
         case Armed(since_us=since):
             return now_us - since > ORDER_TIMEOUT_S * 1_000_000
+        case Idle(unpaid=Basket(asks_method=True), since_us=since):
+            return now_us - since > METHOD_TIMEOUT_S * 1_000_000
         case Idle(unpaid=Basket(), since_us=since) if state.partial is None:
             return now_us - since > DECLINED_ORDER_TIMEOUT_S * 1_000_000
         case _:

@@ -10,6 +10,7 @@ from mesh.payments.entries.transaction import CREDITS
 from reader.orders.intent import Basket, Intent, next_basket
 from reader.orders.order_id import order_id_of
 from reader.payments.refunds import plan_refund
+from reader.payments.top_ups import CASH_OR_CARD
 from reader.tap import cancellation, events, payment_flow, phases, spent_vouchers, torn_credits
 from reader.tap.events import Amber, PreviousOrder, Show, TapNotice
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished
@@ -105,6 +106,8 @@ def _arm(state: TapState, basket: Basket, amends: bytes, context: TapContext) ->
     if basket.order is not None and basket.order.is_settled:
         return payment_flow.complete_sale(state, basket.order)  # Nothing is due, as for a gift or a cup exchange.
     previous = events.NO_PREVIOUS_ORDER if amends else _previous_order(state)
+    if basket.asks_method:
+        return replace(state, phase=Idle(basket, context.now_us)), (Show(order_notice(CASH_OR_CARD, basket, previous)),)
     armed = Armed(basket, context.now_us, previous)
     return replace(state, phase=armed), (Show(armed_notice(basket, previous)),)
 

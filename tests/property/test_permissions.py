@@ -135,7 +135,6 @@ def test_every_way_of_giving_value_away_needs_a_supervisor_and_is_reported(tmp_p
         (("order beer, 1 cup back", "cash"), "order 3 cup back", ["cash"]),
         ((), "order soup, 1 cup back", ["tap"]),
         ((), "take out 300 safe", []),
-        (("count 1", f"sign in {ANNA}", "topup 40", "tap", "payout", "tap"), "float 1", []),
     ]
 
     async def scene(till):
@@ -148,9 +147,9 @@ def test_every_way_of_giving_value_away_needs_a_supervisor_and_is_reported(tmp_p
     report = read_night(play(tmp_path, scene, limit_minor=0))
     given = {"top_up_void": 1500, "refund": 441 + 517 + 200, "unstated": 100, **dict.fromkeys(reasons, 200)}
     given |= {"gift": 517, "artist": 517, "spilled": 1034, "staff": 241, "reversal": -241}
-    given |= {"deposit_return": 800, "cash_out": 30_000, "before_float": 4000}
+    given |= {"deposit_return": 800, "cash_out": 30_000}
     assert totals(report) == {("Anna", reason): (minor, minor) for reason, minor in given.items()}
-    assert {*given, "reimbursement"} == {reason.name.lower() for reason in GiveawayReason}
+    assert {*given, "before_float", "reimbursement"} == {reason.name.lower() for reason in GiveawayReason}
     assert {one.supervisors for one in report.giveaways} == {("Bert",)} and not warnings(report)
 
 
@@ -193,19 +192,26 @@ def test_signing_out_cancels_the_cashiers_unpaid_order(tmp_path):
     play(tmp_path, scene)
 
 
-def test_cash_before_the_float_is_reported_for_the_cashier_who_took_it(tmp_path):
+@pytest.mark.parametrize(
+    ("steps", "difference"),
+    [
+        (["count 130"], None),
+        (["count 630"], 0),
+        (["float 100", "count 130"], None),
+        (["float 130", "count 130"], 0),
+        (["float 130", "count 125"], -500),
+    ],
+)
+def test_typed_top_up_is_judged_only_against_a_stated_float(tmp_path, steps, difference):
     async def scene(till):
-        await till.do("count 600", f"sign in {ANNA}", "topup 30", "tap", "topup 9", "card", "tap")
-        await till.do(f"sign in {BERT}")
-        await till.refuses("float 600")
-        await till.do(BERT)
+        await till.do("count 600", f"sign in {ANNA}", "topup 30", "tap", *steps[:-1])
+        z_report, *_ = await till.host.type(steps[-1])
+        assert z_report.fields["drawer"]["difference_minor"] == difference
+        assert ("DIFFERENCE" in z_report.text) == (difference is not None)
 
-    assert warnings(read_night(play(tmp_path, scene))) == [
-        (
-            "Anna is over the limit with EUR 30.00 at Bar A: Cash taken before the float EUR 30.00. "
-            "Bert approved EUR 30.00."
-        )
-    ]
+    report = read_night(play(tmp_path, scene))
+    assert [drawer.difference_minor for drawer in report.drawers] == [0, difference]
+    assert not report.giveaways
 
 
 def test_deposits_have_their_own_limit(tmp_path):

@@ -68,6 +68,9 @@ STORIES = {
     "staffs_mistakes_lose_no_cash": (
         f"{OWN_TILL} top_up enter_float enter_card_as_cash=80 count_drawer#1 next_night top_up count_drawer"
     ),
+    "change_of_shift_blames_nobody": (
+        f"{OWN_TILL} enter_float top_up count_drawer#1 top_up count_drawer#1 top_up enter_float count_drawer"
+    ),
     "missing_cash_is_named": f"{OWN_TILL} enter_float mistype_top_up pocket_cash=5 count_drawer",
 }
 

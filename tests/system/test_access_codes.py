@@ -120,6 +120,8 @@ def test_offline_payout_after_the_event_needs_the_managers_pin(tmp_path, stack, 
     staff.reads("TOPPED UP")
 
     Fingers(staff.page).touch("More", "Wristbands", "Payout")
+    staff.reads("Opening float")
+    staff.touch(*"50", "OK")
     staff.sees("plain", "PAYOUT")
     till.present()
     assert till.program.until("red")["reason"] == "check_unanswered"
@@ -140,6 +142,7 @@ def test_guest_link_faces_the_guest_and_leaves_when_the_next_order_is_entered(tm
     till.start("--screen=0")
     browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), Gallery(None))
+    till.request("float 100")
     for image, touches in (("first", ["7"]), ("second", ["More", "Top up"])):
         until_guest_link(staff, till.tap("topup 20", image)["wristband"])
         Fingers(staff.page).touch(*touches)

@@ -193,8 +193,7 @@ def refuse_to_retire_with_unsettled_sale(site, event):
 
 def close_night(site, event):
     for bar in site.bars:
-        with bar.page() as page:
-            page.command("close")
+        bar.close_night()
     closing_page = event.office.wait_for("/closing", "Night 1: complete")
     archived = event.office.confirm(event.office.submit(closing_page, "/closing/archive"))
     assert "Download night-1.zip" in archived.text

@@ -61,8 +61,7 @@ def sell_and_close(laptop, till, organiser):
         organiser.type(laptop, set_up, codes["Laptop"])
         organiser.type(till.machine, set_up, codes["Bar A"])
         event.top_up(till, "ada", 40_00)
-        with till.page() as page:
-            page.command("close")
+        till.close_night()
         office.wait_for("/closing", "Night 1: complete")
         wait_until(lambda: till.machine.run(retire, check=False).returncode == 0)
     return event.wristbands["ada"].image.uid

@@ -118,6 +118,12 @@ def lines_sold(device: Path) -> list[list[tuple[int, int]]]:
     return [[(line.quantity, line.gross_minor) for line in sale.order.lines] for sale in sales]
 
 
+def enter_float(staff: Fingers, amount: str) -> None:
+    staff.reads("Opening float")
+    staff.type(amount)
+    staff.touch("OK")
+
+
 def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> None:
     """Sign in at the PIN prompt, and top up EUR 40."""
     staff.reads("Enter your PIN")
@@ -131,6 +137,7 @@ def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> Non
     staff.touch("More", "Top up")
     staff.type("40")
     staff.touch("OK")
+    enter_float(staff, "60")
     field.present()
     staff.sees("green", "TOPPED UP")
     field.end()
@@ -187,17 +194,13 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
         staff.touch("Pay")
         staff.sees("plain", "TO PAY")
 
-        # A part on one wristband, and the rest in cash: for that the drawer is opened first.
+        # A part on one wristband, and the rest in cash.
         staff.choose("Split")
         staff.type("4")
         staff.touch("OK")
         field.present()
         staff.sees("plain", "STILL TO PAY")
         assert staff.text(".guest .sum") == "3.00"
-        staff.choose("Cash")
-        staff.reads("First count the float")
-        staff.type("100")
-        staff.touch("OK")
         staff.choose("5")
         staff.sees("green", "PAID")
         assert "Change EUR 2.00" in staff.text(".staff .say")
@@ -231,6 +234,7 @@ def test_keypad_sales_are_durable_once_approved(device: Path, field: NfcField, b
         staff.touch("More", "Top up")
         staff.type("20")
         staff.touch("OK")
+        enter_float(staff, "100")
         field.present()
         staff.sees("green", "TOPPED UP")
         field.end()
@@ -274,6 +278,7 @@ def test_page_offers_every_wristband_operation(device: Path, field: NfcField, br
         field.present_again(selling, staff)
         wristbands("New wristband", "5")
         staff.touch("OK")
+        enter_float(staff, "100")
         staff.sees("red", "DECLINED")
         staff.reads("already in use")
         staff.touch("More", "Top up")

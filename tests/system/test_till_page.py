@@ -162,3 +162,55 @@ def test_shift_at_a_till(tmp_path, stack, require_program):
     products = {row["product"]: row["quantity"] for row in takings(ledger)["products"]}
     assert products == {"Cup": -3, "Glass": -1, "refunds without a receipt": 0}
     assert section(run_ok(SETTLEMENT, "show", "--dir", ledger), "Deposits and tips")[-1][2] == "9.00"
+
+
+def enter_float(staff, then):
+    staff.reads("Opening float")
+    staff.touch(*"50", "OK")
+    staff.sees(*then)
+
+
+def tap(staff, till, result):
+    till.present()
+    staff.sees("green", result)
+    till.remove_wristband()
+
+
+@pytest.mark.parametrize("terminal", [(), ("--card-terminal", "by hand")], ids=["cash", "cards"])
+def test_first_cash_movement_of_each_shift_asks_for_the_float(tmp_path, stack, require_program, terminal):
+    office = create_office(tmp_path / "event")
+    publish_list(office, CATALOGUE, PRICES)
+    till = Reader(enrol(office, "Entrance", "till"), stack)
+    till.start("--screen=0", *terminal)
+    browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
+    screenshots = os.environ.get("TAPMESH_SCREENSHOTS")
+    gallery = Gallery(screenshots and Path(screenshots) / f"float-{len(terminal)}")
+    staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
+    staff.reads("Return deposit")
+    staff.touch("8", "Top up")
+    if terminal:
+        staff.choose("Card")
+        staff.sees("amber", "CARD CHARGED?")
+        tap(staff, till, "TOPPED UP")
+        staff.touch("8", "Top up")
+        staff.choose("Cash")
+    enter_float(staff, then=("plain", "TOP-UP"))
+    staff.reads("Take cash.")
+    tap(staff, till, "TOPPED UP")
+    assert count(staff, till, "58")["drawer"]["difference_minor"] == 0
+    staff.touch("Keep the night open")
+    staff.reads("Close night 1")
+    assert staff.page.run("!document.querySelector('.card button.lit')")
+
+    if terminal:
+        staff.touch("More", "Cash drawer", "Cash out", "3", "OK")
+        enter_float(staff, then=("plain", "CASH OUT"))
+    else:
+        till.request("close", "closed")
+        staff.sees("plain", "NIGHT CLOSED")
+        staff.touch("Return deposit", "Glass", "1×")
+        staff.choose("Cash")
+        enter_float(staff, then=("green", "REFUNDED"))
+    assert till.request("count 47", "report")["drawer"]["difference_minor"] == 0
+    assert till.request("close", "closed")["night"] == 1
+    assert not any(gallery.problems.values())

@@ -63,7 +63,9 @@ def _count_cells(shift: ShiftTotals, money: MoneyFormat) -> tuple[str, ...]:
     expected = money(drawer.float_minor), money(day.expected_minor)
     if shift.signed is None:
         return "Open", *expected, "not yet"
-    return f"Z {shift.signed.z}", *expected, money(drawer.counted_minor or 0), money(day.difference_minor or 0)
+    if day.difference_minor is None:
+        return f"Z {shift.signed.z}", "none", "unknown", money(drawer.counted_minor or 0)
+    return f"Z {shift.signed.z}", *expected, money(drawer.counted_minor or 0), money(day.difference_minor)
 
 
 def _shift_notes(shift: ShiftTotals, money: MoneyFormat) -> Iterator[str]:

@@ -44,7 +44,7 @@ class GiveawayReason(IntEnum):
     REVERSAL = 14
     """An earlier giveaway was taken back. Reports subtract the amount."""
     BEFORE_FLOAT = 15
-    """Cash that was recorded before the float. No count can show whether it was really paid."""
+    """Cash that was recorded before the float. Only earlier releases write it."""
 
 
 Amounts: TypeAlias = Mapping[GiveawayReason, int]

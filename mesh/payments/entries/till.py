@@ -24,6 +24,8 @@ from mesh.payments.entries.fields import UINT32_MAX, is_int_in
 
 NOT_COUNTED: Final = "not counted"
 """The note of a close without a count, because no cash has moved. Its amount is that of the previous count."""
+NO_FLOAT: Final = "no float"
+"""The note of a count that has no difference, because nobody stated a float before the shift's cash moved."""
 
 
 class BadTill(PeerError):

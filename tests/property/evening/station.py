@@ -32,6 +32,8 @@ class Shift:
 
     @property
     def difference(self):
+        if self.stolen and (self.float is None or self.stolen == -self.before_float):
+            return None  # A missing or late float would look the same.
         return None if self.counted is None else -self.stolen
 
 

@@ -115,6 +115,8 @@ class Register:
         order_id, antenna = secrets.token_hex(8), self._pty.board
         with self.page() as page:
             page.command(order, order_id)
+            if page.outcome(order_id) != "open" and page.until(lambda: page.state["pin"])[0] == "float":
+                page.command(f"float 100 then {order}", order_id)
             assert page.outcome(order_id) == "open", page.state
             polls = antenna.commands[IN_LIST_PASSIVE_TARGET] + POLLS_TO_NOTICE_REMOVAL
             page.until(lambda: antenna.commands[IN_LIST_PASSIVE_TARGET] >= polls)
@@ -124,6 +126,13 @@ class Register:
             finally:
                 antenna.chip = None
             assert page.outcome(order_id) == "paid", page.state
+
+    def close_night(self):
+        """Count the drawer correctly if it has a float, and close the night."""
+        with self.page() as page:
+            if (cash_minor := self.fetch("/drawer")["expected_minor"]) is not None:
+                page.command(f"count {cash_minor / 100:.2f}")
+            page.command("close")
 
     def _launch(self):
         """Return the port and the key in the file that the board's browser opens."""

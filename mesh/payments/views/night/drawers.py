@@ -65,11 +65,12 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
                 used_in |= nights
             if cash_count is None:
                 continue
-            found_minor, z, signed_expected_minor = cash_count
+            found_minor, z, signed_expected_minor, is_comparable = cash_count
             if z:
                 if not is_whole or last_seq > holdings.held_seq(log.log_id):
                     expected_minor = signed_expected_minor
-                drawer = Drawer(name, serial, expected_minor, z, found_minor, found_minor - expected_minor)
+                difference_minor = found_minor - expected_minor if is_comparable else None
+                drawer = Drawer(name, serial, expected_minor, z, found_minor, difference_minor)
                 is_unused = not used_in and not drawer.difference_minor
                 if not (is_unused and rules_of(holdings.views.money_rules()).omits_unused_drawers):
                     yield DrawerShift(drawer, used_in or nights, bar)

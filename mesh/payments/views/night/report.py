@@ -261,6 +261,7 @@ class Drawer:
     z: int | None
     counted_minor: int | None
     difference_minor: int | None
+    """Also None for a count without a float to compare it with."""
 
 
 @dataclass(frozen=True, slots=True)

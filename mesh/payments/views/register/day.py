@@ -22,7 +22,7 @@ from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import DiscountReason, LineKind, decode_sale
 from mesh.payments.entries.tap_body import decode_tap
-from mesh.payments.entries.till import NOT_COUNTED, ClosingTotals, TillAction, TillBody
+from mesh.payments.entries.till import NO_FLOAT, NOT_COUNTED, ClosingTotals, TillAction, TillBody
 from mesh.payments.views.sales.journal import Journal, JournalRecord, fields_of, post_shifts
 from mesh.payments.views.sales.postings import LINE_KINDS, Posting, SalesAccount
 from mesh.payments.views.sales.totals import SalesTotal, Tally, sum_lines, tally
@@ -118,6 +118,10 @@ class DrawerTotals:
     """The part of that which is neither top-ups nor payouts."""
     is_unused: bool = False
     """True if the day ended without a count, because no cash had moved."""
+    has_float: bool = False
+    """False while `float_minor` is only the previous count."""
+    is_comparable: bool = True
+    """False if the count has the note `NO_FLOAT`."""
 
     @property
     def opening_difference_minor(self) -> int | None:
@@ -218,8 +222,10 @@ class BusinessDay:
 
     @property
     def difference_minor(self) -> int | None:
-        """The counted less the expected cash, or None before the count."""
-        return None if self.drawer.counted_minor is None else self.drawer.counted_minor - self.expected_minor
+        """The counted less the expected cash. None before the count, or without a float to compare it with."""
+        if self.drawer.counted_minor is None or not self.drawer.is_comparable:
+            return None
+        return self.drawer.counted_minor - self.expected_minor
 
     @property
     def closing(self) -> ClosingTotals:
@@ -235,6 +241,16 @@ class BusinessDay:
         top_ups = (self.card_top_ups_minor, self.ticket_top_ups_minor)
         other = (self.unitemised_minor, self.credits_minor, *top_ups, self.card_refunds_due_minor)
         return not (self.receipts or any(cash) or any(other) or drawer.taken_out or self.adjustments)
+
+    def closing_entry(self, counted_minor: int | None, cashier: int) -> TillBody:
+        """Return the entry that ends the day. It states no difference that a missing or late float may have caused."""
+        if counted_minor is None:
+            return TillBody(TillAction.CLOSE, cashier, self.expected_minor, NOT_COUNTED, self.closing)
+        difference_minor = counted_minor - self.expected_minor
+        # Staff who enter the float late may state what they were handed, without the cash that has moved since.
+        is_explained = not self.drawer.has_float or difference_minor == self.drawer.before_float_minor
+        note = NO_FLOAT if difference_minor and is_explained else ""
+        return TillBody(TillAction.CLOSE, cashier, counted_minor, note, self.closing)
 
     def ties_out(self, signed: ClosingTotals | None) -> bool:
         """True unless the register signed other totals. Earlier releases expected sales before the float twice."""
@@ -306,7 +322,7 @@ def add_records(day: BusinessDay, records: Sequence[JournalRecord]) -> ClosingTo
             _add_postings(day, tally(batch))
         else:
             for record in batch:
-                _add_till(day, till, record.time_ms)
+                add_till(day, till, record.time_ms)
             closing = till.closing
     return closing
 
@@ -405,10 +421,11 @@ def _add_other(day: BusinessDay, posting: Posting, times: int) -> None:
             pass
 
 
-def _add_till(day: BusinessDay, till: TillBody, time_ms: int) -> None:
+def add_till(day: BusinessDay, till: TillBody, time_ms: int) -> None:
     drawer = day.drawer
     day.opened_by = day.opened_by or till.cashier
     if till.what is TillAction.FLOAT:
+        drawer.has_float = True
         drawer.float_minor, drawer.before_float_minor = till.amount_minor, day.cash_moved_minor
         drawer.sales_before_float_minor = drawer.before_float_minor - drawer.top_ups_minor + drawer.paid_out_minor
     elif till.what is TillAction.PUT_IN:
@@ -417,4 +434,5 @@ def _add_till(day: BusinessDay, till: TillBody, time_ms: int) -> None:
         drawer.taken_out.append((till.amount_minor, till.note))
     elif till.what is TillAction.CLOSE:
         drawer.counted_minor, drawer.is_unused = till.amount_minor, till.note == NOT_COUNTED
+        drawer.is_comparable = till.note != NO_FLOAT
         day.closed_ms, day.closed_by = time_ms, till.cashier

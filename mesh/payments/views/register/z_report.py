@@ -189,7 +189,8 @@ class _Sections:
         if drawer.is_unused:
             return
         yield self._text(_("CASH DRAWER"))
-        yield self._amount(_("Float"), drawer.float_minor)
+        if drawer.has_float or drawer.is_comparable:
+            yield self._amount(_("Float"), drawer.float_minor)
         yield from self._amounts(
             (_("Cash sales"), cash.in_minor),
             (_("Cash refunds"), -cash.back_minor),
@@ -201,10 +202,15 @@ class _Sections:
         )
         for amount, note in drawer.taken_out:
             yield _row(" " + (printable(note) or self.translate(_("Cash out")))[:18], self._money(-amount))
-        if drawer.counted_minor is not None:
+        if drawer.counted_minor is None:
+            return
+        if self.day.difference_minor is None:
+            yield self._amount(_("Counted"), drawer.counted_minor)
+            yield self._text(_("Not compared: no opening float"))
+        else:
             yield self._amount(_("Expected"), self.day.expected_minor)
             yield self._amount(_("Counted"), drawer.counted_minor)
-            yield self._amount(_("DIFFERENCE"), self.day.difference_minor or 0)
+            yield self._amount(_("DIFFERENCE"), self.day.difference_minor)
 
     def opening(self) -> Iterator[ReportRow]:
         drawer = self.day.drawer
@@ -213,7 +219,6 @@ class _Sections:
             yield self._amount(_("Previous count"), drawer.carried_minor)
             yield self._amount(_("Movements since"), drawer.before_float_minor)
             yield self._amount(_("Float"), drawer.float_minor)
-            yield self._amount(_("Opening difference"), drawer.opening_difference_minor)
 
     def running_totals(self) -> Iterator[ReportRow]:
         if not self.day.is_closed:

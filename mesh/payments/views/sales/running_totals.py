@@ -29,7 +29,7 @@ from mesh.payments.entries.payment_methods import PAYMENT_METHODS, PaymentMethod
 from mesh.payments.entries.sale import SALE
 from mesh.payments.entries.supplement import SUPPLEMENT_KINDS, Supplement, decode_supplement
 from mesh.payments.entries.tap_body import peek_tap
-from mesh.payments.entries.till import TillAction, decode_till
+from mesh.payments.entries.till import NO_FLOAT, TillAction, decode_till
 from mesh.payments.views.sales.postings import Posting, SalesAccount, rounding_postings, tap_postings, till_postings
 from mesh.payments.views.sales.sale_reader import read_sale
 
@@ -73,6 +73,7 @@ class CashCount(NamedTuple):
     amount_minor: int
     z: int = 0
     signed_expected_minor: int = 0
+    is_comparable: bool = True
 
 
 class Run(NamedTuple):
@@ -142,7 +143,7 @@ def _till_movement(seq: int, body: bytes, supplement: Supplement | None) -> Move
     till = decode_till(body)
     amount_minor, cash_count = till.amount_minor + (0 if supplement is None else supplement.excess_minor), None
     if till.closing is not None:
-        cash_count = CashCount(amount_minor, till.closing.z, till.closing.expected_minor)
+        cash_count = CashCount(amount_minor, till.closing.z, till.closing.expected_minor, till.note != NO_FLOAT)
     elif till.what is TillAction.FLOAT:
         cash_count = CashCount(amount_minor)
     return seq, Totals(0, 0, *_cash(till_postings(till.what, amount_minor))), (), cash_count
@@ -203,14 +204,16 @@ def _decode_totals(row: Sequence[int] | None) -> Totals | None:
 def _encode_count(count: CashCount | None) -> tuple[int, ...] | None:
     if count is None:
         return None
-    return count.amount_minor, count.z, count.signed_expected_minor
+    return count.amount_minor, count.z, count.signed_expected_minor, count.is_comparable
 
 
 def _decode_count(row: Sequence[int] | None) -> CashCount | None:
     if row is None:
         return None
-    amount_minor, z, signed_expected_minor = row
-    return CashCount(amount_minor=amount_minor, z=z, signed_expected_minor=signed_expected_minor)
+    amount_minor, z, signed_expected_minor, is_comparable = row
+    return CashCount(
+        amount_minor=amount_minor, z=z, signed_expected_minor=signed_expected_minor, is_comparable=bool(is_comparable)
+    )
 
 
 class RunningTotalsView:

@@ -10,7 +10,7 @@ from mesh.payments.entries.till import TillAction, TillBody
 from mesh.payments.views.register.day import business_days
 from reader.tap.commands import NewOrder
 from reader.tap.events import Green
-from tests.simulators.people.money.festival import Festival, action
+from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.station import Station
@@ -44,12 +44,24 @@ def count_drawer(festival: Festival, step: Step) -> None:
         truth.from_safe[till.name] -= truth.in_drawer(till.name)
     counted = truth.in_drawer(till.name)
     *_, (day, _) = business_days(reversed(list(till.own_entries())))
-    _record(till, TillBody(TillAction.CLOSE, _NO_CASHIER, counted, closing=day.closing))
+    _record(till, day.closing_entry(counted, _NO_CASHIER))
+    _check_cashier(festival, till, counted)
     festival.open_drawers.discard(till)
     festival.story.append(f"{till.name} counts {euros(counted)}, and expects {euros(day.expected_minor)}")
     if step.choice % 2:
         truth.from_safe[till.name] -= counted
         festival.story.append("  The cash goes to the safe")
+
+
+def _check_cashier(festival: Festival, till: Station, counted: int) -> None:
+    """Nobody is short or over who stated no float, or who has the float and everything that the shift rang up."""
+    rung_up = sum(deal.cash for deal in festival.truth.deals_at(till.name) if deal.moment)
+    in_shift = rung_up - festival.rung_up_at_count.get(till.name, 0)
+    festival.rung_up_at_count[till.name] = rung_up
+    if till not in festival.open_drawers or counted == _FLOAT + in_shift:
+        *_, (day, _), _ = business_days(reversed(list(till.own_entries())))
+        message = f"the Z report of {till.name} blames its cashier for {euros(day.difference_minor or 0)}"
+        festival.require(not day.difference_minor, Assertion.DIFFERENCE_NAMED, message)
 
 
 @action

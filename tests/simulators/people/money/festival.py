@@ -108,6 +108,7 @@ class Festival:
         self.desks: dict[int, Desk] = {}
         self.releases: dict[str, Release] = {}
         self.open_drawers: set[Bar] = set()
+        self.rung_up_at_count: dict[str, int] = {}
         self.is_hurried = False
         self.reimburses_clones = False
         self.closing_began = 0

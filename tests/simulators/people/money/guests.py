@@ -197,6 +197,11 @@ def _reissue(festival: Festival, step: Step, band: Wristband, suffix: str = "") 
         suffix += f" override {festival.replacement_pins[band]}"
     if order := type_command(festival, till, f"reissue {festival.number(band)}{suffix}", None):
         festival.story.append(f"{till.name} types 'reissue {band.name}{suffix}'")
+        if order.card:  # The screen asks for the replacement by its number.
+            named = [chip for chip in person.chips if festival.counters.cards[chip.wristband] == order.card]
+            if named:
+                festival.counters.order(till, person, named[0], order, step.mishap)
+            return
         chip, before = festival.counters.new_chip(person), len(person.guest.deals)
         festival.counters.order(till, person, chip, order, step.mishap)
         if any(not deal.is_cancelled for deal in person.guest.deals[before:]):

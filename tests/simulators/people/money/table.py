@@ -140,6 +140,8 @@ HURRIED: Final = {
         "enter_float@A top_up@A#0!bc count_drawer@A",
         "enter_float@A enter_card_as_cash@A count_drawer@A",
         "top_up@A count_drawer@A#1 next_night top_up@A count_drawer@A",
+        "enter_float@A top_up@A count_drawer@A#1 top_up@A count_drawer@A",
+        "enter_float@A top_up@A count_drawer@A#1 enter_float@A top_up@A count_drawer@A",
         "top_up@A enter_float@A count_drawer@A",
         "enter_float@A pocket_cash@A count_drawer@A",
     ),

@@ -134,8 +134,8 @@ async def test_reimbursement_after_a_reissue_can_only_increase(tmp_path):
         tap = new.propose(scene.desk, Operation.REISSUE, order.amount_minor, about=order.about)
         await device.append(Lane.MONEY, Kind.TAP, tap.encode())
         assert device.cards.account(new.card).balance_minor == 1400
-        with pytest.raises(CannotReissue, match="The dispute was recorded"):
-            await parse_account_command(stolen, device, None)
+        sync = await parse_account_command(stolen, device, None)
+        assert (sync.card, sync.amount_minor) == (new.card, 1900)
         with pytest.raises(CannotReimburse, match="already been moved"):
             await parse_account_command(own, device, None)
         assert device.cards.account(new.card).balance_minor == 1900

@@ -146,6 +146,10 @@ async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path, 
         rest = await scene.reissue(cut_off, again=True)
         assert rest == NewOrder(Operation.REISSUE, 5000, record_after_reissue(order.about), note=rest.note)
         new.tap(scene.bank, Operation.REISSUE, 5000, about=rest.about)
+    else:
+        sync = await scene.reissue(cut_off, again=True)
+        assert sync == NewOrder(Operation.REISSUE, 5700, new.sealed[:RECORD_BYTES], new.card, sync.note)
+        new.tap(scene.bank, Operation.REISSUE, 5000, about=sync.about)
 
     async with scene.open_till(cut_off, again=True) as device:
         assert device.cards.account(new.card).balance_minor == 5700

@@ -9,7 +9,6 @@ from click.testing import CliRunner
 
 from mesh.cli import main
 from mesh.errors import LocalError
-from mesh.payments.entries.giveaway import Giveaway
 from mesh.payments.entries.till import TillAction
 from mesh.payments.formats.currency import Currency
 from mesh.payments.views.register.day import add_entry
@@ -37,7 +36,7 @@ def words(text):
 
 async def run_day(bar, receipt, counted):
     """Sell for 6.50 in cash and close the day. Return the reply and the printed report."""
-    await bar.register.drawer.open(5000, Giveaway)
+    await bar.register.drawer.open(5000, 0)
     await bar.sell(receipt)
     reply = await bar.register.execute(f"count {counted}", "0/own")
     return reply, await bar.paper()
@@ -63,7 +62,7 @@ async def test_count_prints_the_z_report_and_any_z_report_can_be_printed_again(b
 
 async def test_x_report_on_paper_cannot_pass_for_a_z_report_and_closes_nothing(bar):
     async with bar.running():
-        await bar.register.drawer.open(5000, Giveaway)
+        await bar.register.drawer.open(5000, 0)
         await bar.sell(1)
         assert (await bar.register.execute("report")).panel.offers == (("Print", "print report"),)
         paper = await bar.print("print report")

@@ -19,7 +19,8 @@ def test_storage_failure_prints_instructions_and_propagates(tmp_path, capsys):
         sell()
     assert raised.group_contains(StorageError)
     output = capsys.readouterr().out
-    assert output.startswith("CLOSED  Use another reader") and "did not turn green, do not serve it" in output
+    assert output.startswith("CLOSED  Use another reader") and "did not turn green, do not serve it yet" in output
+    assert "tap the same wristband" in output, "the restart resumes a torn tap"
     assert "own.db: the disk refused a write." in output
 
 

@@ -15,7 +15,7 @@ from mesh.messages import _, capitalise, sentences, with_full_stop
 from mesh.payments.entries.catalogue import Product
 from mesh.replication.backlog import Backlog
 from mesh.web.qr import qr_svg
-from reader.display.panel_parts import Choice, Light, NightStatus, Panel
+from reader.display.panel_parts import Choice, Light, Panel
 from reader.display.panels import steady_panel
 from reader.display.translation import load_translator, parse_translation
 from reader.messages import type_or_touch
@@ -430,18 +430,3 @@ def test_long_words_stay_whole_and_five_categories_have_tabs(browser):
             assert not still.page.run(broken) and not wrong(still.page)
         staff.touch(long[14], "Pay")
         assert still.said == [f"order @{'01' * 8}~1367 1 #15"]
-
-
-@pytest.mark.full
-def test_a_desk_that_opens_the_night_asks_for_its_float(browser):
-    about = RegisterInfo("Desk", 22 * 60 + 47, True, 0, "", False, (Choice.TOP_UP,), ())
-    with still_page(browser, about=about, size=(800, 480)) as still:
-        staff = Fingers(still.page)
-        staff.reads("Top up")
-        still.says(PANELS[0], night=NightStatus("Night 1 closed", opening="Open night 2"))
-        staff.touch("More", "Cash drawer", "Open night 2")
-        staff.reads("Opening float")
-        still.says(PANELS[0], 9, night=NightStatus("Night 2"))
-        staff.type("80")
-        staff.touch("OK")
-        assert still.said == ["open", "float 80.00"]

@@ -206,7 +206,8 @@ def test_cash_that_moves_before_the_float_is_on_the_next_report(bar, band):
     bar.count(10_000)
     _, day, _ = bar.days()
     assert (day.drawer.top_ups_minor, day.drawer.paid_out_minor, day.difference_minor) == (9500, 500, 0)
-    assert {"Before the float -90.00", "Previous count 105.00", "Opening difference -95.00"} <= {*report(day)}
+    assert {"Before the float -90.00", "Previous count 105.00", "Float 100.00"} <= {*report(day)}
+    assert day.drawer.opening_difference_minor == -9500
 
 
 def test_earlier_releases_tie_out_although_they_expected_a_sale_before_the_float_twice(bar):
