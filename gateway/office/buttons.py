@@ -38,6 +38,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.PublishStaff: Button("Upload a staff list", "/lists#staff", form="/lists/staff"),
     remedies.DeliverStock: Button("Record a delivery", "/lists#delivery", form="/lists/stock"),
     remedies.ChangeLimits: Button("Change the limits", "/settings#limits"),
+    remedies.AcceptReturns: Button("Open the settings", "/settings#venue"),
     remedies.ChangePin: Button("Change the PIN", "/settings#reissue"),
     remedies.UseNewestRules: Button("Open the settings", "/settings#rules"),
     remedies.RotateKey: Button("Wristband keys", "/settings#keys"),

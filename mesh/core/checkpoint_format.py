@@ -8,5 +8,5 @@ the logs, and sells nothing meanwhile. So the format must change whenever the ta
 
 from typing import Final
 
-CHECKPOINT_FORMAT: Final = "18-75eab3e7d37c"
+CHECKPOINT_FORMAT: Final = "18-95b090eb87d1"
 """The format number, and a digest of its reference tables. That keeps two formats apart even if they share a number."""

@@ -117,6 +117,7 @@ def _build_theft_threat(
         tills=tills,
         stated=DEFAULT_LIMITS if config is None else config.stated,
         returns_deposits=config is None or rules_of(config.rules).returns_deposits,
+        caps_all_returns=config is None or rules_of(config.rules).caps_all_returns,
     )
 
 

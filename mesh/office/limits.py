@@ -95,7 +95,7 @@ LIMITS: Final = (
         "bar_returns",
         "--bar-returns",
         "Deposit returns per reader and night",
-        "Maximum total of deposits that one reader credits to wristbands per night.",
+        "Maximum total of deposits that one reader or till returns per night, by any payment method.",
     ),
     _cap("copy", "--copy-cap", "Reimbursement per cloned wristband", "Maximum reimbursement for a cloned wristband."),
 )

@@ -138,6 +138,10 @@ class ChangeLimits(Remedy):
     words, action = "venue limits", "change the limits"
 
 
+class AcceptReturns(Remedy):
+    words, action = "venue edit --extra-returns", "enter that amount as extra deposit returns"
+
+
 class ChangePin(Remedy):
     words, action = "venue edit --reissue-code", "change the PIN"
 

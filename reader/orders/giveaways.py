@@ -9,8 +9,9 @@ from mesh.core.kinds import Kind, Lane, Operation
 from mesh.device.own_logs import EntryDraft
 from mesh.payments.entries.adjustment import Adjustment
 from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
-from mesh.payments.entries.sale import DiscountReason, LineKind, OrderLine
+from mesh.payments.entries.sale import DiscountReason, OrderLine
 from mesh.payments.entries.supplement import Supplement
+from mesh.payments.views.giveaways.deposits import net_deposits_minor
 from reader.orders.intent import Basket, Intent
 from reader.orders.order import CheckoutOrder
 
@@ -40,7 +41,7 @@ def _tap_amounts(tap: Basket | Intent) -> Amounts:
 
 def _sale_amounts(lines: Sequence[OrderLine]) -> Amounts:
     """Exchanging a cup gives nothing away, so only returned deposits beyond those charged count."""
-    amounts = Counter({GiveawayReason.DEPOSIT_RETURN: -_deposits_minor(lines)})
+    amounts = Counter({GiveawayReason.DEPOSIT_RETURN: -net_deposits_minor(lines)})
     for line in lines:
         if line.reason:
             amounts[GiveawayReason[DiscountReason(line.reason).name]] += line.discount_minor
@@ -49,11 +50,7 @@ def _sale_amounts(lines: Sequence[OrderLine]) -> Amounts:
 
 def _refund_amounts(lines: Sequence[OrderLine]) -> Amounts:
     """A refund reverses the discounts and the returned deposits of its lines."""
-    repaid_minor = max(0, _deposits_minor(lines))
+    repaid_minor = max(0, net_deposits_minor(lines))
     refunded_minor = repaid_minor - sum(line.gross_minor for line in lines)
     reversed_minor = repaid_minor + sum(line.discount_minor for line in lines)
     return +Counter({GiveawayReason.REFUND: refunded_minor, GiveawayReason.REVERSAL: reversed_minor})
-
-
-def _deposits_minor(lines: Sequence[OrderLine]) -> int:
-    return sum(line.gross_minor for line in lines if line.kind in {LineKind.CUP_OUT, LineKind.CUP_BACK})

@@ -50,6 +50,17 @@ class Cashiers:
         cashier = sign_ins.console if screen == CONSOLE else sign_ins.screens.get(screen, NO_CASHIER)
         return staff is not None and staff.is_supervisor(cashier) and cashier in self._drawer.state.pin_hashes
 
+    def returns_supervisor(self, cashier: int) -> int:
+        """Return the supervisor who has approved a cashier's deposit returns for this shift, or `NO_CASHIER`."""
+        staff = self._device.views.staff.current()
+        supervisor = self._drawer.state.return_approvals.get(cashier, NO_CASHIER)
+        return supervisor if staff is not None and staff.is_supervisor(supervisor) else NO_CASHIER
+
+    async def approve_returns(self, cashier: int, supervisor: int) -> None:
+        await self._drawer.update(
+            lambda state: replace(state, return_approvals={**state.return_approvals, cashier: supervisor})
+        )
+
     def has_released_rules(self, screen: str) -> bool:
         """Return True for typed commands until the staff list has the column `supervisor`: scripts must still work."""
         staff = self._device.views.staff.current()
@@ -114,7 +125,7 @@ class Cashiers:
         after = SignIns()
         if self.has_released_rules(screen) and before.console:
             after = SignIns(before.console, dict.fromkeys(before.screens, NO_CASHIER))
-        await self._drawer.update(lambda state: replace(state, sign_ins=after))
+        await self._drawer.update(lambda state: replace(state, sign_ins=after, return_approvals={}))
         await self.on_signed_out()
 
     async def forget_screens(self, is_gone: Callable[[str], bool]) -> None:

@@ -18,10 +18,11 @@ from typing import Final, NamedTuple
 from mesh.limits import SCREENS_REMEMBERED_MAX
 from mesh.messages import Message, _, join, message_of, with_console_text
 from mesh.payments.device.closing import reader_night
-from mesh.payments.entries.giveaway import Amounts, Giveaway
+from mesh.payments.entries.giveaway import Amounts, Giveaway, GiveawayReason
 from mesh.payments.entries.staff import NO_CASHIER
 from mesh.payments.running.device import Device
-from mesh.payments.views.giveaways.rules import RULES, exceeds_limit
+from mesh.payments.views.deposit_returns import excess_by_bar
+from mesh.payments.views.giveaways.rules import RULES, Limit, exceeded_limits
 from reader.messages import SIGN_IN
 from reader.payments.table import HANDLERS_BY_COMMAND
 from reader.register.cashiers import Cashiers
@@ -116,7 +117,9 @@ class _Request:
     """Identifies the sale or top-up that the command meant."""
     is_waiting: bool = False
     action: str = ""
-    """What a supervisor was asked to approve, if it has no amounts."""
+    """What a supervisor was asked to approve, if `shown` does not say it all."""
+    covers_shift: bool = False
+    """True if its approval extends to the cashier's further deposit returns."""
 
 
 class Permissions:
@@ -183,15 +186,30 @@ class Permissions:
             return Giveaway(amounts, cashier)
         self._require(_CASHIER, screen)  # The shift may have ended meanwhile.
         request = self._requests[screen]
+        exceeded = self._exceeded_limits(cashier, amounts, replaces)
+        shift_supervisor = self._cashiers.returns_supervisor(cashier)
+        request.covers_shift = Limit.DEPOSITS in exceeded and not shift_supervisor
         if request.supervisor and request.shown in (None, amounts):
             return Giveaway(amounts, cashier, request.supervisor)
-        if not self._exceeds_limit(cashier, amounts, replaces):
+        if not exceeded:
             return Giveaway(amounts, cashier)
+        if exceeded == {Limit.DEPOSITS} and shift_supervisor:
+            is_only_return = len(amounts) == 1  # The supervisor has not seen a discount in the same order.
+            return Giveaway(amounts, cashier, shift_supervisor if is_only_return else NO_CASHIER)
         if self._cashiers.is_supervisor_at(screen):
             return Giveaway(amounts, cashier, cashier)
         request.shown, request.is_waiting = amounts, True
+        request.action = self._describe(amounts)
+        if request.covers_shift:
+            request.action = _("{action}, and this shift's further returns").format(action=request.action)
         text = _("{action} is above your limit for tonight: {how}. Nothing was changed")
-        raise _ask_supervisor(text.format(action=self._describe(amounts), how=_HOW), self._describe(amounts))
+        raise _ask_supervisor(text.format(action=self._describe(amounts), how=_HOW), request.action)
+
+    async def save_shift_approval(self, screen: str) -> None:
+        """Call this once :meth:`authorise` has accepted an order, so that a return desk needs only one approval."""
+        request = self._requests[screen]
+        if request.covers_shift and request.supervisor:
+            await self._cashiers.approve_returns(request.cashier, request.supervisor)
 
     def require_supervisor(self, screen: str, action: str) -> None:
         """Raise :class:`PinNeeded` if the venue has supervisors, and none stands behind the screen's command."""
@@ -200,13 +218,15 @@ class Permissions:
         self._requests[screen].action, self._requests[screen].is_waiting = action, True
         raise _ask_supervisor(_("{action}: {how}. Nothing was changed").format(action=action, how=_HOW), action)
 
-    def _exceeds_limit(self, cashier: int, amounts: Amounts, replaces: bytes) -> bool:
+    def _exceeded_limits(self, cashier: int, amounts: Amounts, replaces: bytes) -> set[Limit]:
         views, config = self._device.views, self._device.venue.document()
         with views.changing:
             tonight = views.giveaways.of_cashier(cashier, reader_night(views, self._device.certificate).number)
             begun = {one.reference: one for one in self.unfinished() if one.cashier == cashier}
-        tonight += [begun[reference] for reference in begun.keys() - {replaces, *(one.reference for one in tonight)}]
-        return config is None or exceeds_limit(amounts, tonight, config)
+            excess_minor = excess_by_bar(views)[self._device.bar or self._device.certificate.name]
+        pending = [begun[reference] for reference in begun.keys() - {replaces, *(one.reference for one in tonight)}]
+        excess_minor += sum(giveaway.amounts.get(GiveawayReason.DEPOSIT_RETURN, 0) for giveaway in pending)
+        return set(Limit if config is None else exceeded_limits(amounts, tonight + pending, excess_minor, config))
 
     def _describe(self, amounts: Amounts) -> str:
         config = self._device.venue.document()

@@ -10,6 +10,7 @@ from mesh.messages import _
 from mesh.payments.entries.giveaway import Amounts, Giveaway
 from mesh.payments.entries.sale import NONCE_BYTES
 from mesh.payments.formats.currency import Currency
+from mesh.payments.running.device import Device
 from mesh.payments.views.wristbands.refunds import refundable_minor, refunded_minor
 from mesh.payments.views.wristbands.view import WristbandsView
 from reader.orders.giveaways import giveaway_of
@@ -19,6 +20,7 @@ from reader.orders.order_id import id_in_nonce
 from reader.payments.refunds import plan_refund
 from reader.register.drawer import RegisterError
 from reader.register.permissions import Permissions
+from reader.register.return_cap import require_within_cap
 from reader.screen.origin import Origin
 from reader.tap.commands import Command, NewOrder, RefundOrder, VoidLastSale
 from reader.tap.phases import Aborting, Acknowledging, Armed, Committing, ConfirmingServed, Idle, IntentPending
@@ -83,8 +85,28 @@ def refuse_second_refund(command: Command, state: TapState, cards: WristbandsVie
                 raise RegisterError(text.format(amount=currency.format(amount_minor), left=currency.format(left_minor)))
 
 
+def check_return_cap(command: Command, amends: bytes, device: Device, state: TapState) -> None:
+    """Raise `RegisterError` if its receipt would exceed the cap. A void undoes a whole order, so never can."""
+    match command:
+        case NewOrder():
+            order = command.to_basket(_ANY_NONCE, 0).order
+        case RefundOrder():
+            order = command.order
+        case _:
+            order = None
+    if order is not None:
+        begun = (source if isinstance(source, CheckoutOrder) else source.order for source in _unfinished(state))
+        others = {other.nonce: other for other in begun if other and id_in_nonce(other.nonce) != amends}
+        with device.views.changing:
+            require_within_cap(device.views, device.certificate, order, others.values())
+
+
 def unfinished_giveaways(state: TapState) -> Iterator[Giveaway]:
-    """Yield the giveaway of everything that may still be committed without another order."""
+    return map(giveaway_of, _unfinished(state))
+
+
+def _unfinished(state: TapState) -> Iterator[CheckoutOrder | Basket | Intent]:
+    """Yield everything that may still be committed without another order."""
     taps: list[Basket | Intent | None] = [opened.intent for opened in state.open_intents]
     match state.phase:
         case Armed(basket=basket) | Idle(unpaid=basket):
@@ -95,9 +117,9 @@ def unfinished_giveaways(state: TapState) -> Iterator[Giveaway]:
             taps.append(draft.to_intent(draft.record.encode()))
         case _:
             pass
-    yield from (giveaway_of(tap) for tap in taps if tap is not None)
+    yield from (tap for tap in taps if tap is not None)
     if state.partial is not None:
-        yield giveaway_of(state.partial.order)
+        yield state.partial.order
 
 
 def _voidable_sale(state: TapState) -> CheckoutOrder | None:

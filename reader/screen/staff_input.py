@@ -40,7 +40,13 @@ from reader.screen.displays import LineDisplay
 from reader.screen.float_prompt import FLOAT_THEN_COMMAND, require_float
 from reader.screen.live import LiveScreen
 from reader.screen.night_commands import NightCommands
-from reader.screen.order_approval import authorise_order, may_give_away, refuse_second_refund, unfinished_giveaways
+from reader.screen.order_approval import (
+    authorise_order,
+    check_return_cap,
+    may_give_away,
+    refuse_second_refund,
+    unfinished_giveaways,
+)
 from reader.screen.origin import CONSOLE, TYPED, Origin, is_on_tablet
 from reader.screen.ticket_scans import COMMAND as TICKET
 from reader.screen.ticket_scans import find_ticket, find_voucher, scanned_words
@@ -145,12 +151,20 @@ class StaffInput:
             raise RegisterError(obstacle)
         if isinstance(command, RefundOrder | VoidLastSale):
             refuse_second_refund(command, self._live.machine, self._device.cards, self._lines.currency)
-        if self._register.permissions.has_supervisors and may_give_away(command):
-            await self._until_processed()
-            command = authorise_order(command, origin, self._register.permissions, self._live.machine)
+        if may_give_away(command):
+            command = await self._authorise(command, origin)
         if isinstance(command, VoidLastSale):
             return replace(command, cashier=self._register.cashiers.at(origin.screen))
         return self._complete_order(command, line, origin) if isinstance(command, NewOrder) else command
+
+    async def _authorise(self, command: Command, origin: Origin) -> Command:
+        await self._until_processed()
+        check_return_cap(command, origin.amends, self._device, self._live.machine)
+        permissions = self._register.permissions
+        if permissions.has_supervisors:
+            command = authorise_order(command, origin, permissions, self._live.machine)
+            await permissions.save_shift_approval(origin.screen)
+        return command
 
     def _complete_order(self, order: NewOrder, line: str, origin: Origin) -> NewOrder:
         cashier = self._register.cashiers.at(origin.screen)

@@ -253,6 +253,7 @@ def venue_terms(config: VenueConfig, card_mac_key: bytes | None, chip_keys: Chip
         cash_rounding_minor=config.cash_rounding_minor,
         chip_keys=chip_keys,
         returns_deposits=rules_of(config.rules).returns_deposits,
+        caps_all_returns=rules_of(config.rules).caps_all_returns,
     )
 
 

@@ -10,16 +10,20 @@ import trio
 from click.testing import CliRunner
 
 from mesh.cli import main
-from mesh.core.kinds import Lane
+from mesh.core.kinds import Kind, Lane
 from mesh.payments.entries.giveaway import GiveawayReason
+from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.service.night import read_night
+from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
+from mesh.payments.views.config.bars import Bar, Bars, Placement
 from reader.chips.image import blank_image
 from reader.payments.table import HANDLERS_BY_COMMAND
 from reader.register import access_codes, commands, reissue
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG
 from reader.register.permissions import Need, find_permission
 from reader.screen import command_parser, night_commands, staff_input
-from tests.property.evening.venue import REGISTERS, Venue, pin_of
+from tests.property.evening.venue import REGISTERS, Venue, pin_of, until
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
 from tests.support.determinism import run_deterministically
 
@@ -82,12 +86,12 @@ class Till:
         return await self.host.device.with_pen(lambda writer: writer.head(Lane.MONEY))
 
 
-def play(directory, scene, limit_minor=2000, supervisors=("Bert",)):
+def play(directory, scene, limit_minor=2000, supervisors=("Bert",), **settings):
     """Run `scene` at a till that Anna has opened. Return the office's directory."""
 
     async def run():
         async with trio.open_nursery() as nursery:
-            await venue.open(nursery, giveaway_limit_minor=limit_minor)
+            await venue.open(nursery, giveaway_limit_minor=limit_minor, **settings)
             await venue.publish_staff(("Anna", "Bert", "Cleo"), supervisors)
             till = Till(venue, 0)
             await till.do(f"sign in {ANNA}", "float 500", "topup 100", "tap")
@@ -133,7 +137,7 @@ def test_every_way_of_giving_value_away_needs_a_supervisor_and_is_reported(tmp_p
         ((), "order fries, staff", ["cash 1", "tap"]),
         ((), "cancel last", ["tap", "cash"]),
         (("order beer, 1 cup back", "cash"), "order 3 cup back", ["cash"]),
-        ((), "order soup, 1 cup back", ["tap"]),
+        (("count 1", f"sign in {ANNA}", "float 500"), "order soup, 1 cup back", ["tap"]),
         ((), "take out 300 safe", []),
     ]
 
@@ -221,6 +225,79 @@ def test_deposits_have_their_own_limit(tmp_path):
         await till.refuses("order 1 cup back")
 
     play(tmp_path, scene)
+
+
+def test_a_bar_takes_back_what_any_of_its_registers_sold_on_an_earlier_night(tmp_path):
+    async def scene(till):
+        bars = Bars((Bar("Main"),), (Placement(1, "Bar A", "Main"), Placement(1, "Bar B", "Main")))
+        office = till.venue.office.device
+        change = make_change(office.venue.changes(), await office.open_lane(Lane.CONTROL), ConfigEdit(bars=bars))
+        await office.append(Lane.CONTROL, Kind.VENUE_CHANGE, change)
+        await until(lambda: all(host.device.bar for host in till.venue.registers))
+        await till.do("order 90 beer", "cash", "count 1", "close")
+        other = Till(till.venue, 1)
+        await other.do(f"sign in {CLEO}", "close", f"sign in {CLEO}", "float 500")
+        await other.host.cut_power()
+        await other.do("order 90 cup back", "cash")
+        await other.refuses("order 11 cup back")
+
+    report = read_night(play(tmp_path, scene, rules=RULES_LATEST), 2)
+    assert totals(report) == {("Cleo", "deposit_return"): (18_000, 0)}
+    assert not {"large_giveaways", "unsold_returns"} & {problem.code for problem in report.problems}
+
+
+def test_a_return_desk_needs_one_approval_for_each_cashiers_shift(tmp_path):
+    async def scene(till):
+        await till.do(f"approve {BERT} order 9 soup, 1 cup back, gift", "cash")
+        await till.refuses("order 30 cup back")
+        await till.do(BERT, "cash")
+        await till.host.cut_power()
+        await till.do("order 40 cup back", "cash", "order 20 cup back", "tap")
+        await till.refuses("order soup, 1 cup back, gift")
+        await till.do(f"sign in {CLEO}")
+        await till.refuses("order 30 cup back")
+        await till.do("count 1", f"sign in {ANNA}", "float 100")
+        await till.refuses("order 1 cup back")
+
+    (warning,) = warnings(read_night(play(tmp_path, scene, rules=RULES_LATEST)))
+    assert "Deposit" not in warning
+
+
+def test_the_cap_counts_every_way_to_return_a_cup_and_no_sale_raises_it(tmp_path):
+    async def scene(till):
+        await till.do("order beer, 1 cup back", "cash", "order 9 beer", "cash")
+        await till.do("order 1 cup back", "cash", "void", "cash", "order 1 cup back", "tap")
+        await till.do("order soup, 1 cup back", "card", "charged", "order 1 cup back")
+        await till.host.present(till.band, TearPoint.READING_BACK)
+        await till.do("cancel")
+        await till.refuses("order 1 cup back", "EUR 0.00 left")
+        await till.do("tap")
+        await till.host.cut_power()
+        for line in ("order soup, 1 cup back", f"approve {BERT} order 1 cup back", "back 1 1 cup"):
+            await till.refuses(line, "EUR 0.00 left")
+        await till.do("back 2 1 cup", "cash", "order beer", "cash", "void", "cash", "order beer, 1 cup back", "cash")
+        await Till(till.venue, 1).do(f"sign in {CLEO}", "close")
+        await till.do("count 1", "close", f"sign in {ANNA}", "float 100", "order 4 cup back", "cash")
+
+    office = play(tmp_path, scene, 9000, rules=RULES_LATEST, limits=ConfiguredLimits(bar_returns_cap_minor=800))
+    assert "excess_returns" not in {problem.code for problem in read_night(office).problems}
+
+
+@pytest.mark.parametrize(
+    ("has_seller_closed", "accepted_minor", "expected"), [(False, 0, []), (True, 399, [400]), (True, 400, [])]
+)
+def test_more_cups_than_were_sold_are_reported_once_all_sales_are_known(
+    tmp_path, has_seller_closed, accepted_minor, expected
+):
+    async def scene(till):
+        seller = Till(till.venue, 1)
+        await seller.do(f"sign in {CLEO}", "float 1", "order beer", "cash")
+        await till.do("order 3 cup back", "tap", "count 1", "close")
+        if has_seller_closed:
+            await seller.do("count 1", "close")
+
+    report = read_night(play(tmp_path, scene, rules=RULES_LATEST, extra_returns_minor=accepted_minor))
+    assert [problem.amount_minor for problem in report.problems if problem.code == "unsold_returns"] == expected
 
 
 def test_unfinished_giveaways_count_and_keep_their_approval_across_a_power_cut(tmp_path):

@@ -74,8 +74,8 @@ def test_an_offline_bar_takes_cups_back_up_to_its_cap(tmp_path, stack, require_p
     stop(bar.program)
     bar.start("--screen=0")
     staff.page.navigate(bar.program.first("screen")["address"])
-    staff.touch(*["Cup back"] * 4, "Refund")
-    staff.reads("6.50 left of its")
+    staff.touch("Cup back", "Refund")
+    staff.reads("0.00 left of its")
     staff.inspect()
     assert not any(gallery.problems.values())
 

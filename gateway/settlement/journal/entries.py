@@ -30,6 +30,7 @@ from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.takings import CashAndCard
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.deposit_returns import unsold_returns_minor
 from mesh.payments.views.night.adjustments import adjusted_sales
 from mesh.payments.views.night.drawers import DrawerShift
 from mesh.payments.views.night.holdings import Holdings
@@ -57,6 +58,7 @@ class EventJournal:
     risks: Mapping[Risk, int]
     awaits_lost_tills: bool
     """True until the treasurer has recorded what traders' lost tills took."""
+    unsold_returns_minor: int
     has_unsigned_outcomes: bool
     """Always False during the event, when searching every wristband would slow the office down."""
     unanswered_claims: int | None = None
@@ -97,6 +99,7 @@ def build_journal(
         lost_devices=lost,
         risks=find_risks(holdings, takings.placed, sellers, lost, lost_tills),
         awaits_lost_tills=any(till.credits.awaits_takings for till in lost_tills.values()),
+        unsold_returns_minor=0 if summary.finality.is_provisional else unsold_returns_minor(holdings.views),
         has_unsigned_outcomes=last_night is not None and has_unsigned_outcomes(holdings),
     )
 

@@ -23,7 +23,7 @@ from mesh.core.text import format_list
 from mesh.messages import join
 from mesh.payments.formats.csv_export import NameCell, escape_formula
 from mesh.payments.formatting.labels import format_local_minute
-from mesh.payments.remedies import EnterTotals, ListClaims, RecordTaken, Remedy, SettleDoubts, advise
+from mesh.payments.remedies import AcceptReturns, EnterTotals, ListClaims, RecordTaken, Remedy, SettleDoubts, advise
 from mesh.payments.views.night.scope import CORRECTIONS
 from mesh.payments.views.register.sales import format_plain_amount
 
@@ -133,6 +133,7 @@ def _remaining_steps(journal: EventJournal) -> list[str]:
     if journal.totals.is_outdated:
         totals += " again, because the registers' takings have changed since"
     claims = f"pay or reject the unanswered claims: {journal.unanswered_claims}"
+    cups = f"check and accept {summary.currency.format(journal.unsold_returns_minor)} for more cups returned than sold"
     steps = {
         "end the event": journal.last_night is None,
         "wait until the ledger has every bar's close and every decision": summary.finality.is_provisional,
@@ -143,6 +144,7 @@ def _remaining_steps(journal: EventJournal) -> list[str]:
         "decide the payouts in doubt": summary.in_doubt_minor,
         _step(claims, ListClaims()): journal.unanswered_claims,
         _step("record what traders' lost tills took", RecordTaken()): journal.awaits_lost_tills,
+        _step(cups, AcceptReturns()): journal.unsold_returns_minor,
         **{step: account in open_debts for account, step in DEBTS.items()},
         _step(totals, EnterTotals()): journal.totals.is_needed and journal.last_night is not None,
     }

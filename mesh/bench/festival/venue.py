@@ -12,6 +12,7 @@ from mesh.bench.festival.layout import FAR_ZONE, MAIN_ZONE, DeviceName, Festival
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.issuance import issue_device
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.office.manager import open_manager
 from mesh.office.venue import accept_response, create_venue, repeat_response
 from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
@@ -41,7 +42,15 @@ CUP: Final = Product(len(PRODUCTS) + 1, "Cup", "", 100, 2000)
 _PRICES: Final = Catalogue((*PRODUCTS, CUP)).encode()
 READERS_PER_TILL: Final = 7
 _CONFIG: Final = ConfigFields(
-    "Riverside", "EUR", 2, (FAR_ZONE, MAIN_ZONE), 10_000, event=b"", card_id_key=b"", rules=RULES_LATEST
+    "Riverside",
+    "EUR",
+    2,
+    (FAR_ZONE, MAIN_ZONE),
+    10_000,
+    event=b"",
+    card_id_key=b"",
+    rules=RULES_LATEST,
+    extra_returns_minor=AMOUNT_MINOR_MAX,  # Cups are sold and returned at random.
 )
 _ROLES: Final = {
     DeviceName.BAR: Role.READER,

@@ -71,7 +71,8 @@ def interrupted_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[O
     unfinished = {top_up.tap.tap_id: top_up for top_up in unfinished_top_ups(views)}
     found = TapSearch(views, entry_reader(holdings)).find(top_up.tap.card for top_up in unfinished.values())
     rows = _Rows(holdings, answers, [taps for taps in found if taps.doubt is Doubt.UNFINISHED])
-    caps = event_config(views).caps
+    config = event_config(views)
+    caps = config.stated.caps(config.per_tap_cap_minor, caps_all_returns=False)  # Torn taps keep the lower default.
     refunds_minor = Counter[int]()
     for top_up in unfinished_top_ups(views, with_posted=True):
         if top_up.tap.operation is Operation.REFUND:
@@ -82,7 +83,7 @@ def interrupted_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[O
             yield rows.draft(parts, _INTERRUPTED, Verdict.REJECT, "The guest has since been credited that amount.")
         elif top_up.is_refund and refunds_minor[top_up.till.serial] > caps.bar_returns_minor:
             # No wristband vouches for a torn tap, so a reader could list any number of returned deposits.
-            yield rows.draft(parts, _INTERRUPTED, Verdict.REJECT, "That reader lists more than its cap on returns.")
+            yield rows.draft(parts, _INTERRUPTED, Verdict.REJECT, "That reader lists too many interrupted returns.")
         elif parts[0].is_split_guessed:
             yield rows.draft(parts, _INTERRUPTED, CountAs.DEPOSITS)  # The organiser bears a guess, and no trader.
         else:

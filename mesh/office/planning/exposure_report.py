@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -85,6 +85,26 @@ def explain(exposure: CloneExposure, currency: Currency) -> list[str]:
     return paragraphs
 
 
+def _explain_returns(stolen: StolenDeviceExposure, currency: Currency) -> Iterator[str]:
+    each = currency.format(stolen.returns_minor)
+    together = f"all {stolen.readers} together {currency.format(stolen.readers * stolen.returns_minor)}"
+    if stolen.caps_all_returns:
+        yield (
+            f"A reader can return {each} in deposits per night for cups that never came back, and {together}. That "
+            "covers wristbands, cash, cards and goods, and each till has the same cap. One that exceeds it is flagged."
+        )
+        return
+    if stolen.returns_minor:
+        yield (
+            f"A reader can credit {each} in deposits per night for cups that never came back, and {together}. One "
+            "that exceeds its cap is flagged, and those wristbands are not paid out wherever that is known."
+        )
+    yield (
+        "These caps do not cover deposits in cash. A forged balance can pay for cups, which can be returned for "
+        "cash at any register, so part of the loss in sales can also leave a drawer as cash."
+    )
+
+
 def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currency: Currency) -> list[str]:
     """Return paragraphs that explain the exposure to a stolen device."""
     total, tap = currency.format(stolen.total_minor), currency.format(stolen.tap_minor)
@@ -92,11 +112,6 @@ def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currenc
     compared = "more" if stolen.total_minor > exposure.worst.exposure_minor else "no more"
     thieves = " or ".join(f"{chip.written_by} ({chip.value})" for chip in stolen.chips)
     half, returns = stolen.dominant, currency.format(stolen.returns_minor)
-    of_returns = (
-        f"A reader can credit {returns} in deposits per night for cups that never came back, and all {stolen.readers} "
-        f"together {currency.format(stolen.readers * stolen.returns_minor)}. One that exceeds its cap is flagged, and "
-        "those wristbands are not paid out wherever that is known."
-    )
     return [
         (
             f"One stolen device can cost up to {total} until its revocation reaches every reader "
@@ -115,11 +130,7 @@ def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currenc
             f"till pays out more than {currency.format(stolen.caps.till_payouts_minor)} in a night. A till that tops "
             f"up more than {currency.format(stolen.caps.till_top_ups_minor)} in a night is flagged."
         ),
-        *([of_returns] if stolen.returns_minor else []),
-        (
-            "These caps do not cover deposits in cash. A forged balance can pay for cups, which can be returned for "
-            "cash at any register, so part of the loss in sales can also leave a drawer as cash."
-        ),
+        *_explain_returns(stolen, currency),
         (
             "After the revocation, the key can still copy wristbands that have money, until their accounts are empty. "
             f"Each can cost as much as a cloned wristband, plus {currency.format(stolen.limits.ceiling_minor)}."

@@ -70,10 +70,12 @@ class StolenDeviceExposure:
     """The configured limits, from which the payout caps derive."""
     returns_deposits: bool = True
     """False if the event's rules do not let readers credit deposits."""
+    caps_all_returns: bool = True
+    """False if they cap only the deposits that bars credit to wristbands."""
 
     @property
     def caps(self) -> Caps:
-        return self.stated.caps(self.per_tap_cap_minor)
+        return self.stated.caps(self.per_tap_cap_minor, caps_all_returns=self.caps_all_returns)
 
     @property
     def tap_minor(self) -> int:
@@ -105,7 +107,7 @@ class StolenDeviceExposure:
 
     @property
     def returns_minor(self) -> int:
-        """The deposits that one reader can credit in a night without being flagged."""
+        """The deposits that one register can return in a night without being flagged."""
         return self.caps.bar_returns_minor if self.returns_deposits else 0
 
     @property

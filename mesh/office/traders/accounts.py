@@ -12,13 +12,14 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
 from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Trader, TraderBook
-from mesh.office.traders.figures import AppliedAdjustment, amount_due, apply_payments
+from mesh.office.traders.figures import AppliedAdjustment, amount_due, apply_payments, night_amounts
 from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.office.traders.statement import WHOLE_EVENT, AppliedPayment, BarNight, Contents, amounts_by_night
 from mesh.office.traders.statement_json import contents_digest
 from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import Payment
 from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.deposit_returns import receipts_above_cap, unsold_returns_minor
 from mesh.payments.views.night.nights import current_night
 from mesh.payments.views.night.sign_off import lost_serials
 
@@ -48,6 +49,8 @@ class Accounts:
         self._last_night = current_night(reader.nights).number
         self._lost_serials = lost_serials(reader.holdings.views, reader.nights)
         self._lost_tills = find_lost_tills(reader.holdings, book)
+        self._above_cap = {excess.device.serial for excess in receipts_above_cap(reader.holdings.views)}
+        self._has_unsold_returns = bool(unsold_returns_minor(reader.holdings.views))
         self.own_bars: list[BarNight] = []
         """The organiser's. Incomplete if only some traders were read."""
         self.namesakes: list[UnassignedNamesake] = []
@@ -91,18 +94,30 @@ class Accounts:
             corrections=corrections,
             lost_devices=tuple(dict.fromkeys(lost)),
         )
-        return self._keep_final(account.trader, contents)
+        contents = self._keep_final(account.trader, contents)
+        if contents.amounts.deposits_returned and self._has_doubtful_returns(account):
+            return replace(contents, has_doubtful_returns=not self._was_issued_as_final(account.trader, contents))
+        return contents
+
+    def _has_doubtful_returns(self, account: TraderAccount) -> bool:
+        if any(int(bar.serial) in self._above_cap for bar in account.bars):
+            return True
+        amounts = night_amounts([bar.figures for bar in account.bars], account.trader.commission)
+        return self._has_unsold_returns and amounts.deposits_returned > amounts.deposits_charged
 
     def _keep_final(self, trader: Trader, contents: Contents) -> Contents:
         """A final statement of a release that withheld nothing stands, until more than its payments change."""
-        issued = self._book.statements(trader, contents.night)
         bars = tuple(replace(bar, lost_credits=None) if bar.awaits_takings else bar for bar in contents.bars)
         earlier = replace(contents, bars=bars, lost_devices=())
-        if not issued or earlier == contents or earlier.is_provisional:
-            return contents
-        payments = earlier.payments
-        digests = (contents_digest(replace(earlier, payments=payments[:count])) for count in range(len(payments) + 1))
-        return earlier if issued[-1].digest in digests else contents
+        return earlier if earlier != contents and self._was_issued_as_final(trader, earlier) else contents
+
+    def _was_issued_as_final(self, trader: Trader, contents: Contents) -> bool:
+        issued = self._book.statements(trader, contents.night)
+        if not issued or contents.is_provisional:
+            return False
+        payments = contents.payments
+        digests = (contents_digest(replace(contents, payments=payments[:count])) for count in range(len(payments) + 1))
+        return issued[-1].digest in digests
 
     def _may_belong_to(self, register: DeviceCertificate, traders: Collection[str]) -> bool:
         bars = ("", *self._book.bars.history(register.name))  # The empty name is for sales at no bar.

@@ -100,6 +100,8 @@ def unposted_notes(contents: Contents) -> list[str]:
             notes.append(withheld.format(bar=bar.bar, amount=money(bar.withheld_minor)))
         elif bar.awaits_takings:
             notes.append(unrecorded.format(bar=bar.bar))
+    if contents.has_doubtful_returns:
+        notes.append(_("{trader}: the organiser has yet to accept the deposit returns.").format(trader=contents.trader))
     return notes
 
 

@@ -118,6 +118,8 @@ class Contents:
     """The adjustments that name the trader. Only their `trader_minor` counts here."""
     lost_devices: tuple[str, ...] = ()
     """The names of those that are lost, revoked or copied."""
+    has_doubtful_returns: bool = False
+    """True if its deposit returns exceed a cap, or are part of more than the event sold."""
 
     @property
     def withheld_minor(self) -> int:
@@ -129,9 +131,13 @@ class Contents:
 
     @property
     def is_provisional(self) -> bool:
-        return self.is_event_open or any(
-            not bar.is_complete or bar.unposted_minor or bar.obsolete_corrections or bar.awaits_takings
-            for bar in self.bars
+        return (
+            self.is_event_open
+            or self.has_doubtful_returns
+            or any(
+                not bar.is_complete or bar.unposted_minor or bar.obsolete_corrections or bar.awaits_takings
+                for bar in self.bars
+            )
         )
 
     @property

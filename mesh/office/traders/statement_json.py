@@ -44,6 +44,7 @@ _SCHEMA: Final[dict[type, dict[str, Any]]] = {
         "payments": tuple[AppliedPayment, ...],
         "corrections": tuple[AppliedAdjustment, ...],
         "lost_devices": tuple[str, ...],
+        "has_doubtful_returns": bool,
     },
     Currency: {"code": str, "exponent": int},
     Commission: {"rate": int, "vat_rate": int, "is_on_net": bool},
@@ -95,6 +96,7 @@ _OPTIONAL_KEYS: Final = frozenset(
         "rejected_minor",
         "lost_devices",
         "refunded",
+        "has_doubtful_returns",
     }
 )
 """These are left out while empty, so that such a statement has the same bytes and digest in every release."""

@@ -277,6 +277,8 @@ def _remedies(statements: Sequence[Contents]) -> Iterator[str]:
         yield advise("Before you pay for a revoked or copied device, ", SettleDoubts(), ", unless you already have.")
     if any(bar.awaits_takings for bar in bars):
         yield advise(Caution("Warning: a lost till's takings are unknown. Before you pay, "), RecordTaken())
+    if any(contents.has_doubtful_returns for contents in statements):
+        yield Caution("Warning: more cups came back than were sold, or than a cap allows. See the last night's report.")
 
 
 def verification_fields(verified: VerifiedStatement, files: Sequence[str]) -> dict[str, Json]:

@@ -30,7 +30,9 @@ DEFAULT_TILL_TOP_UPS: Final = 2000
 DEFAULT_TILL_PAYOUTS: Final = 500
 """A till's payouts per period, in per-tap caps. Most payouts are small and come in the last hours."""
 DEFAULT_BAR_RETURNS: Final = 20
-"""A reader's deposit returns per night, in per-tap caps. Cups that are exchanged for full ones do not count."""
+"""A reader's deposit returns per night, in per-tap caps, with the rules that count only credits to wristbands."""
+DEFAULT_ALL_RETURNS: Final = 60
+"""The same if all returns count: typically 1,500 cups, where a reader's share of the last cups is about 400."""
 DEFAULT_REIMBURSEMENT_TAPS: Final = 3
 """The largest reimbursement, in per-tap caps: as much as a clone can spend offline."""
 
@@ -83,7 +85,7 @@ class Caps:
     credit_minor: int = AMOUNT_MINOR_MAX
     """Per credit without a receipt, to which `top_up_minor` applies as well."""
     bar_returns_minor: int = AMOUNT_MINOR_MAX
-    """The deposits that one reader credits to wristbands. It renews with the tills' caps."""
+    """The deposits that one device returns. It renews with the tills' caps."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,13 +118,14 @@ class ConfiguredLimits:
             period=_or(self.period, 0),
         )
 
-    def caps(self, per_tap_cap_minor: int) -> Caps:
+    def caps(self, per_tap_cap_minor: int, *, caps_all_returns: bool = False) -> Caps:
         """Return the caps, with defaults filled in."""
 
         def cap(configured: int | None, default_multiple: int) -> int:
             return _or(configured, min(default_multiple * per_tap_cap_minor, AMOUNT_MINOR_MAX))
 
         top_up_minor = cap(self.top_up_cap_minor, DEFAULT_TOP_UP_TAPS)
+        default_returns = DEFAULT_ALL_RETURNS if caps_all_returns else DEFAULT_BAR_RETURNS
         return Caps(
             top_up_minor=top_up_minor,
             payout_minor=cap(self.payout_cap_minor, DEFAULT_TOP_UP_TAPS),
@@ -130,7 +133,7 @@ class ConfiguredLimits:
             till_payouts_minor=cap(self.till_payouts_cap_minor, DEFAULT_TILL_PAYOUTS),
             copy_minor=cap(self.copy_cap_minor, DEFAULT_REIMBURSEMENT_TAPS),
             credit_minor=min(_or(self.credit_cap_minor, top_up_minor), top_up_minor),
-            bar_returns_minor=cap(self.bar_returns_cap_minor, DEFAULT_BAR_RETURNS),
+            bar_returns_minor=cap(self.bar_returns_cap_minor, default_returns),
         )
 
 

@@ -69,6 +69,7 @@ class Rules:
     has_allowances: bool = _since(7)
     declines_lost_wristbands: bool = _since(7)
     has_manager_refunds: bool = _since(7)
+    caps_all_returns: bool = _since(7)
 
     @property
     def is_initial(self) -> bool:

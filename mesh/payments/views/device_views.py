@@ -29,6 +29,7 @@ from mesh.payments.entries.tap_validation import TapValidation
 from mesh.payments.entries.trader import Assignment, decode_assignment
 from mesh.payments.formats.chip_keys import ChipKeys, may_hold_chip_keys
 from mesh.payments.views.config.document import VenueConfig, VenueConfigView
+from mesh.payments.views.giveaways.deposits import DepositsView
 from mesh.payments.views.giveaways.view import GiveawaysView
 from mesh.payments.views.lists.catalogue import CatalogueView
 from mesh.payments.views.lists.published import ManagerRecords
@@ -117,6 +118,7 @@ class DeviceViews:
         self.card_refunds = CardRefundsView(self.trust, tables)
         self.reissue_overrides = ReissueOverridesView(tables)
         self.giveaways = GiveawaysView(self.trust, tables)
+        self.deposits = DepositsView(root, tables)
         self.totals = RunningTotalsView(root, own_logs, tables)
         self.open_bars = OpenBarsView(tables)
         self.heartbeats = HeartbeatsView(self.trust, tables)
@@ -146,6 +148,7 @@ class DeviceViews:
         self.ends.open_log(log_id, genesis)
         self.closes.open_log(log_id, genesis)
         self.cash.open_log(log_id, genesis.certificate, stated_night(genesis))
+        self.deposits.open_log(genesis)
         self.open_bars.open_log(log_id, genesis)
         self.heartbeats.open_log(log_id, genesis)
 
@@ -165,6 +168,7 @@ class DeviceViews:
                 self.card_refunds.fold(run)
                 self.reissue_overrides.fold(run)
                 self.giveaways.fold(run, genesis)
+                self.deposits.fold(run, genesis)
                 self.totals.fold(run, genesis)
                 self.closes.fold_money(run)
             if Role.TILL in genesis.certificate.roles:

@@ -93,6 +93,8 @@ class Deal:
     by_owner: bool = True
     cash: int = 0
     """What it put into the drawer, according to the screen."""
+    card: int = 0
+    """What a bank card paid for goods and cups."""
     is_by_card: bool = False
     """True if its money went through the card terminal, whatever the screen said."""
     shortage: int = 0
@@ -124,11 +126,11 @@ class Deal:
 
     @property
     def taken_by_card(self) -> int:
-        return self.cents if self.is_by_card else 0
+        return self.cents if self.is_by_card else self.card
 
     @property
     def taken_in_cash(self) -> int:
-        paid = self.cents if self.flow is Flow.MONEY else self.cash
+        paid = self.cents if self.flow is Flow.MONEY else self.cash + self.card
         return paid - self.taken_by_card - self.shortage
 
     @property
@@ -143,7 +145,7 @@ class Deal:
     @property
     def size(self) -> int:
         """The most that it can add to, or take from, any account."""
-        cash_for_goods = self.cash if self.flow is Flow.GOODS else 0
+        cash_for_goods = abs(self.cash + self.card) if self.flow is Flow.GOODS else 0
         return max(abs(self.amount), abs(self.cents)) + abs(self.deposit) + cash_for_goods
 
     @property

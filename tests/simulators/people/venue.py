@@ -11,7 +11,7 @@ from typing import Final
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.offline_limits import ConfiguredLimits
-from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
+from mesh.payments.views.config.automerge_document import ConfigEdit, ConfigFields, make_change, make_initial_change
 from mesh.testing.venue_sim.wristband import CARD_ID_KEY
 from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority
 from tests.simulators.people.network import Network
@@ -84,6 +84,10 @@ class Venue(Network):
     def publish(self, kind: Kind, *bodies: bytes) -> None:
         """Append control entries at the office."""
         self.office.publish(kind, *bodies)
+
+    def configure(self, edit: ConfigEdit) -> None:
+        log_id = self.office.process.logs.heads[Lane.CONTROL].log_id
+        self.publish(Kind.VENUE_CHANGE, make_change(self.office.venue.changes(), log_id, edit))
 
     def load(self, sender: Station, receiver: Station, only: Container[bytes] | None = None) -> int:
         self.knowledge.tell(sender.name, receiver.name)

@@ -25,6 +25,7 @@ from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.formats.cash_rounding import NO_ROUNDING
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import DEFAULT_LIMITS, Caps, ConfiguredLimits, OfflineLimits
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.automerge_document import (
     BadConfig,
     ConfigFields,
@@ -96,7 +97,7 @@ class VenueConfig(OptionalFields, _BaseConfig):
 
     @property
     def caps(self) -> Caps:
-        return self.stated.caps(self.per_tap_cap_minor)
+        return self.stated.caps(self.per_tap_cap_minor, caps_all_returns=rules_of(self.rules).caps_all_returns)
 
 
 @dataclass(frozen=True, slots=True)

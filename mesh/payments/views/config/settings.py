@@ -171,7 +171,8 @@ class OptionalFields:
             AMOUNT,
             "--deposit-limit",
             "Deposit returns without a supervisor",
-            "Deposits that one cashier may pay back per night without a supervisor's PIN. One order may use a fifth.",
+            "Deposits that one cashier may pay back per night without a supervisor's PIN, beyond those that the bar "
+            "was paid. One order may use a fifth.",
             default="five times the giveaway limit",
             row="Deposit returns above {value} per cashier and night need a supervisor",
         ),
@@ -210,6 +211,17 @@ class OptionalFields:
             row="Phone uplink: {value}",
             section="services",
             form="ledger",
+        ),
+    ] = None
+    extra_returns_minor: Annotated[
+        int | None,
+        Setting(
+            AMOUNT,
+            "--extra-returns",
+            "Extra deposit returns accepted",
+            "Deposits that the event may return beyond all that it charged, for example for last year's cups.",
+            default="none",
+            row="Extra deposit returns accepted: {value}",
         ),
     ] = None
 

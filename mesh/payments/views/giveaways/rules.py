@@ -1,12 +1,13 @@
 """The table of ways to give value away, and the limits that apply to each cashier and night.
 
-A register asks for a supervisor, and the night report warns, by the same sums.
+A register asks for a supervisor, and the night report warns, by the same sums. Deposit returns are the exception
+(spec/check.md, "Deposit returns").
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from typing import Final, NamedTuple
 
@@ -69,13 +70,19 @@ def counted_amounts(giveaways: Iterable[Giveaway], limit: Limit) -> Counter[Give
     return counted
 
 
-def exceeds_limit(amounts: Amounts, tonight: Iterable[Giveaway], config: VenueConfig) -> bool:
-    """Return True if a cashier who has made these giveaways `tonight` needs approval for further `amounts`."""
-    earlier = list(tonight)
+def exceeded_limits(
+    amounts: Amounts, tonight: Sequence[Giveaway], bar_excess_minor: int, config: VenueConfig
+) -> Iterator[Limit]:
+    """Yield the limits that further `amounts` would exceed, for a cashier who has made these giveaways `tonight`.
+
+    `bar_excess_minor` is the deposits that the bar has returned during the event, less those that it was paid.
+    """
     for limit, limit_minor in nightly_limits(config).items():
         added_minor = sum(minor for reason, minor in amounts.items() if RULES[reason].limit is limit)
-        if added_minor and added_minor + counted_amounts(earlier, limit).total() > limit_minor:
-            return True
-        if limit is Limit.DEPOSITS and added_minor * _DEPOSIT_FACTOR > limit_minor:
-            return True
-    return False
+        counted_minor = added_minor + counted_amounts(tonight, limit).total()
+        is_large_order = False
+        if limit is Limit.DEPOSITS:
+            counted_minor = min(counted_minor, bar_excess_minor + added_minor)
+            is_large_order = min(added_minor, counted_minor) * _DEPOSIT_FACTOR > limit_minor
+        if added_minor and (counted_minor > limit_minor or is_large_order):
+            yield limit

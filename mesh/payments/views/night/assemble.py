@@ -15,7 +15,7 @@ from mesh.payments.views.night.bars import BarDescription, retired_ledger_proble
 from mesh.payments.views.night.card_refunds import card_refund_problems
 from mesh.payments.views.night.cases import cases_section
 from mesh.payments.views.night.completeness import measure_nights
-from mesh.payments.views.night.exceeded_caps import exceeded_cap_problems
+from mesh.payments.views.night.exceeded_caps import exceeded_cap_problems, unsold_return_problems
 from mesh.payments.views.night.faults import LocalState, fault_problems
 from mesh.payments.views.night.giveaways import giveaways_section
 from mesh.payments.views.night.holdings import Holdings
@@ -109,6 +109,7 @@ class NightReporter:
         is_complete, states = verdict.is_complete, {bar.shown_state for bar in bars}
         # Guests walk faster than couriers, so wristbands routinely show taps whose entries have not arrived.
         is_routine_gap = BY_COURIER in states and DeviceState.SILENT not in states
+        awaits_sales = any(bar.has_unknown_payments or bar.missing_entries for bar in bars if not bar.is_complete)
         problems = [
             *self._case_problems,
             *presence_problems(holdings, presence, self._live, wording, is_complete=is_complete),
@@ -124,6 +125,7 @@ class NightReporter:
             *outdated_till_problems(holdings.views),
             *large_giveaways,
             *exceeded_cap_problems(holdings.views),
+            *(() if awaits_sales else unsold_return_problems(holdings.views, number, wording)),
             *list_conflict_problems(holdings.views),
             *self._backlog_problems,
             *verdict.problems(wording, self._remedies),

@@ -11,8 +11,9 @@ from mesh.core.kinds import Lane
 from mesh.core.log_flags import LogFlag, has_flag
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.giveaway import Giveaway
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.document import VenueConfig
-from mesh.payments.views.giveaways.rules import RULES, counted_amounts, nightly_limits
+from mesh.payments.views.giveaways.rules import RULES, Limit, counted_amounts, nightly_limits
 from mesh.payments.views.giveaways.view import GiveawayTotal, total_giveaways
 from mesh.payments.views.lists.staff import cashier_label, cashier_names
 from mesh.payments.views.night.division import Night
@@ -67,6 +68,8 @@ def _warn(
     """A limit of zero has everything approved, which does not make everything large."""
     money = config.currency.format
     for limit, limit_minor in nightly_limits(config).items():
+        if limit is Limit.DEPOSITS and rules_of(config.rules).caps_all_returns:
+            continue  # Guests return cups anywhere, so only the sums of a device or of the event prove anything.
         amounts = counted_amounts((one for _, one in giveaways), limit)
         if amounts.total() <= (limit_minor or config.per_tap_cap_minor):
             continue

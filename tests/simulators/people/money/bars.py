@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Kind
 from mesh.office.bars import BarEdit
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import draft_assignment, find_outlets
-from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
+from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import Bar, Bars
 from mesh.payments.views.lists.bar_names import BarNames
 from tests.simulators.people.money import adjustments, devices
@@ -15,14 +15,8 @@ from tests.simulators.people.money.steps import Step, pick
 from tests.simulators.people.truth import SELLERS
 
 
-def _publish(festival: Festival, bars: Bars) -> None:
-    office = festival.venue.office
-    log_id = office.process.logs.heads[Lane.CONTROL].log_id
-    office.publish(Kind.VENUE_CHANGE, make_change(office.venue.changes(), log_id, ConfigEdit(bars=bars)))
-
-
 def _define_bars(festival: Festival) -> None:
-    _publish(festival, Bars(tuple(map(Bar, SELLERS))))
+    festival.venue.configure(ConfigEdit(bars=Bars(tuple(map(Bar, SELLERS)))))
     for bar, seller in SELLERS.items():
         book = TraderBook.read(festival.office)
         outlets = find_outlets(festival.office.views, book.bars, (), [bar])
@@ -41,7 +35,7 @@ def move_register(festival: Festival, step: Step) -> None:
     edit = BarEdit(festival.office, BarNames([register]))
     edit.move(register, bar := pick([*SELLERS, register], step.choice))
     if changes := edit.changes():
-        _publish(festival, changes)
+        festival.venue.configure(ConfigEdit(bars=changes))
     festival.story.append(f"Office moves {register} to {bar}")
     festival.truth.moves[register].append((festival.venue.knowledge.add(office.name), bar))
 

@@ -286,7 +286,7 @@ def _check_trader(festival: Festival, tolerance: Tolerance, statement: Contents)
     trader = statement.trader
     deals = truth.deals_of(trader)
     percent = festival.venue.layout.commission
-    sold = sum(deal.cash + deal.deposit - deal.cents for deal in deals if deal.flow is Flow.GOODS)
+    sold = sum(deal.cash + deal.card + deal.deposit - deal.cents for deal in deals if deal.flow is Flow.GOODS)
     due = truth.promised_to_traders[trader] - truth.paid_to_traders[trader] - total(deals)
     due += sum(deal.deposit for deal in deals) - sold * percent // 100
     stated = amount_due(statement.amounts)

@@ -19,7 +19,7 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.statement import Contents
 from mesh.payments.views.night.stale_adjustments import repeats_recovered_tap
 from mesh.payments.views.wristbands.number import wristband_number
-from tests.simulators.people.money import adjustments, cases, devices, hurried, payouts, shop, treasurer
+from tests.simulators.people.money import adjustments, cases, cups, devices, hurried, payouts, shop, treasurer
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.desk import Desk
 from tests.simulators.people.money.festival import Festival, action
@@ -83,6 +83,7 @@ def settle(festival: Festival) -> None:
     for guest in festival.truth.guests:
         guest.refunded_as_safe += (cents := shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=True))
         shop.refund(festival, guest, cents)
+    cups.accept_extra_returns(festival)
     treasurer.enter_takings(festival)
 
 

@@ -43,7 +43,7 @@ def check_journal(
 
     doubted = tolerance.for_organiser()
     own_goods = [deal for deal in of(Flow.GOODS) if not deal.trader]
-    cash_sales = sum(one.cash for one in own_goods)
+    cash_sales = sum(one.cash + one.card for one in own_goods)
     deposits = sum(one.deposit for one in deals if one.trader)
     revenue = Account.SALES, Account.DEPOSITS, Account.CREDITS, Account.VAT
     expect(revenue, total(own_goods) - cash_sales + deposits, doubted)

@@ -62,7 +62,7 @@ def test_a_readers_deposit_returns_count_up_to_its_cap():
     capped = replace(STOLEN, stated=ConfiguredLimits(bar_returns_cap_minor=7000))
     assert capped.total_minor - replace(capped, returns_deposits=False).total_minor == 7000
     report = figures(*VENUE)["stolen"]
-    assert (report["returns_minor"], report["all_returns_minor"]) == (20 * 2000, 4 * 20 * 2000)
+    assert (report["returns_minor"], report["all_returns_minor"]) == (60 * 2000, 4 * 60 * 2000)
 
 
 def test_ceiling_below_the_cap_bounds_each_tap():
@@ -192,7 +192,7 @@ def test_report_names_the_larger_threat_and_its_limit():
     report = figures(*VENUE)
     assert (report["worst"], report["stolen"]["dominant"]) == ("stolen", "cap")
     assert report["stolen"]["exposure_minor"] == 4 * 91 * 2000
-    assert report["worst_minor"] == report["stolen"]["total_minor"] == 4 * 91 * 2000 + 500 * 2000 + 20 * 2000
+    assert report["worst_minor"] == report["stolen"]["total_minor"] == 4 * 91 * 2000 + 500 * 2000 + 60 * 2000
     soon = figures(*VENUE, "--revoked", "10s")
     assert (soon["worst"], soon["worst_minor"]) == ("copies", soon["exposure_minor"])
 
@@ -208,7 +208,7 @@ def test_example_report_matches_the_documentation_and_lists_each_chip(tmp_path):
     words = " ".join(output.split())
     assert "iso-dep wristbands: a reader or a till 3458 20.00 69160.00" in words
     assert "ntag wristbands: any device of the event 3458 20.00 69160.00" in words
-    assert "up to EUR 79560.00" in words and "69160.00 in sales, EUR 10000.00 in cash and EUR 400.00 in" in words
+    assert "up to EUR 80360.00" in words and "69160.00 in sales, EUR 10000.00 in cash and EUR 1200.00 in" in words
     assert "The most effective limit here is the per-tap cap: halving it reduces them to EUR 34580.00." in words
 
 

@@ -1,7 +1,8 @@
 """A trader's bar that is no till takes back cups which another bar has sold."""
 
 from mesh.core.kinds import Kind, Operation, Role
-from tests.support.settlement.trader_event import BEER, CUP, CUP_BACK, Stall, TraderEvent
+from mesh.payments.entries.rules import RULES_DEPOSIT_RETURNS
+from tests.support.settlement.trader_event import BEER, CASH, CUP, CUP_BACK, Stall, TraderEvent, tapmesh
 
 
 def event_with_cashless_bar(directory):
@@ -28,3 +29,41 @@ def test_a_return_without_a_receipt_is_the_traders_cost_unless_a_thief_signed_it
     event.guest.tap(bar.log, Operation.DEPOSIT_RETURN, 9000)
     event.office.append(Kind.REVOCATION, event.venue.revocation(bar.device, cutoff))
     assert event.due() == {"Anna": 650 - 200}
+
+
+def close_with_returns(event, sold):
+    """Anna's bar pays out cash for three cups. Bert's sells `sold` cups, and takes one back."""
+    event.run("assign", "Anna", "Bar A")
+    event.run("assign", "Bert", "Bar B")
+    event.bars[0].order(CASH, *[CUP_BACK] * 3)
+    event.bars[1].order(event.guest, BEER, *[CUP] * sold, CUP_BACK)
+    for stall in (event.till, *event.bars):
+        stall.close()
+
+
+def provisional(event):
+    return [name for name, statement in event.issue("--night", 1).items() if statement["provisional"]]
+
+
+def test_cups_that_nobody_sold_keep_a_statement_provisional_until_they_are_accepted(tmp_path):
+    event = TraderEvent(tmp_path)
+    close_with_returns(event, sold=3)
+    assert provisional(event) == ["Anna"]
+    event.verify(event.issue("--night", 1)["Anna"]["evidence"])
+    tapmesh("venue", "edit", "--venue", event.home, "--extra-returns", "2")
+    assert provisional(event) == []
+
+
+def test_cash_returns_above_the_cap_keep_a_statement_provisional(tmp_path):
+    event = TraderEvent(tmp_path)
+    close_with_returns(event, sold=4)
+    tapmesh("venue", "limits", "--venue", event.home, "--bar-returns", "1")
+    assert provisional(event) == ["Anna"]
+
+
+def test_a_final_statement_stands_when_the_rules_begin_to_count_its_returns(tmp_path):
+    event = TraderEvent(tmp_path, rules=RULES_DEPOSIT_RETURNS)
+    close_with_returns(event, sold=1)
+    assert provisional(event) == []
+    tapmesh("venue", "edit", "--venue", event.home, "--newest-rules")
+    assert provisional(event) == []
