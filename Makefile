@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment play demo test test-full test-slow test-wine coverage durations check check-js javascript-tools docs reference bench pictures soak mutants requirements package lock clean
+.PHONY: help environment office play demo test test-full test-slow test-wine coverage durations check check-js javascript-tools docs reference bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -29,6 +29,9 @@ help: ## List the targets
 
 environment:
 	@python=$$(tools/find-python) && "$$python" -m tools.environment
+
+office: environment ## Create or open your own event in a browser, until Ctrl-C
+	@$(BIN)/tapmesh office $(ARGS)
 
 play: environment ## A small festival to play in a browser, until Ctrl-C
 	@$(BIN)/tapmesh demo --play $(ARGS)

@@ -6,7 +6,7 @@ import sys
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 import click
 
@@ -17,11 +17,11 @@ from mesh.payments.service.program import EndpointType, ProgramOptions, device_o
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.output import Output
+from reader.cli_options import CardTerminalType
 from reader.program.requirements import require_screen_for_tablets
 
 SCREEN_PORT: Final = 7480
 PULLS: Final = 2
-BY_HAND: Final = "by hand"
 DEVICE_HELP: Final = (
     "NFC reader: 'pcsc' (ACR1252U and similar), 'pcsc:NAME' (one of several), 'tty:USB0:pn532' (serial PN532), 'usb' "
     "(older USB readers) or 'none' (no wristbands)."
@@ -36,15 +36,6 @@ keep_field_option: Final = click.option(
 )
 
 
-class CardTerminalType(EndpointType):
-    """HOST:PORT, or "by hand" for a standalone terminal."""
-
-    name = "HOST:PORT"
-
-    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        return value if value == BY_HAND else super().convert(value, param, ctx)
-
-
 @click.group()
 def reader() -> None:
     """Run a wristband reader and its cash register."""
@@ -53,6 +44,7 @@ def reader() -> None:
 @reader.command()
 @device_options
 @click.option("--device", "device_path", default="usb", show_default=True, help=DEVICE_HELP)
+@click.option("--detect-device", is_flag=True, help="If no NFC reader is configured, use whichever is plugged in.")
 @click.option(
     "--wait-for-device/--no-wait-for-device",
     default=False,
@@ -82,6 +74,7 @@ def run(  # noqa: PLR0913 - one for each option
     texts: str | None,
     *,
     fills_terminal: bool,
+    detect_device: bool,
     wait_for_device: bool,
     keep_field: bool,
 ) -> None:
@@ -109,7 +102,10 @@ def run(  # noqa: PLR0913 - one for each option
     translator = ENGLISH if texts is None else load_translator(texts, options.directory)
     screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=translator)
     options = replace(options, program="reader", own_catalogue=translator.own_catalogue)
-    run_reader(options, device_path, screens, equipment, Output(options.as_json))
+    is_default = click.get_current_context().get_parameter_source("device_path") is click.core.ParameterSource.DEFAULT
+    run_reader(
+        options, None if detect_device and is_default else device_path, screens, equipment, Output(options.as_json)
+    )
 
 
 @reader.command("texts")

@@ -25,7 +25,8 @@ from mesh.payments.views.config.settings import settings_in
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.output import Json, Output
-from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, CardTerminalType, keep_field_option
+from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, keep_field_option
+from reader.cli_options import CardTerminalType
 
 _DEFAULT_CURRENCY: Final = "EUR"
 _SAVED_OPTIONS: Final = ("device_path", "keep_field", "screen_port", "card_terminal", "printer", "texts")

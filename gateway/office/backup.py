@@ -1,4 +1,7 @@
-"""The full backup: one tar file with the office as `event` and the ledger's device as `ledger`. Both may be running."""
+"""The full backup: one tar file with the office as `event` and the ledger's device as `ledger`. Both may be running.
+
+A ledger that the office runs itself stays at `event/ledger`. Its register is left out, like every other.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +20,7 @@ from gateway.settlement.storage.database import BUSY_MS, DATABASE_FILE
 from mesh.core.kinds import Role
 from mesh.errors import StorageError, TapmeshError
 from mesh.office.backup import BACKUP_MADE_FILE, make_portable
+from mesh.office.hosted import LEDGER_DIRECTORY, keeps_ledger
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.office.tickets.orders import TICKETS_DIRECTORY
 from mesh.office.voucher_batches import VOUCHERS_DIRECTORY
@@ -35,6 +39,8 @@ _OMITTED: Final = (*_CACHES, f"{DATABASE_FILE}*", "*.db-*", "lock", "lock.*", ".
 
 def find_ledger_directory(venue: Path, given: Path | None) -> Path:
     """Check `given`, or else find the event's only settlement service on this computer. Raises `Refusal`."""
+    if given is None and keeps_ledger(venue):
+        return (venue / LEDGER_DIRECTORY).resolve()
     devices = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
     services = [device for device in devices if Role.SETTLEMENT in device.roles]
     nearby = (path for parent in (venue.resolve().parent, Path(), _SYSTEM_DEVICES) for path in parent.glob("*/"))
@@ -68,9 +74,11 @@ def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> None:
         for name in (AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, *_OFFICE_FILES):
             _add_tree(archive, venue / name, f"event/{name}", snapshot)
         if ledger is not None:
-            _add_tree(archive, ledger, "ledger", snapshot)
+            is_hosted = keeps_ledger(venue) and ledger.samefile(venue / LEDGER_DIRECTORY)
+            name = f"event/{LEDGER_DIRECTORY}" if is_hosted else "ledger"
+            _add_tree(archive, ledger, name, snapshot)
             locate_ledger(ledger, root).back_up(snapshot)
-            _add_member(archive, snapshot, f"ledger/{DATABASE_FILE}")
+            _add_member(archive, snapshot, f"{name}/{DATABASE_FILE}")
     (venue / BACKUP_MADE_FILE).touch(mode=0o600)
 
 

@@ -18,10 +18,12 @@ from typing import Any, Final
 import trio
 
 from mesh.core.text import LineDecoder
+from mesh.shell.system.lock import is_locked
 from mesh.shell.system.process import shielded_from_ctrl_c
 
 STOP_S_MAX: Final = 15.0
 """Longer than a program's own grace period."""
+_POLL_S: Final = 0.1
 _LINE_BYTES_MAX: Final = 64 * 1024
 _ERROR_BYTES_MAX: Final = 1024
 
@@ -41,7 +43,14 @@ async def run_child(arguments: Sequence[str | Path], on_event: Callable[[dict[st
         async for data in process.stderr:
             errors = (errors + data)[-_ERROR_BYTES_MAX:]
     last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
-    return last_line or f"exit code {process.returncode}"
+    return last_line.removeprefix("Error: ") or f"exit code {process.returncode}"
+
+
+async def wait_until_unlocked(directory: Path) -> None:
+    """Give a device's program time to stop. If it does not, the next attempt to open the device names the process."""
+    with trio.move_on_after(2 * STOP_S_MAX):
+        while is_locked(directory):  # noqa: ASYNC110  # Another process holds the lock.
+            await trio.sleep(_POLL_S)
 
 
 async def _read_events(output: trio.abc.ReceiveStream, on_event: Callable[[dict[str, Any]], None]) -> None:

@@ -76,7 +76,8 @@ def office(  # noqa: PLR0913 - one parameter per option
 
     The pages need no internet, and are served only to this machine until you share them on the Team page. The office
     syncs with the devices by itself, and lets them join while a join code is unused. Other office commands keep
-    working. If there is no event yet, the first page creates one.
+    working. If there is no event yet, the first page creates one, and offers to run its ledger and a register
+    for as long as the office runs.
 
     \b
     Examples:

@@ -1,4 +1,4 @@
-"""The join server of `tapmesh venue welcome`, running only while a join code is unused."""
+"""The join server of `tapmesh venue welcome`, running only while a join code is unused or the ledger is moving."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import trio
 
 from gateway.office.progress import describe_failure
 from mesh.errors import TapmeshError
+from mesh.office.hosted import LEDGER_DIRECTORY, HostedState, read_hosted_state
 from mesh.office.join_server import JoinServerOptions, TooManyWrongCodes, serve_joins, unused_codes
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.output import Output
@@ -40,7 +41,7 @@ class JoinListener:
         is_attacked = False
         while not is_attacked:
             try:
-                if self._has_unused_codes():
+                if self._expects_device():
                     await self._serve()
                 self.problem = None
             except* TooManyWrongCodes as error:
@@ -57,9 +58,11 @@ class JoinListener:
             close_at = trio.current_time() + LINGER_S
             while trio.current_time() < close_at:
                 await trio.sleep(LINGER_S / 10)
-                if self._has_unused_codes():
+                if self._expects_device():
                     close_at = trio.current_time() + LINGER_S
             nursery.cancel_scope.cancel()
 
-    def _has_unused_codes(self) -> bool:
+    def _expects_device(self) -> bool:
+        if read_hosted_state(self._venue / LEDGER_DIRECTORY) is HostedState.MOVING:
+            return True
         return bool(unused_codes(open_authority(self._venue / AUTHORITY_DIRECTORY)))

@@ -5,13 +5,17 @@ from __future__ import annotations
 import threading
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import trio
 
 from gateway.office.acknowledged import AcknowledgedWarnings
+from gateway.office.child import STOP_S_MAX
+from gateway.office.hosting import Hosting
 from gateway.office.joining import JoinListener
+from gateway.office.ledger_move import release_ledger
 from gateway.office.replica import Loader
 from gateway.office.roles import User
 from gateway.office.sharing import Sharing
@@ -29,7 +33,7 @@ from mesh.shell.net.network import NetworkSettings
 from mesh.shell.system.lock import share_directory
 
 BACKUP_PENDING_FILE: Final = "backup-pending"
-_STOP_S_MAX: Final = 10.0
+_STOP_S_MAX: Final = STOP_S_MAX + 1
 
 
 class Office:
@@ -40,8 +44,9 @@ class Office:
         self, venue: Path, network: NetworkSettings, joining: JoinServerOptions, ledger: str | None = None
     ) -> None:
         self.venue, self.network = venue, network
-        self.sync = BackgroundSync(venue, network, ledger)
-        self.joining = JoinListener(venue, joining)
+        self.hosting = Hosting(venue, network)
+        self.sync = BackgroundSync(venue, network, ledger, self.hosting.peers)
+        self.joining = JoinListener(venue, replace(joining, release_ledger=release_ledger))
         self.acknowledged = AcknowledgedWarnings(venue)
         self.loader = Loader(venue, self.sync, self.acknowledged.forget_cleared)
         self.team = Team(venue)
@@ -89,6 +94,7 @@ class Office:
             self._resources.enter_context(share_directory(self.venue / MANAGER_DIRECTORY, "'tapmesh office'"))
             self._start_thread(trio.run, self._run_until_stopped, self.sync.run)
             self._start_thread(trio.run, self._run_until_stopped, self.joining.run)
+            self._start_thread(trio.run, self._run_until_stopped, self.hosting.run)
             self._start_thread(self.loader.run)
             self._resources.callback(self.loader.stop)
             self.is_open = True

@@ -216,6 +216,7 @@ class OfficeServer:
             "form_token": partial(self._form_tokens.issue, visit.user),
             "has_navigation": self._detour("/") is None,
             "duration": format_duration,
+            "hosting": office.hosting,
             "sync_state": office.sync.state,
             "refresh_s": office.loader.refresh_s,
             "silent_bars": office.silent_bars,

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -28,7 +29,7 @@ from mesh.payments.running.device import Device, open_device
 from mesh.payments.service.status import StatusReporter
 from mesh.payments.service.status_socket import StatusSocketError, serve_status
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
-from mesh.shell.net.network import Network, NetworkSettings
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.system.files import replace_advisory_file
 from mesh.shell.system.lock import StoreInUse, is_awaited, is_locked, lock_directory
 
@@ -52,14 +53,25 @@ _SAVE_S: Final = 30.0
 class BackgroundSync:
     """:meth:`run` needs a thread of its own, because waiting for the lock blocks. Other threads read the attributes."""
 
-    def __init__(self, venue: Path, settings: NetworkSettings, ledger: str | None = None) -> None:
+    def __init__(
+        self,
+        venue: Path,
+        settings: NetworkSettings,
+        ledger: str | None = None,
+        own_peers: Callable[[], tuple[Endpoint, ...]] = tuple,
+    ) -> None:
         self.ledger = ledger
         """The ledger's address, if it overrides the venue configuration."""
-        self._venue, self._directory, self._settings = venue, venue / MANAGER_DIRECTORY, settings
+        self._venue = venue
+        self._directory = venue / MANAGER_DIRECTORY
+        self._given_settings = settings
+        self._own_peers = own_peers
         self.state = "Starting"
         self.synced_at: float | None = None
         """When the office last had all entries of a connected device or the ledger, in Unix seconds."""
         self._reached = (0, False)
+        self.reached_serials: set[int] = set()
+        """The devices that the last publishing round reached."""
         self.confirmations = ListConfirmations(self._directory)
         self._saved_at = self._republish_at = 0.0
         self._published: object = None
@@ -68,6 +80,10 @@ class BackgroundSync:
         self._round_wanted: threading.Event | None = None
         with suppress(OSError):
             self.synced_at = (self._directory / SYNCED_FILE).stat().st_mtime
+
+    @property
+    def _settings(self) -> NetworkSettings:
+        return replace(self._given_settings, peers=(*self._given_settings.peers, *self._own_peers()))
 
     @contextmanager
     def paused(self) -> Iterator[None]:
@@ -119,7 +135,8 @@ class BackgroundSync:
             async with trio.open_nursery() as nursery:
                 config = device.venue.document()
                 device.node.zone = "" if config is None else config.zones[0]
-                network = Network(device, self._settings)
+                settings = self._settings
+                network = Network(device, settings)
                 await nursery.start(network.run)
                 uplink = await nursery.start(run_office_uplink, device, self.ledger)
                 nursery.start_soon(self._keep_publishing, device, network, uplink)
@@ -127,10 +144,13 @@ class BackgroundSync:
                 device.alerts.add_source(device.timekeeper.alerts)
                 nursery.start_soon(device.timekeeper.run, network.share_clock, lambda text: None)
                 nursery.start_soon(self._keep_observing, device, uplink)
-                while not (self._is_paused or is_awaited(self._directory)):  # noqa: ASYNC110  # Another process asks.
+                while not self._must_disconnect(settings):  # noqa: ASYNC110  # Another process asks.
                     await trio.sleep(POLL_S)
                 nursery.cancel_scope.cancel()
             await device.checkpoints.wait_until_saved()
+
+    def _must_disconnect(self, settings: NetworkSettings) -> bool:
+        return self._is_paused or is_awaited(self._directory) or settings != self._settings
 
     async def _serve_status(self, device: Device) -> None:
         """The night report asks the running program for its links."""
@@ -200,6 +220,7 @@ class BackgroundSync:
         self._republish_at = time.monotonic() + REPUBLISH_S
         recover_registry(self._venue, device, has_synced=publishing.was_in_sync or has_ledger)
         self._discovered = set(publishing.discovered)
+        self.reached_serials = {peer.serial for peer in publishing.reached.values()}
         self._published, self._reached = heads, (len(publishing.reached), has_ledger)
         if network.settings != self._settings:
             network.settings = self._settings

@@ -10,6 +10,7 @@ from gateway.settlement.storage.database import DATABASE_FILE
 from gateway.settlement.storage.store import LedgerStore
 from mesh.core.certificate import VenueRoot
 from mesh.errors import LocalError
+from mesh.office.hosted import DISABLED_FILE
 from mesh.payments.service.settings import SETTINGS_FILE, BadSettings, read_settings
 from mesh.redaction import redact_address
 
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 def locate_ledger(directory: Path, root: VenueRoot) -> LedgerStore:
     """Return the directory's store without opening it, or raise `LocalError`."""
+    if (directory / DISABLED_FILE).exists():
+        raise LocalError(f"the ledger in {directory} was disabled for its move to a server. Use that server")
     if (store := configured_database(directory, root)) is not None:
         return store
     file_store = FileStore(directory, root)

@@ -7,21 +7,25 @@ Certificates are issued one at a time through ordinary enrolment. The registry i
 from __future__ import annotations
 
 import time
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 import trio
 
 from mesh import limits
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.enrolment import EnrolmentRequest, parse_request
+from mesh.core.kinds import Role
 from mesh.errors import LocalError, PeerError, StorageError
+from mesh.office.hosted import LEDGER_DIRECTORY, MOVED_FILE, HostedState, read_hosted_state
 from mesh.office.join_codes import WELCOME_FILE, WELCOME_KEY_FILE, JoinOffice, open_office, read_code_records
 from mesh.office.venue import enrol, repeat_response
 from mesh.payments.formats import join
 from mesh.payments.formats.join_guard import GuardAction, JoinGuard
 from mesh.payments.join.discovery import announce_office
+from mesh.payments.join.ledger_transfer import receive_confirmation, send_confirmation, send_ledger
 from mesh.payments.join.stream import ConnectionLost, JoinStream, office_context
 from mesh.payments.remedies import Refusal, option
 from mesh.payments.running.clock import read_time_zone
@@ -29,6 +33,7 @@ from mesh.shell.identity.authority import Authority
 from mesh.shell.net.connection import ConnectionGuard
 from mesh.shell.net.listeners import open_dual_stack_listeners
 from mesh.shell.net.network import Endpoint
+from mesh.shell.system.files import replace_file
 from mesh.shell.system.interrupts import receive_signals
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
@@ -36,6 +41,9 @@ from mesh.shell.system.runtime import SYSTEM_RUNTIME
 WELCOME_PORT: Final = 7401
 _RESPONSE_S_MAX: Final = 600.0
 """Long enough to send a large event's bootstrap bundle over a poor network."""
+
+ReleaseLedger: TypeAlias = Callable[[Path, str], Awaitable[Path]]
+"""Ends an event's hosted ledger in favour of the named device, and returns its final backup."""
 
 
 class TooManyWrongCodes(LocalError):
@@ -48,6 +56,7 @@ class JoinServerOptions:
     mdns: bool
     interface: str | None
     until_all_joined: bool
+    release_ledger: ReleaseLedger | None = None
 
 
 @dataclass(slots=True)
@@ -62,6 +71,7 @@ class JoinServer:
     """Set when a request has been answered, or has failed."""
     answering: int = 0
     """The number of requests in progress. A code counts as used before its device has the response."""
+    release_ledger: ReleaseLedger | None = None
     _issuing: trio.Lock = field(default_factory=trio.Lock)
 
     async def serve(self, stream: trio.SSLStream[trio.SocketStream]) -> None:
@@ -102,7 +112,12 @@ class JoinServer:
     ) -> None:
         try:
             async with self._issuing:
-                certificate, response, first = await self._issue(assignment, request)
+                holder = self._check_request(assignment, request)
+                ledger = await self._take_ledger(connection, assignment)
+                if holder is None:
+                    certificate, response = await enrol(self.venue, request, assignment.roles)
+                else:
+                    certificate, response = await repeat_response(self.venue, holder.name)
             if len(response) > limits.ENROLMENT_BYTES_MAX:
                 raise LocalError("the bootstrap bundle is too large for an enrolment response")
         except LocalError as error:
@@ -114,7 +129,25 @@ class JoinServer:
         if connection.carries_clock:
             clock = join.encode_clock(SYSTEM_RUNTIME.unix_ms(), read_time_zone(SYSTEM_RUNTIME))
             await connection.send(clock, timeout_s=limits.JOIN_STEP_S_MAX)
-        self._emit_joined(certificate, address, first=first)
+        if connection.carries_ledger and Role.SETTLEMENT in assignment.roles:
+            await send_ledger(connection, ledger)
+        if ledger is not None:
+            await receive_confirmation(connection)
+            replace_file(ledger.with_name(MOVED_FILE), b"")
+            await send_confirmation(connection)
+        self._emit_joined(certificate, address, first=holder is None)
+
+    async def _take_ledger(self, connection: JoinStream, assignment: join.DeviceAssignment) -> Path | None:
+        """Return the office's own ledger if this device takes it over. Raises `LocalError` to refuse."""
+        if Role.SETTLEMENT not in assignment.roles:
+            return None
+        if read_hosted_state(self.venue / LEDGER_DIRECTORY) in {HostedState.ABSENT, HostedState.MOVED}:
+            return None
+        if self.release_ledger is None:
+            raise LocalError("only 'tapmesh office' can hand over the ledger that it keeps. Start it, and try again")
+        if not connection.carries_ledger:
+            raise LocalError("this version of tapmesh cannot take over the office's ledger. Upgrade it, and try again")
+        return await self.release_ledger(self.venue, assignment.name)
 
     async def _check_code(self, connection: JoinStream, secret: bytes, address: str) -> join.DeviceAssignment:
         """Return the assignment that a secret grants, or refuse. Unknown secrets are refused after a delay."""
@@ -139,10 +172,8 @@ class JoinServer:
         await connection.send(join.encode_refusal(reason), timeout_s=limits.JOIN_STEP_S_MAX)
         raise ConnectionLost(reason)
 
-    async def _issue(
-        self, assignment: join.DeviceAssignment, request: EnrolmentRequest
-    ) -> tuple[DeviceCertificate, bytes, bool]:
-        """Return the certificate, the response, and True if newly issued. Raises `LocalError` to refuse."""
+    def _check_request(self, assignment: join.DeviceAssignment, request: EnrolmentRequest) -> DeviceCertificate | None:
+        """Return the certificate that this request already has, if any. Raises `LocalError` to refuse."""
         holder = join.find_name_holder(assignment, self.office.authority.active_devices())
         reason = join.request_refusal(assignment, request, holder)
         if reason is None and not self.guard.may_answer(request.log_key):
@@ -152,9 +183,7 @@ class JoinServer:
             )
         if reason is not None:
             raise LocalError(reason)
-        if holder is None:
-            return *await enrol(self.venue, request, assignment.roles), True
-        return *await repeat_response(self.venue, holder.name), False
+        return holder
 
     def _emit_joined(self, certificate: DeviceCertificate, address: str, *, first: bool) -> None:
         event = "joined" if first else "answered_again"
@@ -199,7 +228,7 @@ async def serve_joins(
     """Serve until cancelled or, with `until_all_joined`, until no unused code remains. Reports its port."""
     office = open_office(venue)
     office.authority.require_up_to_date()
-    server = JoinServer(venue, office, output)
+    server = JoinServer(venue, office, output, release_ledger=options.release_ledger)
     context = office_context(office.authority.directory / WELCOME_FILE, office.authority.directory / WELCOME_KEY_FILE)
     listeners = await _listen(options.listen, options.interface)
     port: int = listeners[0].socket.getsockname()[1]

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 import shutil
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -25,6 +25,7 @@ from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.zone import plain_zone
 from mesh.errors import LocalError
 from mesh.office.chip_keys import distribute_chip_keys
+from mesh.office.hosted import keeps_ledger
 from mesh.office.join_codes import open_office, read_code_records
 from mesh.office.manager import append_edit, open_manager
 from mesh.office.sign_off import record_retirements
@@ -39,6 +40,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import Publish, Refusal, Retire
 from mesh.payments.running.device import Device, QuotaExhausted, open_device
 from mesh.payments.running.key_distribution import distribute_missing_keys, publish_wristband_key
+from mesh.payments.service.settings import write_initial_settings
 from mesh.payments.views.config.automerge_document import (
     CARD_ID_KEY_BYTES,
     EVENT_BYTES,
@@ -57,7 +59,14 @@ from mesh.shell.identity.authority import (
     create_authority,
     open_authority,
 )
-from mesh.shell.identity.enrolment import install_certificate, make_device, validate_response
+from mesh.shell.identity.enrolment import (
+    REQUEST_FILE,
+    install_certificate,
+    make_device,
+    read_request,
+    require_no_certificate,
+    validate_response,
+)
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.storage.bootstrap import export_bootstrap, import_bootstrap
 from mesh.shell.system.files import make_new_directory, rename_into_place, require_absent, write_new_file
@@ -83,12 +92,18 @@ class OlderDevices(Refusal):
 
 
 async def create_venue(
-    directory: Path, manager: str, fields: ConfigFields, *, is_test: bool = False, marker: str | None = None
+    directory: Path,
+    manager: str,
+    fields: ConfigFields,
+    *,
+    is_test: bool = False,
+    marker: str | None = None,
+    complete: Callable[[Path], None] | None = None,
 ) -> VenueRoot:
     """Atomically create a venue directory with an authority, a manager called `manager` and a configuration.
 
     The event id and both wristband keys in `fields` are replaced with random ones. `is_test` marks a test event.
-    `marker` names an empty file that the directory has from the start.
+    `marker` names an empty file that the directory has from the start. `complete` may add more to it, in a thread.
     Returns the root certificate. Raises `LocalError` if the directory exists.
     """
     wristband_key = secrets.token_bytes(KEY_BYTES)
@@ -108,6 +123,8 @@ async def create_venue(
         root = await _fill_venue(partial, manager, generated, wristband_key, is_test=is_test)
         if marker is not None:
             write_new_file(partial / marker, b"")
+        if complete is not None:
+            await trio.to_thread.run_sync(complete, partial)
         rename_into_place(partial, directory)
     finally:
         shutil.rmtree(partial, ignore_errors=True)
@@ -140,11 +157,41 @@ async def enrol(
     """
     if zone is not None and zone not in (zones := (await edit_document(venue, ConfigEdit())).zones):
         raise LocalError(f"there is no zone {zone!r} (zones: {', '.join(zones)}); no device was enrolled")
+    if Role.SETTLEMENT in roles and keeps_ledger(venue):
+        raise LocalError(
+            "the office's computer keeps this event's ledger; no second one was enrolled. To move it, add a Server "
+            "under Devices in 'tapmesh office', and join with its code"
+        )
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     certificate = authority.sign_request(request, roles)
     if zone is not None:
         open_office(venue).list_enrolled(DeviceAssignment(certificate.name, roles, zone))
     return certificate, make_response(authority.root, certificate, await build_bootstrap(venue))
+
+
+async def enrol_locally(
+    venue: Path, directory: Path, name: str, roles: frozenset[Role], zone: str | None
+) -> tuple[DeviceCertificate, int]:
+    """Enrol a device in `directory`. Return its certificate, and the number of entries that it imported."""
+    authority = open_authority(venue / AUTHORITY_DIRECTORY)
+    require_no_certificate(directory)
+    # An interrupted enrolment leaves a request without a certificate. Resume from it.
+    is_new = not (directory / REQUEST_FILE).exists()
+    request = make_device(directory, name) if is_new else read_request(directory / REQUEST_FILE)
+    if request.name != name:
+        raise LocalError(
+            f"{directory} is awaiting enrolment as {request.name!r}, not as {name!r}; no device was enrolled"
+        )
+    try:
+        certificate, response = await enrol(venue, request, roles, zone)
+    except LocalError:
+        if is_new and all(device.log_key != request.log_key for device in authority.issued()):
+            shutil.rmtree(directory)
+        raise
+    _, entries = accept_response(directory, response)
+    if zone is not None:
+        write_initial_settings(directory, zone)
+    return certificate, entries
 
 
 async def repeat_response(venue: Path, name: str) -> tuple[DeviceCertificate, bytes]:

@@ -20,7 +20,7 @@ from reader.board.machine import Machine
 from reader.board.mesh_radio import MeshOptions
 from reader.board.nginx import set_up_phone_uplink
 from reader.board.wifi import WifiRequest
-from reader.cli import CardTerminalType
+from reader.cli_options import CardTerminalType
 from reader.register.printer import Printer
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])

@@ -19,6 +19,7 @@ from typing import Final
 import serial
 from nfc.clf.device import usb_device_map
 
+from mesh.shell.system.process import user_id, user_name
 from reader.board.machine import BoardError, Machine
 from reader.board.pi_uart import PiBoot
 from reader.chips.link import BadDevicePath
@@ -79,11 +80,16 @@ def detect(machine: Machine, printer: str | None) -> Detection:
                 problems.append(f"{path}: {error.problem.replace('--device', '--nfc')}")
         else:
             return Detection(path)
+    if not any(_serial_ports(machine, ())):  # A waiting register asks every second, so spare it the scan of /proc.
+        return Detection(None, tuple(problems))
     taken = _ports_in_use(machine) | ({machine.path(printer).resolve()} if printer else set())
     for port in _serial_ports(machine, taken):
         with machine.as_service_user():
             if _answers_as_pn532(port):
                 return Detection(f"tty:{port}:pn532")
+            if port.exists() and not os.access(port, os.R_OK | os.W_OK, effective_ids=True):
+                remedy = f"run 'sudo adduser {user_name(user_id())} dialout', then log in again"
+                problems.append(f"Permission denied for {port}. If that is the NFC reader, {remedy}")
     return Detection(None, tuple(problems))
 
 

@@ -204,7 +204,8 @@ class LazyRadio:
     By then the process has locked its device directory, so a duplicate process cannot disturb a running reader.
     """
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str | Callable[[], str]) -> None:
+        """`path` may be a function that looks for the reader."""
         self._path = path
         self._radio: Antenna | None = None
         self._was_ever_empty = False
@@ -216,7 +217,7 @@ class LazyRadio:
 
     def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
         if self._radio is None:
-            self._radio = open_radio(self._path)
+            self._radio = open_radio(self._path() if callable(self._path) else self._path)
         try:
             found = self._radio.poll(keep_field=keep_field)
         except NoReaderDevice:

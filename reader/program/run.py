@@ -15,6 +15,7 @@ from reader.chips.link import BadDevicePath
 from reader.chips.profile import Antenna, NoReaderDevice
 from reader.chips.radio import LazyRadio
 from reader.program.app import ScreenOptions, serve, warm_up
+from reader.program.detection import detect_reader
 from reader.program.equipment import EquipmentOptions
 from reader.register.printer import Printer
 from reader.screen.closed_page import show_storage_failures
@@ -23,9 +24,16 @@ from reader.screen.tablets import check_tablets
 
 
 def run_reader(
-    options: ProgramOptions, device_path: str, screens: ScreenOptions, equipment: EquipmentOptions, output: Output
+    options: ProgramOptions,
+    device_path: str | None,
+    screens: ScreenOptions,
+    equipment: EquipmentOptions,
+    output: Output,
 ) -> None:
-    """Run until stopped. Errors propagate, possibly in groups; storage failures are also shown on the web page."""
+    """Run until stopped. Errors propagate, possibly in groups; storage failures are also shown on the web page.
+
+    Without `device_path`, the NFC reader is detected.
+    """
     port = screens.page_port
     if equipment.printer is not None:
         Printer(equipment.printer)  # Refuse an invalid address before announcing READY.
@@ -33,8 +41,8 @@ def run_reader(
         check_tablets(options.directory, screens.tablets)
     stale_orders: list[str] = []
     with (
-        show_storage_failures(options.directory, port, output, screens.texts) as startup,
-        closing(LazyRadio(device_path)) as radio,
+        show_storage_failures(options.directory, port, output, screens.texts, until_eof=options.until_eof) as startup,
+        closing(LazyRadio(partial(detect_reader, equipment.printer) if device_path is None else device_path)) as radio,
     ):
 
         async def prepare(device: Device, output: Output) -> None:

@@ -7,9 +7,10 @@ delays the exit, so that staff can read the reason, until the disk accepts write
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -21,6 +22,7 @@ from mesh.messages import _, sentences
 from mesh.shell.system.files import sync_file
 from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
+from mesh.shell.system.standard_input import input_lines
 from reader.display.translation import ENGLISH, Translator
 from reader.payments.abilities import Abilities
 from reader.screen.live import LiveScreen
@@ -49,7 +51,7 @@ class SellingProgress:
 
 @contextmanager
 def show_storage_failures(
-    directory: Path, page_port: int | None, output: Output, texts: Translator = ENGLISH
+    directory: Path, page_port: int | None, output: Output, texts: Translator = ENGLISH, *, until_eof: bool = False
 ) -> Iterator[SellingProgress]:
     """Show a `StorageError` from the body on the reader's page, then re-raise it."""
     progress = SellingProgress()
@@ -57,8 +59,21 @@ def show_storage_failures(
         yield progress
     except* StorageError as failures:
         if page_port is not None:
-            trio.run(show_closed, directory, page_port, str(most_severe_error(failures)), progress, output, texts)
+            show = partial(show_closed, directory, page_port, str(most_severe_error(failures)), progress, output, texts)
+            trio.run(partial(_run_until_eof, show) if until_eof else show)
         raise
+
+
+async def _run_until_eof(work: Callable[[], Awaitable[None]]) -> None:
+    async def watch_input() -> None:
+        async for _line in input_lines():
+            pass
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(watch_input)
+        await work()
+        nursery.cancel_scope.cancel()
 
 
 async def show_closed(

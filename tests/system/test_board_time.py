@@ -45,7 +45,7 @@ def test_board_takes_the_time_at_setup_after_a_boot_and_from_staff(tmp_path, sta
     assert error_s(board) < -86_400
 
     with Organiser().office(laptop, "tapmesh office") as office:
-        codes = Event("Riverside", office).create()
+        codes = Event("Riverside", office).create(keep_ledger=None)
         assert "left alone" in laptop.run(f"sudo tapmesh board setup {codes['Laptop']}").stdout
         board.run(f"tapmesh board setup {codes['Bar A']} --nfc none")
     assert abs(error_s(board)) < ERROR_S_MAX and board.run("date +%Z").stdout == "JST\n"

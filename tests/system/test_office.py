@@ -55,6 +55,7 @@ def create(event):
     user.tab.navigate(event.office.until("ready")["address"])
     user.see("Create the event")
     user.type("Event name", "Riverside")
+    user.type("Keep the ledger", " ")
     event.look("create")
     user.go("Create the event")
     user.see("Get ready for the first night")

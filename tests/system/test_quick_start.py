@@ -3,6 +3,7 @@
 The commands and the devices come from that page. The machines run NetworkManager and timesyncd, and get only the
 archive and their join codes. Each board has an emulated PN532 on a serial port, but no display or browser: the test
 uses the WebSocket of the register's page. The router dies during the first event, and stays off.
+Each ledger starts inside the office, and moves to a server, which the laptop also plays.
 """
 
 import json
@@ -22,6 +23,7 @@ from tests.support.machines.register import Register
 
 DEVICE_DIRECTORY = "/var/lib/tapmesh/device"
 RETIRED_DIRECTORY = "/var/lib/tapmesh/retired"
+OFFICE_LAUNCH_FILE = "/home/organiser/next-event/register/screen.html"
 NEWER_VERSION = "999.0"
 LINK_SETTINGS = "/etc/NetworkManager/conf.d/tapmesh.conf"
 # As the distribution's default, this makes NetworkManager give a link up after seconds, and not after three minutes.
@@ -29,10 +31,11 @@ HASTEN_NETWORK_MANAGER = """set -e
 printf '[connection]\\nipv4.dhcp-timeout=2\\nipv6.ra-timeout=2\\n' > /usr/lib/NetworkManager/conf.d/hasty.conf
 nmcli general reload conf
 """
-LAPTOP_INSTALL, OFFICE, LAPTOP_SETUP = commands("laptop")
+LAPTOP_INSTALL, OFFICE = commands("laptop")
 INSTALL, SETUP = commands("board")
 (RETIRE,) = commands("board", "afterwards")
-LAPTOP_RETIRE, NEXT_OFFICE = commands("laptop", "afterwards")
+(LAPTOP_RETIRE,) = commands("server", "afterwards")
+(NEXT_OFFICE,) = commands("laptop", "afterwards")
 
 
 class Site:
@@ -48,6 +51,9 @@ class Site:
             stack.enter_context(closing(Register(board, name)))
             for board, name in zip(boards, ("Bar A", "Bar B"), strict=True)
         ]
+        self.office_register = stack.enter_context(
+            closing(Register(self.laptop, "Office register", OFFICE_LAUNCH_FILE))
+        )
         for machine in self.machines:
             machine.insert_stick(self.archive)
             machine.boot()
@@ -101,7 +107,6 @@ def assert_blank_and_offline(machine):
 
 def reach_first_settled_sale(site, event):
     codes = event.create()
-    site.set_up(site.laptop, LAPTOP_SETUP, codes["Laptop"])
     for bar in site.bars:
         site.organiser.type(bar.machine, INSTALL)
         site.set_up(bar.machine, SETUP, codes[bar.name])
@@ -109,6 +114,7 @@ def reach_first_settled_sale(site, event):
     event.top_up(site.a, "ada", 4000)
     event.sell(site.b, "ada", 1, "Beer")
     event.wait_until_settled()
+    site.set_up(site.laptop, SETUP, codes["Laptop"])
     assert [len(site.organiser.typed[bar.machine.name]) for bar in site.bars] == [2, 2]
     # The service's user cannot enter the organiser's home directory.
     site.a.machine.run(f"chmod 700 . && sudo -u tapmesh tapmesh doctor --no-network --dir {DEVICE_DIRECTORY}")
@@ -201,10 +207,13 @@ def close_night(site, event):
 
 
 def sell_at_second_event(site, event):
-    """The boards swap their roles."""
-    codes = event.create()
+    """The laptop sells alone at first, and then the boards swap their roles."""
+    codes = event.create(be_register="on")
+    event.top_up(site.office_register, "dan", 1000)
+    event.sell(site.office_register, "dan", 1, "Beer")
+    event.wait_until_settled()
     site.a.name, site.b.name = site.b.name, site.a.name
-    site.set_up(site.laptop, LAPTOP_SETUP, codes["Laptop"])
+    site.set_up(site.laptop, SETUP, codes["Laptop"])
     for bar in (site.b, site.a):
         site.set_up(bar.machine, SETUP, codes[bar.name])
     event.top_up(site.b, "cem", 2000)

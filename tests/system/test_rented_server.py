@@ -52,12 +52,14 @@ def visit(laptop, **form):
 
 def sell_and_close(laptop, till, organiser):
     """Follow the quick start. Return the UID of a wristband with 40.00."""
-    (install, start_office, set_up), (retire,) = commands("laptop"), commands("board", "afterwards")
+    install, start_office = commands("laptop")
+    _, set_up = commands("board")
+    (retire,) = commands("board", "afterwards")
     for machine in (laptop, till.machine):
         machine.run(install)
     with organiser.office(laptop, start_office) as office:
         event = Event("Riverside", office)
-        codes = event.create()
+        codes = event.create(keep_ledger=None)
         organiser.type(laptop, set_up, codes["Laptop"])
         organiser.type(till.machine, set_up, codes["Bar A"])
         event.top_up(till, "ada", 40_00)

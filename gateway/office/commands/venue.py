@@ -36,7 +36,7 @@ from mesh.office.devices import DEVICE_KINDS
 from mesh.office.manager import manager_holdings
 from mesh.office.rules_preview import preview_rules
 from mesh.office.settings import SettingsChange, change_settings, create_event
-from mesh.office.venue import accept_response, build_bootstrap, enrol, read_config, repeat_response
+from mesh.office.venue import build_bootstrap, enrol, enrol_locally, read_config, repeat_response
 from mesh.payments.formats.join import roles_problem
 from mesh.payments.formatting.labels import describe_device, format_entries
 from mesh.payments.formatting.table import format_table
@@ -45,7 +45,7 @@ from mesh.payments.service.notice_text import roles_text
 from mesh.payments.service.status_text import TEST_EVENT
 from mesh.payments.views.config.settings import CASH_ROUNDING, PER_TAP_CAP, settings_in
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
-from mesh.shell.identity.enrolment import REQUEST_FILE, make_device, read_request, require_no_certificate
+from mesh.shell.identity.enrolment import read_request
 from mesh.shell.system.files import require_absent, write_new_file
 
 
@@ -193,17 +193,7 @@ def _enrol_by_file(
 
 
 def _enrol_locally(name: str, roles: frozenset[Role], zone: str | None, venue: Path, directory: Path) -> None:
-    open_authority(venue / AUTHORITY_DIRECTORY)  # Fail before generating keys if the event does not exist.
-    require_no_certificate(directory)
-    # A rejected or interrupted enrolment leaves a request without a certificate. Resume from it.
-    request_file = directory / REQUEST_FILE
-    request = read_request(request_file) if request_file.exists() else make_device(directory, name)
-    if request.name != name:
-        raise LocalError(
-            f"{directory} is awaiting enrolment as {request.name!r}, not as {name!r}; no device was enrolled"
-        )
-    certificate, response = trio.run(enrol, venue, request, roles, zone)
-    _accepted, entries = accept_response(directory, response)
+    certificate, entries = trio.run(enrol_locally, venue, directory, name, roles, zone)
     echo(f"Enrolled: {describe_device(certificate)}")
     echo(f"Device directory: {directory} (imported {format_entries(entries)})")
 

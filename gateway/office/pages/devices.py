@@ -25,6 +25,7 @@ from mesh.office.bars import DEFAULT_METHODS, METHOD_NAMES, describe_methods, mo
 from mesh.office.cutoff.plan import CutoffPreset, CutoffRequest
 from mesh.office.cutoff.timeline import build_timeline, cutoff_before
 from mesh.office.devices import DEVICE_KINDS, add_device, issue_codes, mark_found, replace_device, retire, withdraw_code
+from mesh.office.hosted import keeps_ledger
 from mesh.office.join_codes import InvitationResult
 from mesh.office.join_server import unused_codes
 from mesh.office.key_rollout import KeyStatus
@@ -163,6 +164,8 @@ def import_devices(form: Submission) -> Page:
 def _codes_page(form: Submission, invitations: Sequence[InvitationResult], notes: list[str], **context: object) -> Page:
     slips = [(one.place, str(one.code), qr_svg(str(one.code), error="q")) for one in invitations if one.code]
     notes += [one.zone_notice for one in invitations if one.gets_zone]
+    if keeps_ledger(form.venue) and any(Role.SETTLEMENT in place.roles for place, _, _ in slips):
+        notes.append("When the server joins, the ledger moves to it, and stops on this computer for good.")
     context |= {"slips": slips, "skipped": [one for one in invitations if not (one.code or one.gets_zone)]}
     port = form.office.joining.wait_until_listening() if slips else None
     root = open_authority(form.venue / AUTHORITY_DIRECTORY).root

@@ -37,16 +37,21 @@ def download_address(path: Path) -> str:
     return f"/exports?{urlencode({'directory': path.parent.name, 'name': path.name})}"
 
 
+def export_backup(venue: Path, ledger: Path | None) -> Path:
+    for previous in list_exports(venue, BACKUP_PREFIX):  # It is large, and only waited to be downloaded.
+        with suppress(PermissionError):  # Windows cannot delete a file that is still being read.
+            previous.unlink()
+    name = f"{BACKUP_PREFIX}-{datetime.now().astimezone():%Y-%m-%d-%H%M}.tar.gz"
+    write_full_backup(venue, ledger, path := export_directory(venue, BACKUP_PREFIX) / name)
+    return path
+
+
 @routes.action("/backup/full", "Backing up the event")
 def back_up(form: Submission) -> Done:
     given = Path(form.text("ledger_dir")) if form.text("ledger_dir") else None
     ledger = None if form.flag("no_ledger") else find_ledger_directory(form.venue, given)
-    for previous in list_exports(form.venue, BACKUP_PREFIX):  # It is large, and only waited to be downloaded.
-        with suppress(PermissionError):  # Windows cannot delete a file that is still being read.
-            previous.unlink()
-    name = f"{BACKUP_PREFIX}-{datetime.now().astimezone():%Y-%m-%d-%H%M}.tar.gz"
-    write_full_backup(form.venue, ledger, path := export_directory(form.venue, BACKUP_PREFIX) / name)
-    return Done(*describe_backup(ledger), links={f"Download {name}": download_address(path)})
+    path = export_backup(form.venue, ledger)
+    return Done(*describe_backup(ledger), links={f"Download {path.name}": download_address(path)})
 
 
 @routes.page("/exports")

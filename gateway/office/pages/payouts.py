@@ -54,7 +54,8 @@ def parse_day(text: str) -> date | None:
 
 
 def _office(form: Submission) -> DirectoryOffice:
-    ledger, network = form.text("ledger") or form.office.sync.ledger, form.office.network
+    ledger = form.text("ledger") or form.office.sync.ledger or form.office.hosting.ledger.url
+    network = form.office.network
     interface = next(iter(network.interfaces or ()), None)
     return connect_office(form.venue, lambda address: form.sync(), ledger, interface, mdns=network.mdns)
 

@@ -4,7 +4,7 @@ Each step is durable before the next, so repeating the command resumes after a c
 
 1. Check the server's certificate against the pin in the code, and only then send the secret.
 2. Receive the assigned name, and atomically create the device directory with keys and a signing request.
-3. Write the venue's root certificate, then the device's certificate.
+3. Store the ledger if the office hands it over. Write the venue's root certificate, then the device's certificate.
 4. Import the bootstrap bundle: the venue configuration and the devices enrolled so far.
 5. Write the zone to the settings file, unless that file exists.
 """
@@ -24,15 +24,18 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import decode_array
 from mesh.core.enrolment import EnrolmentResponse, parse_response
+from mesh.core.kinds import Role
 from mesh.core.zone import plain_zone
 from mesh.errors import LocalError, PeerError
 from mesh.limits import ENROLMENT_BYTES_MAX, HANDSHAKE_S_MAX, JOIN_REPLY_BYTES_MAX, JOIN_STEP_S_MAX, REQUEST_BYTES_MAX
 from mesh.payments.formats.join import DeviceAssignment, encode_secret, parse_assignment, parse_clock, raise_refusal
 from mesh.payments.formats.join_code import JoinCode, welcome_pin, welcome_venue
 from mesh.payments.join.discovery import discover_offices
+from mesh.payments.join.ledger_transfer import receive_confirmation, receive_ledger, send_confirmation
 from mesh.payments.join.stream import ConnectionLost, JoinStream, device_context
 from mesh.payments.service.bootstrap_import import verify_bootstrap
 from mesh.payments.service.settings import SETTINGS_FILE, write_initial_settings
+from mesh.payments.storage.salvage import LEDGER_FILE
 from mesh.payments.views.device_views import DeviceViews
 from mesh.shell.identity import keys
 from mesh.shell.identity.enrolment import REQUEST_FILE, VenueMismatch, install_certificate, make_device, read_request
@@ -133,10 +136,12 @@ async def _try_endpoint(
         return None
     async with aclosing(JoinStream(trio.SSLStream(connection, device_context()))) as stream:
         await stream.open()
-        return await _join(stream, code, directory, token)
+        return await _join(stream, code, directory, token, report)
 
 
-async def _join(stream: JoinStream, code: JoinCode, directory: Path, token: TokenUri | None) -> JoinResult:
+async def _join(
+    stream: JoinStream, code: JoinCode, directory: Path, token: TokenUri | None, report: Callable[[str], None]
+) -> JoinResult:
     venue_id = await _verify_office(stream, code)
     _require_no_other_venue(directory, venue_id)
     await stream.send(encode_secret(code.secret), timeout_s=JOIN_STEP_S_MAX)
@@ -147,7 +152,14 @@ async def _join(stream: JoinStream, code: JoinCode, directory: Path, token: Toke
     data = await stream.receive(bytes_max=ENROLMENT_BYTES_MAX, timeout_s=_RESPONSE_S_MAX)
     response = await trio.to_thread.run_sync(_validate_response, data, directory, assignment, venue_id)
     clock = await _receive_clock(stream) if stream.carries_clock else None
-    return replace(await trio.to_thread.run_sync(_install, directory, response, assignment), clock=clock)
+    may_take_ledger = stream.carries_ledger and Role.SETTLEMENT in assignment.roles
+    takes_ledger = may_take_ledger and await receive_ledger(stream, directory / LEDGER_FILE)
+    result = await trio.to_thread.run_sync(_install, directory, response, assignment)
+    if takes_ledger:
+        await send_confirmation(stream)
+        await receive_confirmation(stream)
+        report("The ledger has moved here from the office's computer.")
+    return replace(result, clock=clock)
 
 
 async def _receive_clock(stream: JoinStream) -> OfficeClock:

@@ -20,6 +20,9 @@ from mesh.shell.system.pem import load_cert_chain
 APPLICATION_PROTOCOL: Final = "tapmesh-join/1"
 CLOCK_PROTOCOL: Final = "tapmesh-join/1+clock"
 """The same, and the office ends with its time and time zone."""
+LEDGER_PROTOCOL: Final = "tapmesh-join/1+clock+ledger"
+"""The same, and a settlement service then receives the office's ledger."""
+_PROTOCOLS: Final = (LEDGER_PROTOCOL, CLOCK_PROTOCOL, APPLICATION_PROTOCOL)
 _LENGTH_BYTES: Final = 4
 _READ_BYTES: Final = 64 * 1024
 
@@ -41,13 +44,17 @@ class JoinStream:
                 await self._stream.do_handshake()
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             raise ConnectionLost("the TLS handshake failed") from error
-        if self._stream.selected_alpn_protocol() not in {CLOCK_PROTOCOL, APPLICATION_PROTOCOL}:
+        if self._stream.selected_alpn_protocol() not in _PROTOCOLS:
             raise ConnectionLost("the peer does not speak the join protocol")
 
     @property
     def carries_clock(self) -> bool:
+        return self._stream.selected_alpn_protocol() in {LEDGER_PROTOCOL, CLOCK_PROTOCOL}
+
+    @property
+    def carries_ledger(self) -> bool:
         protocol: str | None = self._stream.selected_alpn_protocol()
-        return protocol == CLOCK_PROTOCOL
+        return protocol == LEDGER_PROTOCOL
 
     @property
     def certificate(self) -> bytes:
@@ -108,5 +115,5 @@ def device_context() -> ssl.SSLContext:
 
 def _configure(context: ssl.SSLContext) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.set_alpn_protocols([CLOCK_PROTOCOL, APPLICATION_PROTOCOL])
+    context.set_alpn_protocols(_PROTOCOLS)
     return context

@@ -99,6 +99,9 @@ class Authority:
         released = self._released_names()
         return {one.serial for one in self.issued() if _serial_name(one) in released}
 
+    def is_released(self, certificate: DeviceCertificate) -> bool:
+        return _serial_name(certificate) in self._released_names()
+
     def _released_names(self) -> set[str]:
         directory = self.directory / RELEASED_DIRECTORY
         return {path.name for path in directory.iterdir()} if directory.exists() else set()

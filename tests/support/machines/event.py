@@ -26,16 +26,16 @@ class Event:
         self.name, self.office = name, office
         self.wristbands, self.balances, self.sold, self.topped_up = {}, Counter(), Counter(), 0
 
-    def create(self):
+    def create(self, **choices):
         """Fill in the office's forms, and return the join codes by device name."""
         office = self.office
-        office.submit(office.get("/"), "/create", name=self.name)
+        office.submit(office.get("/"), "/create", name=self.name, **choices)
         assert office.get("/backup/download").status == 200
         office.submit(office.get("/backup"), "/backup/confirm", stored="on")
         lists = office.get("/lists")
         rows = "".join(f"{product},{money(price)}\n" for product, price in PRICES.items())
         office.confirm(office.submit(lists, "/lists/prices", list=f"product,price\n{rows}".encode()))
-        return {name: self._add_device(name, label) for name, label in DEVICES.items()}
+        return {name: self._add_device(name, label) for name, label in (DEVICES | {"Laptop": "Server"}).items()}
 
     def _add_device(self, name, label):
         page = self.office.get("/devices")

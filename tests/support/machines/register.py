@@ -79,7 +79,8 @@ class Page:
 class Register:
     """The register of the device `name`. Create it before the machine boots."""
 
-    def __init__(self, machine, name=""):
+    def __init__(self, machine, name="", launch_file=LAUNCH_FILE):
+        self._launch_file = launch_file
         self.machine, self.name, self._screen_id = machine, name, secrets.token_hex(8)
         self._pty = PromptPtyBoard(machine.directory / "pn532")
         self._pty.plug_in()
@@ -137,6 +138,6 @@ class Register:
     def _launch(self):
         """Return the port and the key in the file that the board's browser opens."""
         with suppress(FileNotFoundError):
-            if found := re.search(r'http://127.0.0.1:(\d+)/#(.+)"', self.machine.path(LAUNCH_FILE).read_text()):
+            if found := re.search(r'http://127.0.0.1:(\d+)/#(.+)"', self.machine.path(self._launch_file).read_text()):
                 return int(found[1]), found[2]
         return None

@@ -97,3 +97,11 @@ def test_uart_is_explained_only_where_it_may_be_needed(board):
         assert "dtoverlay=disable-bt at the end of /boot/firmware/config.txt" in nfc.uart_advice(board, path)[1]
     for path in ("pcsc", "none", "tty:USB0:pn532", "tty:/dev/serial/by-id/x:pn532"):
         assert not nfc.uart_advice(board, path)
+
+
+def test_port_that_the_user_may_not_open_names_the_group(board, monkeypatch):
+    board.path("/dev/ttyUSB0").touch()
+    monkeypatch.setattr(os, "access", lambda *arguments, **options: False)
+    (problem,) = nfc.detect(board, None).problems
+    assert "ttyUSB0" in problem
+    assert "dialout" in problem

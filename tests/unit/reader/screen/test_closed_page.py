@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import os
+from pathlib import Path
+
 import pytest
 
 from mesh.errors import StorageError
 from mesh.shell.system.output import Output
+from mesh.shell.system.standard_input import input_lines
+from reader.screen import closed_page
 from reader.screen.closed_page import is_writable, show_storage_failures
 
 
@@ -22,6 +27,17 @@ def test_storage_failure_prints_instructions_and_propagates(tmp_path, capsys):
     assert output.startswith("CLOSED  Use another reader") and "did not turn green, do not serve it yet" in output
     assert "tap the same wristband" in output, "the restart resumes a torn tap"
     assert "own.db: the disk refused a write." in output
+
+
+def test_closed_page_of_a_child_program_ends_with_its_input(tmp_path, monkeypatch):
+    monkeypatch.setattr(closed_page, "is_writable", lambda directory: False)
+    with Path(os.devnull).open("rb") as ended:
+        monkeypatch.setattr(closed_page, "input_lines", lambda: input_lines(ended.fileno()))
+        with (
+            pytest.RaisesGroup(StorageError),
+            show_storage_failures(tmp_path, 0, Output(as_json=False), until_eof=True),
+        ):
+            raise StorageError("the disk is full")
 
 
 def test_missing_directory_is_not_writable(tmp_path):

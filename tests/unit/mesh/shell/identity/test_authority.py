@@ -209,6 +209,8 @@ def test_pending_enrolment_cannot_change_its_name(office):
     directory = office.directory / "other"
     options = ("--role", "reader", "--venue", office.venue, "--device", directory)
     office.refused(2, "venue", "enrol", "bar a", *options)
+    assert not directory.exists()
+    make_device(directory, "bar a")  # As an interrupted enrolment leaves it.
     assert "is awaiting enrolment as 'bar a'" in office.refused(2, "venue", "enrol", "Bar B", *options)
 
 

@@ -1,0 +1,86 @@
+"""Making the office's computer the ledger or a register, and resuming both after a restore."""
+
+from __future__ import annotations
+
+from itertools import chain, count
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from gateway.office.handlers import Done, Routes, Submission
+from gateway.settlement.opening import locate_ledger
+from gateway.settlement.storage.store import wait_briefly
+from mesh.core.device_name import folded_name
+from mesh.errors import LocalError
+from mesh.office.devices import DEVICE_KINDS
+from mesh.office.hosted import LEDGER_DIRECTORY, REGISTER_DIRECTORY, HostedState
+from mesh.office.venue import enrol_locally, read_config
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.identity.keys import LINK_KEY_FILE, read_device_certificates
+from mesh.shell.identity.restore_detection import record_location
+from mesh.shell.system.lock import lock_directory
+
+LEDGER_NAME: Final = "Office ledger"
+REGISTER_NAME: Final = "Office register"
+
+routes = Routes()
+
+
+def host_ledger(venue: Path) -> None:
+    _host(venue / LEDGER_DIRECTORY, LEDGER_NAME, "server")
+
+
+def host_register(venue: Path) -> str:
+    """Return its name. After a restore, the lost computer's register still has the first choice."""
+    taken = {folded_name(device.name) for device in open_authority(venue / AUTHORITY_DIRECTORY).active_devices()}
+    names = chain([REGISTER_NAME], (f"{REGISTER_NAME} {number}" for number in count(2)))
+    name = next(name for name in names if folded_name(name) not in taken)
+    _host(venue / REGISTER_DIRECTORY, name, "both")
+    return name
+
+
+@routes.action("/computer/register", "Setting up the register")
+def add_register(form: Submission) -> Done:
+    return Done(f"This computer now sells and tops up as {host_register(form.venue)}.")
+
+
+@routes.action("/computer/resume", "Looking for the original")
+def resume(form: Submission) -> Done:
+    if not form.flag("original_is_off"):
+        raise LocalError("make sure that the original is never started again, then tick the box")
+    form.sync()  # This also brings the revocation of a ledger that has moved since.
+    hosting = form.office.hosting
+    copies = [
+        program.directory for program in (hosting.ledger, hosting.register) if program.state is HostedState.COPIED
+    ]
+    if not copies:
+        raise LocalError("there is nothing to resume on this computer. Nothing was started")
+    devices = [read_device_certificates(directory)[1] for directory in copies]
+    for device in devices:
+        if device.serial in form.office.sync.reached_serials:
+            raise LocalError(f"{device.name} is still running elsewhere. Nothing was started: stop that office first")
+    for directory in copies:
+        _enable(directory)
+    return Done(f"This computer now runs {' and '.join(device.name for device in devices)}.")
+
+
+def _host(directory: Path, name: str, kind: str) -> None:
+    venue = directory.parent
+    trio.run(enrol_locally, venue, directory, name, DEVICE_KINDS[kind].roles, read_config(venue).zones[0])
+    _enable(directory)
+
+
+def _enable(directory: Path) -> None:
+    if directory.name == LEDGER_DIRECTORY:
+        trio.run(_begin_epoch, directory)
+    record_location(directory / LINK_KEY_FILE)
+
+
+async def _begin_epoch(directory: Path) -> None:
+    """Create the ledger, so that it can be backed up at once, or have a copy ask for the entries that it lacks."""
+    root, certificate = read_device_certificates(directory)
+    store = locate_ledger(directory, root)
+    with lock_directory(directory):
+        async with store.write(certificate, lambda text: None, wait_briefly("Nothing was started"), new_epoch=True):
+            pass

@@ -1,0 +1,53 @@
+"""The devices that `tapmesh office` runs on its own computer. They are ordinary devices inside the event's directory.
+
+::
+
+    DIR/ledger, DIR/register
+    DIR/*/here/NAME        the device may run here; void in a copy (mesh.shell.identity.restore_detection)
+    DIR/ledger/disabled    its move to a server has begun, so no program opens it again
+    DIR/ledger/moved       that server has stored it
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum, auto
+from pathlib import Path
+from typing import Final
+
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.identity.keys import LINK_KEY_FILE, read_device_certificates
+from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
+
+LEDGER_DIRECTORY: Final = "ledger"
+REGISTER_DIRECTORY: Final = "register"
+DISABLED_FILE: Final = "disabled"
+MOVED_FILE: Final = "moved"
+
+
+class HostedState(StrEnum):
+    ABSENT = auto()
+    ENABLED = auto()
+    COPIED = auto()
+    REMOVED = auto()
+    """Retired or revoked."""
+    MOVING = auto()
+    MOVED = auto()
+    DAMAGED = auto()
+
+
+def read_hosted_state(directory: Path) -> HostedState:
+    origin = detect_origin(directory / LINK_KEY_FILE)
+    if origin is AuthorityOrigin.UNKNOWN:  # Also for a device that somebody else has put there.
+        return HostedState.ABSENT
+    if (directory / MOVED_FILE).exists():
+        return HostedState.MOVED
+    if (directory / DISABLED_FILE).exists():
+        return HostedState.MOVING
+    if open_authority(directory.parent / AUTHORITY_DIRECTORY).is_released(read_device_certificates(directory)[1]):
+        return HostedState.REMOVED
+    return HostedState.ENABLED if origin is AuthorityOrigin.HERE else HostedState.COPIED
+
+
+def keeps_ledger(venue: Path) -> bool:
+    """Return True if the event's directory has its current ledger, running or not."""
+    return read_hosted_state(venue / LEDGER_DIRECTORY) in {HostedState.ENABLED, HostedState.COPIED}

@@ -1,0 +1,20 @@
+"""Option types that the register's and the board's commands share."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import click
+
+from mesh.payments.service.program import EndpointType
+
+BY_HAND: Final = "by hand"
+
+
+class CardTerminalType(EndpointType):
+    """HOST:PORT, or "by hand" for a standalone terminal."""
+
+    name = "HOST:PORT"
+
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        return value if value == BY_HAND else super().convert(value, param, ctx)

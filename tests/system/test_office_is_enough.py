@@ -1,0 +1,156 @@
+"""One command from nothing to a settled sale, then a crash, and the ledger's move to a board.
+
+test_quick_start.py repeats the first part as an ordinary user, with the installed wheel.
+"""
+
+import re
+import socket
+from contextlib import closing, suppress
+
+import pytest
+
+from gateway.office.hosting import SCREEN_PORT
+from mesh.shell.system.lock import is_locked
+from reader.chips.image import blank_image
+from reader.chips.timing import Chip
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.keyboard import Keyboard
+from tests.support.browser.touch_screen import Fingers
+from tests.support.hardware.board import FakeBoard
+from tests.support.hardware.radio import Memory
+from tests.support.hardware.serial_board import IN_LIST_PASSIVE_TARGET, PtyBoard
+from tests.support.machines.register import POLLS_TO_NOTICE_REMOVAL
+from tests.support.night.commands import night
+from tests.support.office import OfficeBrowser
+from tests.support.processes.commands import GATEWAY, TAPMESH
+from tests.support.processes.deployment import HOST, stop
+from tests.support.processes.programs import Program, eventually, free_tcp_ports, run
+
+LOOPBACK_ONLY = ("--no-mdns", f"--interface={HOST}", "--json")
+
+
+class Laptop:
+    """`clicks` counts every button, link and checkbox. Text is typed."""
+
+    def __init__(self, directory, stack, browser):
+        self.directory = directory
+        self.venue = directory / "event"
+        self.stack = stack
+        self.browser = browser
+        self.clicks = 0
+        self.board_address = f"{HOST}:{free_tcp_ports(1)[0]}"
+        self.wristband = Memory(blank_image(bytes(range(8)), Chip.NTAG213))
+        self.pn532 = PtyBoard(directory / "pn532")
+        stack.callback(self.pn532.unplug)
+
+    def start_office(self):
+        options = ("--port=0", "--join-port=0", f"--peer={self.board_address}", *LOOPBACK_ONLY)
+        self.office = self.stack.enter_context(Program(TAPMESH, "office", "--venue", self.venue, *options))
+        address = self.office.until("ready")["address"]
+        self.user = Keyboard(self.browser.open(address))
+        self.pages = self.stack.enter_context(closing(OfficeBrowser(address)))
+
+    def click(self, *labels):
+        self.clicks += len(labels)
+        self.user.go(*labels)
+
+    def tick(self, label):
+        self.clicks += 1
+        self.user.type(label, " ")
+
+    def open_register(self):
+        self.clicks += 1
+        self.user.see("Open the register")
+        self.user.tab.run("Object.assign(document.querySelector('#hosted a'), {target: ''}).click()")
+        self.register = Fingers(self.user.tab)
+
+    def touch(self, *labels):
+        self.clicks += len(labels)
+        for label in labels:
+            self.register.choose(label)
+
+    def tap(self, verdict):
+        antenna = self.pn532.board
+        polls = antenna.commands[IN_LIST_PASSIVE_TARGET] + POLLS_TO_NOTICE_REMOVAL
+        eventually(lambda: antenna.commands[IN_LIST_PASSIVE_TARGET] >= polls)
+        antenna.chip = self.wristband.on_antenna()
+        self.register.sees("green", verdict)
+        antenna.chip = None
+
+    def order_beer(self):
+        self.touch("Beer", "Pay")
+        self.register.sees("plain", "TO PAY")
+
+    def has_programs(self):
+        return is_locked(self.venue / "ledger") or is_locked(self.venue / "register")
+
+
+def reach_first_sale(laptop):
+    laptop.start_office()
+    user = laptop.user
+    user.see("While this laptop is closed")
+    user.type("Event name", "Riverside")
+    laptop.tick("Use this computer as a register")
+    user.tab.picture(laptop.directory / "create.png")
+    laptop.click("Create the event", "Add a product")
+    user.type("Name", "Beer")
+    user.type("Price", "4.50")
+    laptop.click("Preview", "Publish", "Overview")
+    user.see("Until then, it takes no wristbands")
+    user.tab.picture(laptop.directory / "overview.png")
+    laptop.pn532.plug_in()
+    eventually(lambda: "takes no wristbands" not in user.text())
+    laptop.open_register()
+    laptop.touch("More", "Top up", "20")
+    laptop.register.reads("Opening float")
+    laptop.touch("5", "0", "OK")
+    laptop.tap("TOPPED UP")
+    laptop.order_beer()
+    laptop.tap("PAID")
+    assert "A sale has reached the ledger" in laptop.pages.wait_for("/", " 4.50 in the ledger").text
+    assert laptop.clicks <= 15
+
+
+def kill_during_sale(laptop):
+    assert "already running" in run(TAPMESH, "office", "--venue", laptop.venue, "--port=0", *LOOPBACK_ONLY).stderr
+    laptop.order_beer()
+    laptop.office.kill()
+    eventually(lambda: not laptop.has_programs())
+    laptop.start_office()
+    laptop.open_register()
+    laptop.order_beer()
+    laptop.tap("PAID")
+    assert "11.00 on wristbands" in laptop.pages.wait_for("/", " 9.00 in the ledger").text
+
+
+def move_ledger(laptop):
+    pages = laptop.pages
+    slip = pages.submit(pages.get("/devices"), "/devices/add", name="Server", kind="server").text
+    port, code = re.search(r"ADDRESS:(\d+).* ((?:\w{5}-){4}\w{5})", slip).groups()
+    board = FakeBoard(laptop.directory / "board")
+    assert "The ledger has moved here" in board.tapmesh("setup", code, f"--at={HOST}:{port}")
+    assert night(board.device)["money"]["in_ledger_minor"] == 900
+    assert run(GATEWAY, "run", "--dir", laptop.venue / "ledger", *LOOPBACK_ONLY).returncode == 2
+    listen = f"--listen={laptop.board_address}"
+    laptop.stack.enter_context(Program(GATEWAY, "run", "--dir", board.device, listen, *LOOPBACK_ONLY)).until("ready")
+    laptop.order_beer()
+    laptop.tap("PAID")
+    overview = pages.wait_for("/", " 13.50 in the ledger").text
+    assert "Nothing needs action" in overview
+    assert "6.50 on wristbands" in overview
+    assert "The ledger has moved" in pages.get("/devices").text
+
+
+@pytest.mark.full
+def test_one_command_sells_survives_a_kill_and_hands_over_the_ledger(tmp_path, stack, require_program, monkeypatch):
+    browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
+    laptop = Laptop(tmp_path, stack, browser)
+    monkeypatch.setenv("TAPMESH_DEVICE", f"tty:{laptop.pn532.path}:pn532")  # Only /dev is searched.
+    with suppress(OSError):  # Either way, the register's port is taken.
+        stack.enter_context(socket.create_server((HOST, SCREEN_PORT)))
+    reach_first_sale(laptop)
+    kill_during_sale(laptop)
+    move_ledger(laptop)
+    stop(laptop.office)
+    assert not laptop.has_programs()
+    assert laptop.office.stderr.read() == ""
