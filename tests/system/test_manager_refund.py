@@ -18,7 +18,7 @@ def test_register_says_what_a_manager_has_refunded(tmp_path, stack):
     bar.request("float 0")
     bar.tap("topup 10")
     bar.tap("sale 6.50")
-    history = json.loads(run_ok(TAPMESH, "cases", "find", bar.directory, "--amount=10", "--json"))["history"]
+    history = json.loads(run_ok(TAPMESH, "cases", "find", "--dir", bar.directory, "--amount=10", "--json"))["history"]
     purchase = history["wristband"], history["taps"][-1]["name"]
     run_ok(TAPMESH, "adjust", "refund", *purchase, "4", "--venue", office, peer, "--no-mdns", "--interface=127.0.0.1")
 

@@ -43,6 +43,7 @@ from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINU
 from mesh.payments.views.wristbands.cases import (
     CaseSource,
     DoubleSpendCase,
+    branch_name,
     cases_of,
     match_cases,
     prove_case,
@@ -53,6 +54,7 @@ from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import questions_of
+from mesh.payments.views.wristbands.refunds import refunds_by_tap
 from mesh.payments.views.wristbands.replacements import previous_wristbands
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
@@ -91,6 +93,7 @@ def _read_state(replica: Replica, card: bytes) -> Fields:
     return {
         "previous": [(old.hex(), wristband_number(old), one.needs_decision) for old, (_, one) in previous.items()],
         "refundable": refundable_amounts(replica.holdings, card),
+        "refunded": {branch_name(record): minor for record, minor in refunds_by_tap(account).items()},
         "account_version": len(account.claims),
         "carried": [(wristband_number(one.other), one.amount_minor) for one in account.carried],
         "is_blocked": bool(blocking_conflicts(account)),

@@ -91,7 +91,7 @@ def plan_purchase_refund(
 
 def _how_to_collect(holdings: Holdings) -> str:
     if holdings.views.closes.last_night() is None:
-        return "To spend it, the guest taps at a till once that has synced, and staff touch Sync balance."
+        return "To spend it, the guest taps at a till that has synced, and staff touch Sync balance."
     return "The next payout run includes it if the guest has made a claim, even one that has been paid."
 
 

@@ -212,7 +212,7 @@ def test_paired_manager_refunds_from_the_row_of_a_replaced_wristband(event):
             assert "At most EUR 6.50" in phone.submit(page, action, amount="8.50").text
             result = phone.confirm(phone.submit(page, action, amount="3.25"))
             assert sentence in result.text and "Sync balance" in result.text
-            assert "Purchase refunded" in result.text
+            assert "Purchase refunded" in result.text and "Refunded: EUR 3.25" in result.text
             assert "already made" in office.submit(on_laptop, action, amount="3.25").text
             result = phone.confirm(phone.submit(result, action))
             assert sentence in result.text and action not in dict(result.forms)
