@@ -96,6 +96,7 @@ def void_sale(festival: Festival, step: Step) -> None:
             screen, TapNotice.CREDITED
         ):  # The ledger has the refund, and no wristband does.
             festival.truth.add(person.guest, Flow.GOODS, station.name, -deal.amount).deposit = -deal.deposit
+            deal.voids.append(person.guest.deals[-1])
             deal.is_voided_off_chip = True
 
 

@@ -38,7 +38,7 @@ def settle_refunds(festival: Festival) -> None:
     """A guest whose purchase was also voided is owed its price only once, but may have spent both."""
     for guest in festival.truth.guests:
         for sale in list(guest.deals):
-            is_voided = sale.is_voided_off_chip or any(not void.is_cancelled for void in sale.voids)
+            is_voided = any(not void.is_cancelled for void in sale.voids)
             for refund in sale.refunds if is_voided else ():
                 festival.truth.retract(guest, refund.place, refund.cents, refund.knew)
                 refund.cents = 0

@@ -147,7 +147,7 @@ HURRIED: Final = {
     ),
     "refunds": (
         "buy_cups refund_purchase refund_purchase ask_at_till buy",
-        "buy_cups@A partition@A refund_purchase void_sale@A",
+        "buy@A partition@A refund_purchase void_sale@A",
         "buy@A partition@A void_sale@A refund_purchase pay_out@B",
         "buy@A lose_wristband ask_at_till refund_purchase void_sale@A",
         "split_order@A move_register@A next_night refund_purchase",
@@ -186,7 +186,7 @@ RARE: Final = {
     76: "top_up@A lose_wristband claim_as_finder report_loss try_every_way@A ask_at_till@B buy",
     77: "top_up@A partition@B lose_wristband report_loss thief.buy@B connect_all try_every_way claim_as_finder",
     78: "top_up@A lose_wristband report_loss claim_as_finder hand_in buy",
-    87: "top_up=50 buy_cups@A partition@A refund_purchase void_sale@A buy_cups@B refund_purchase",
+    87: "top_up=50 buy@A partition@A refund_purchase void_sale@A buy_cups@B refund_purchase",
 }
 """Episodes that seeds hardly reach by chance, mostly because they need a new wristband and devices in sync.
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.open_items import Risk
@@ -24,7 +24,19 @@ class Tolerance:
 
     def unproven(self, deals: Iterable[Deal]) -> list[Deal]:
         """Return the deals of which the books may count any part."""
-        return self._festival.unprovable(deals)
+        deals = list(deals)
+        refunds = self._refunds_in_doubt(self._festival.unprovable(self._truth.deals()))
+        return self._festival.unprovable(deals) + [deal for deal in deals if deal in refunds]
+
+    def _refunds_in_doubt(self, unproven: Collection[Deal]) -> set[Deal]:
+        """A refund depends on its sale and on that one's void, which without an entry may look like any credit."""
+        return {
+            refund
+            for sale in self._truth.deals()
+            for refund in sale.refunds
+            if sale in unproven
+            or any(void in unproven or (void.moment and self._is_missing(void)) for void in sale.voids)
+        }
 
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
         """Return the taps of which the books may not know what they were for."""
@@ -127,6 +139,7 @@ class NamedTolerance(Tolerance):
         real = (deal for deal in self._truth.deals() if deal.place in self._places and deal.flow is not Flow.FORGERY)
         self._lost = {deal for deal in real if not self._counts(deal)}
         self._unproven = {*super().unproven(self._lost), *filter(self._could_be_forged, self._lost)}
+        self._unproven |= self._refunds_in_doubt(self._unproven)
         rejected = self._seem_entered_again()
         if total(rejected) <= journal.risks[Risk.REJECTED]:
             self._unproven |= rejected
