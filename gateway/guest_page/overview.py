@@ -90,6 +90,10 @@ class Wording:
         return Notice("amber", _("{amount} is held back").format(amount=self.currency.format(amount_minor)), text)
 
     def _wristband_notices(self, statement: Statement) -> Iterator[Notice]:
+        if statement.crew_allowance_minor:
+            allowance = _("You have a further {amount} for purchases. It is spent first, and is not paid out.")
+            amount = self.currency.format(statement.crew_allowance_minor)
+            yield Notice("plain", _("Crew allowance"), allowance.format(amount=amount))
         if statement.unconfirmed_minor:
             unconfirmed = _("The wristband shows a credit of {amount}. It counts once the organiser has confirmed it.")
             amount = self.currency.format(statement.unconfirmed_minor)

@@ -43,6 +43,8 @@ class Statement:
     """The part of the balance that waits for a decision about a previous wristband."""
     has_cancelled_credit: bool = False
     """True if the balance includes ticket credit that the shop has cancelled."""
+    crew_allowance_minor: int = 0
+    """What the wristband can spend beyond `balance_minor`."""
 
     @property
     def may_be_owed(self) -> bool:
@@ -80,7 +82,7 @@ class GuestLedger(VenueLedger):
         account, statement, movements = account_history(self._cases, wristband)
         return Statement(
             wristband,
-            statement.owed_minor,
+            statement.own_minor,
             tuple(movement for movement in movements if movement.delta_minor),
             account.payouts,
             statement.has_gaps,
@@ -89,8 +91,9 @@ class GuestLedger(VenueLedger):
             bool(outgoing_reissues(account)),
             statement.movable_minor - statement.owed_minor,
             statement.unconfirmed_minor,
-            statement.held_back_minor,
+            min(statement.own_minor, statement.held_back_minor),
             self._has_cancelled_credit(wristband),
+            crew_allowance_minor=statement.crew_allowance_minor,
         )
 
     def _has_cancelled_credit(self, wristband: bytes) -> bool:

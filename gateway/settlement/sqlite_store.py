@@ -160,6 +160,9 @@ class SqliteRows(rows.NoPrefetch):
     def cards_of_tap(self, log: int, tap_id: bytes) -> set[bytes]:
         return set(self._column("SELECT card FROM tap WHERE log = ? AND tap_id = ?", log, tap_id))
 
+    def cards_with_label(self, label: bytes) -> list[bytes]:
+        return self._column("SELECT card FROM tap WHERE substr(tap_id, 1, ?) = ?", len(label), label)
+
     def cards_of_taps(self, taps: Collection[tuple[int, bytes]]) -> set[bytes]:
         return {wristband for log, tap_id in taps for wristband in self.cards_of_tap(log, tap_id)}
 

@@ -140,6 +140,8 @@ class Kind(IntEnum):
     """A manager's request to retry the deliveries to a backend, or to remove it; control lane."""
     TAKINGS = 73
     """A manager's statement of the cash and card payments that really arrived; control lane."""
+    ALLOWANCE_NOTICE = 74
+    """A till knows that the event has crew allowances; control lane."""
     WRISTBAND_BLOCK = 76
     """The office's block of a lost wristband, or the lifting of that block; control lane."""
     MANAGER_REFUND = 77

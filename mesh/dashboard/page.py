@@ -124,7 +124,9 @@ def _tonight(report: NightReport, amounts: PartialAmounts) -> Markup | None:
     night = next((one for one in report.nights if one.night == report.night), None)
     if night is None:
         return None
-    figures = {"sales, deposits and tips": night.sales_minor, "top-ups less payouts": night.top_ups_minor}
+    figures = {"sales, deposits and tips": night.turnover_minor, "top-ups less payouts": night.top_ups_minor}
+    if night.credits_minor:
+        figures["credits and allowances"] = night.credits_minor
     items = (tag("li", tag("b", amounts.total(minor)), " ", label) for label, minor in figures.items())
     note = tag("li", amounts.caveat()) if amounts.bars else None
     return sections.section("tonight", f"Night {report.night}, {report.currency}", tag("ul", items, note))

@@ -20,6 +20,8 @@ def text(card: bytes, account: MiniStatement, currency: Currency) -> str:
         lines.append(f"       This wristband shows {shortfall} too little: type 'correct' at a till to sync it.")
     if account.deducted_minor:
         lines.append(f"       {_deduction(account, currency)}")
+    if account.crew_allowance_minor:
+        lines.append(f"       {_allowance(account, currency)}.")
     return "\n".join(lines)
 
 
@@ -28,6 +30,8 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
     if not account.lines:
         return ""
     caption = _("Wristband {number}").format(number=wristband_number(card))
+    if account.crew_allowance_minor:
+        caption = join(". ", (caption, _allowance(account, currency)))
     if account.deducted_minor:
         return join(". ", (caption, _deduction(account, currency)))
     if not account.shortfall_minor:
@@ -36,6 +40,10 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
         at_till="It shows {amount} too little: sync its balance."
     )
     return join(". ", (caption, shortfall.format(amount=currency.format(account.shortfall_minor))))
+
+
+def _allowance(account: MiniStatement, currency: Currency) -> str:
+    return _("Includes a crew allowance of {amount}").format(amount=currency.format(account.crew_allowance_minor))
 
 
 def _deduction(account: MiniStatement, currency: Currency) -> str:

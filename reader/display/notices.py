@@ -176,6 +176,12 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
         _("WRONG WRISTBAND"),
         _("This wristband was not changed."),
     ),
+    TapNotice.HAS_ALLOWANCE: NoticeStyle(
+        _("Tap the next wristband: this one already has its allowance."),
+        _("ALREADY DONE"),
+        _("You already have your allowance."),
+    ),
+    TapNotice.QUEUE_ENDED: NoticeStyle(_("The allowances that were added remain valid."), _("QUEUE ENDED")),
     TapNotice.NOT_THE_OLD_ONE: NoticeStyle(
         _("{order}: tap a NEW wristband, or cancel. This is the old one, and it was not changed."),
         _("OLD WRISTBAND"),

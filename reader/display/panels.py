@@ -26,7 +26,7 @@ from reader.display.notices import CONFIRM_SERVED, in_context, notice_style, ope
 from reader.display.panel_parts import Choice, Light, Panel, Sound, order_choices
 from reader.messages import NOT_CHARGED, Situation
 from reader.orders.intent import Basket, Intent, next_basket
-from reader.orders.operations import BALANCE_SYNC, CREDIT, PAYS_GUEST, SHOWS_NUMBER, TOP_UP_VOID
+from reader.orders.operations import BALANCE_SYNC, CREDIT, CREW_ALLOWANCE, PAYS_GUEST, SHOWS_NUMBER, TOP_UP_VOID
 from reader.payments.abilities import ALL_ABILITIES, Abilities
 from reader.payments.table import payment_choices
 from reader.tap.events import Amber, Balance, CommandRejected, Green, OrderSettled, Red, Screen, TapNotice
@@ -222,6 +222,10 @@ def _armed(phase: Armed, currency: Currency, abilities: Abilities) -> Panel:
         staff = correction_prompt(basket, currency)
     elif basket.credit is not None:
         staff = sentences(basket.info.instruction, basket.note, previous)
+    elif basket.served is not None:
+        staff = _("Given so far: {count}. Tap the next wristband, or cancel to finish.").format(
+            count=len(basket.served)
+        )
     elif basket.info is CREDIT:
         staff = sentences(_("Credit without receipt: this adds to the balance."), previous)
     elif basket.card and basket.is_refund and not pays_guest:
@@ -298,7 +302,7 @@ def _green(screen: Green, currency: Currency, cash_increment: int) -> Panel:
         staff = sentences(staff, payment_text.cash_text(intent.cash_minor, currency))
     if intent.order is not None and intent.order.payments and is_served(intent):
         staff = sentences(staff, _("Total paid: {amount}.").format(amount=currency.format(intent.order.total_minor)))
-    if intent.operation in SHOWS_NUMBER:
+    if intent.operation in SHOWS_NUMBER or operation is CREW_ALLOWANCE:
         staff = sentences(staff, _("Wristband {number}").format(number=wristband_number(intent.card)))
     attendee = _("Your balance: {amount}").format(amount=currency.format(screen.balance_minor))
     return Panel(Light.GREEN, title, _amount(amount, currency), attendee, staff)

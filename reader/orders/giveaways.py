@@ -13,6 +13,7 @@ from mesh.payments.entries.sale import DiscountReason, OrderLine
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.views.giveaways.deposits import net_deposits_minor
 from reader.orders.intent import Basket, Intent
+from reader.orders.operations import CREW_ALLOWANCE
 from reader.orders.order import CheckoutOrder
 
 
@@ -32,6 +33,8 @@ def giveaway_drafts(giveaway: Giveaway) -> list[EntryDraft]:
 
 
 def _tap_amounts(tap: Basket | Intent) -> Amounts:
+    if tap.info is CREW_ALLOWANCE:
+        return {}  # It always needs a supervisor, so it uses up no cashier's limit.
     if tap.operation is Operation.REFUND and tap.amount_minor:
         return {GiveawayReason[(tap.adjustment or Adjustment()).credit_reason.name]: tap.amount_minor}
     if tap.operation is Operation.PAYOUT and tap.adjustment is not None and tap.amount_minor:

@@ -26,10 +26,12 @@ from mesh.payments.entries.wristband_record import (
 )
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.cash_rounding import NO_ROUNDING, round_cash
+from mesh.payments.formats.tap_labels import ALLOWANCE
 from reader.orders.operations import (
     BALANCE_SYNC,
     CASH_DIRECTIONS,
     CREDIT,
+    CREW_ALLOWANCE,
     TICKET_CREDIT,
     TOP_UP_VOID,
     WITHOUT_RECEIPT,
@@ -76,6 +78,8 @@ class Basket:
     """The ticket's credit that this top-up loads, or that this void frees."""
     asks_method: bool = False
     """True for a top-up that accepts no tap until staff have chosen cash or card."""
+    served: frozenset[bytes] | None = None
+    """For a queue of crew allowances, the wristbands that have had theirs."""
 
     @property
     def corrected_minor(self) -> int:
@@ -134,6 +138,8 @@ class Basket:
         if self.operation is not intent.operation or self.about != intent.about or self.credit != intent.credit:
             return False
         if (self.corrects is not None or intent.info is TOP_UP_VOID) and self.adjustment != intent.adjustment:
+            return False
+        if (self.info is CREW_ALLOWANCE) != (intent.info is CREW_ALLOWANCE):
             return False
         if self.is_paid_by_card and intent.order is None:
             return False
@@ -295,7 +301,7 @@ def _info(tap: Basket | Intent) -> OperationInfo:
     if tap.credit is not None:
         return TICKET_CREDIT
     if tap.operation is Operation.REFUND and tap.order is None:
-        return CREDIT
+        return CREW_ALLOWANCE if tap.tap_id.startswith(ALLOWANCE) else CREDIT
     if tap.operation is Operation.REISSUE and tap.about and decode_record(tap.about).card == tap.card:
         return BALANCE_SYNC
     return operation_info(tap.operation, is_refund=tap.is_refund)

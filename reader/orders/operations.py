@@ -98,6 +98,14 @@ CREDIT: Final = OperationInfo(
     _("CREDITED"),
     _("Credit without receipt"),
 )
+CREW_ALLOWANCE: Final = OperationInfo(
+    "refund",
+    _("crew allowance of {amount}"),
+    Handover.NOTHING,
+    _("CREW ALLOWANCE"),
+    _("ALLOWANCE ADDED"),
+    _("Take no cash."),
+)
 
 
 def signed_operation(operation: Operation, roles: Collection[Role]) -> Operation:

@@ -18,6 +18,7 @@ from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import NONCE_BYTES, LineKind, Order, SaleBody, Tender
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.formats.cash_rounding import NO_ROUNDING, round_cash
+from mesh.payments.formats.tap_labels import with_goods
 from reader.orders.operations import TOP_UPS
 
 
@@ -128,10 +129,17 @@ class CheckoutOrder:
 
     @property
     def tap_id(self) -> bytes:
-        """The id of the next tap: a hash that commits to the order's lines."""
+        """The id of the next tap: a hash that commits to the order's lines, and may state its goods."""
         if self.about and not self.tap_attempts:
-            return self.nonce  # A refund's first tap names the original tap, which already commits to them.
-        return sale.derive_tap_id(self.nonce, self.content, self.tap_attempts)
+            tap_id = self.nonce  # A refund's first tap names the original tap, which already commits to them.
+        else:
+            tap_id = sale.derive_tap_id(self.nonce, self.content, self.tap_attempts)
+        direction = -1 if self.about and self.total_minor < 0 else 1
+        if direction * self.total_minor <= direction * self.goods_minor:
+            return tap_id
+        # A crew allowance pays no deposit or tip. Cash and cards are taken to pay those first.
+        for_goods = (paid for paid in self.payments if paid.kind not in {PaymentMethod.CASH, PaymentMethod.CARD})
+        return with_goods(tap_id, direction * (self.goods_minor - sum(paid.amount_minor for paid in for_goods)))
 
     def with_payment(self, payment: OrderPayment) -> CheckoutOrder:
         payments, attempts = (*self.payments, payment), self.tap_attempts + (payment.kind is PaymentMethod.WRISTBAND)

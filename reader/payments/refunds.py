@@ -5,6 +5,7 @@
    because returned deposits paid for some of the goods, staff choose the method for the rest.
 3. Tokens (vouchers) return last and only in full. Those that stay redeemed never exceed the goods that the guest keeps.
 4. If the guest owes money, the sale's last method is proposed for all of it. Staff may choose another.
+5. Part of a sale with deposits or tips returns to wristbands first, or a crew allowance would end up paying those.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from dataclasses import replace
 from mesh.limits import SALE_TENDERS_MAX
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import OrderLine
+from mesh.payments.formats.tap_labels import states_goods
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.payments.table import HANDLERS
 
@@ -60,7 +62,10 @@ def _propose_repayment(refund: CheckoutOrder, sale: CheckoutOrder) -> tuple[Orde
 
 def _allocate_to_payments(refund: CheckoutOrder, sale: CheckoutOrder) -> tuple[OrderPayment, ...]:
     remaining, due = -refund.total_minor, list[OrderPayment]()
-    for payment in reversed([*_tokens(sale.payments), *_merge_cash(_money(sale.payments))]):
+    money = _merge_cash(_money(sale.payments))
+    if remaining < sale.total_minor:
+        money.sort(key=lambda payment: states_goods(payment.reference))  # Rule 5.
+    for payment in reversed([*_tokens(sale.payments), *money]):
         if (amount := min(remaining, payment.amount_minor)) > 0:
             due.append(_reverse(payment, amount))
             remaining -= amount

@@ -40,6 +40,7 @@ from reader.program.tap_loop import TapLoop
 from reader.program.telemetry import publish_latency
 from reader.program.warm_up import WarmUpResult, warm
 from reader.register.access_codes import guest_link_panel
+from reader.register.allowances import answer_notices
 from reader.register.fiscal_deadline import FiscalDeadline
 from reader.register.recovery import open_recovery
 from reader.register.reply import notice_reply
@@ -277,6 +278,7 @@ class _ReaderApp:
         nursery.start_soon(self._night.follow, *displays, lambda: closing_obstacle(self.tap_loop.machine))
         nursery.start_soon(self._night.follow_bar, self._console.show_reply, lambda: self.tap_loop.machine)
         nursery.start_soon(self._input.follow_staff_list)
+        nursery.start_soon(answer_notices, device)
         nursery.start_soon(verify_acknowledgements, device)
         nursery.start_soon(monitor_disk, self._journal.storage, device, self.displays.show_rejection)
         nursery.start_soon(self._fiscal.run, self.displays.show_reply)

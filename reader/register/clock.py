@@ -80,7 +80,7 @@ class RegisterClock:
             ClockEvidence(now_ms, offsets_ms, self._published_ms, self._own_entry_ms, self._is_confirmed, source_ms)
         )
 
-    async def execute(self, arguments: str, authorise: Callable[[str], None]) -> RegisterReply:
+    async def execute(self, arguments: str, authorise: Callable[[str], object]) -> RegisterReply:
         """Show, confirm or set the clock. `authorise` gets a description of the change, and may refuse it."""
         if f"clock {arguments}" == CLOCK_IS_RIGHT:
             return self.confirm()

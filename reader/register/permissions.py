@@ -211,10 +211,14 @@ class Permissions:
         if request.covers_shift and request.supervisor:
             await self._cashiers.approve_returns(request.cashier, request.supervisor)
 
-    def require_supervisor(self, screen: str, action: str) -> None:
-        """Raise :class:`PinNeeded` if the venue has supervisors, and none stands behind the screen's command."""
-        if not self.has_supervisors or self._cashiers.is_supervisor_at(screen) or self._requests[screen].supervisor:
-            return
+    def require_supervisor(self, screen: str, action: str) -> int:
+        """Return the supervisor behind the screen's command, if the venue has any, or raise :class:`PinNeeded`."""
+        if not self.has_supervisors:
+            return NO_CASHIER
+        if self._cashiers.is_supervisor_at(screen):
+            return self._cashiers.at(screen)
+        if supervisor := self._requests[screen].supervisor:
+            return supervisor
         self._requests[screen].action, self._requests[screen].is_waiting = action, True
         raise _ask_supervisor(_("{action}: {how}. Nothing was changed").format(action=action, how=_HOW), action)
 

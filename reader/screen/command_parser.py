@@ -74,6 +74,8 @@ def parse_command(
         case ["order", *words] if prices is not None:
             products = parse_order(" ".join(words), prices, currency, minute, is_fiscal=is_fiscal, names=names)
             return NewOrder(Operation.SALE, products.total_minor, products=products)
+        case ["refund", *amount, "crew", "queue"]:
+            return NewOrder(Operation.REFUND, _parse_amount(amount, currency), reason=CreditReason.CREW, is_queue=True)
         case ["refund", *amount, reason] if reason in _CREDIT_REASONS:
             return NewOrder(Operation.REFUND, _parse_amount(amount, currency), reason=_CREDIT_REASONS[reason])
         case ["sale" | "refund" as word, *amount]:

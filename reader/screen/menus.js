@@ -97,7 +97,13 @@ export function more(app) {
     entry(TEXTS.wristbands.correct, orderAction(TEXTS.wristbands.correct, "correct")),
     entry(TEXTS.wristbands.receipt, commandAction(app, "receipt topup")),
     entry(TEXTS.voidTopUp.title, () => voidTopUp(app)),
+    entry(TEXTS.crew.title, () => desk.ask(TEXTS.crew.ask, "amount", TEXTS.ok, askRecipients)),
   ];
+
+  const askRecipients = (value) => desk.menu(TEXTS.crew.title, () => [
+    entry(TEXTS.crew.single, orderAction(`${TEXTS.crew.title} ${value}`, `refund ${value} crew`)),
+    entry(TEXTS.crew.queue, orderAction(`${TEXTS.crew.title} ${value}`, `refund ${value} crew queue`)),
+  ], { wide: true });
 
   const askPayoutPin = () => desk.ask(TEXTS.proof.pin, "pin", TEXTS.ok, (pin) => submitOrder(app, TEXTS.wristbands.payout, `payout override ${pin}`));
 

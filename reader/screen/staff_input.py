@@ -14,6 +14,7 @@ from mesh.core.kinds import Operation, Role
 from mesh.errors import LocalError
 from mesh.limits import SCREENS_REMEMBERED_MAX
 from mesh.messages import _, message_of
+from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.running.device import Device
 from mesh.payments.service.notice_text import author_name
 from reader.display.notices import in_context
@@ -23,6 +24,7 @@ from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.payments.table import HANDLERS
 from reader.register import access_codes
+from reader.register.allowances import prepare_allowance
 from reader.register.bar import own_names
 from reader.register.commands import Register
 from reader.register.drawer import FloatNeeded, RegisterError
@@ -153,6 +155,8 @@ class StaffInput:
             refuse_second_refund(command, self._live.machine, self._device.cards, self._lines.currency)
         if may_give_away(command):
             command = await self._authorise(command, origin)
+        if isinstance(command, NewOrder) and command.reason is CreditReason.CREW:
+            command = await self._authorise_allowance(command, origin.screen)
         if isinstance(command, VoidLastSale):
             return replace(command, cashier=self._register.cashiers.at(origin.screen))
         return self._complete_order(command, line, origin) if isinstance(command, NewOrder) else command
@@ -165,6 +169,13 @@ class StaffInput:
             command = authorise_order(command, origin, permissions, self._live.machine)
             await permissions.save_shift_approval(origin.screen)
         return command
+
+    async def _authorise_allowance(self, order: NewOrder, screen: str) -> NewOrder:
+        text = _("Crew allowances of {amount} each") if order.is_queue else _("Crew allowance of {amount}")
+        action = text.format(amount=self._lines.currency.format(order.amount_minor))
+        supervisor = self._register.permissions.require_supervisor(screen, action)
+        await prepare_allowance(self._device)
+        return replace(order, supervisor=supervisor)
 
     def _complete_order(self, order: NewOrder, line: str, origin: Origin) -> NewOrder:
         cashier = self._register.cashiers.at(origin.screen)

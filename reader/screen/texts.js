@@ -82,6 +82,7 @@ export const TEXTS = {
     ask: _("Reason for the credit"),
     reasons: { overcharged: _("Overcharged"), undelivered: _("Order not received"), goodwill: _("Goodwill"), other: _("Other reason") },
   },
+  crew: { title: _("Crew allowance"), ask: _("Allowance per person"), single: _("One person"), queue: _("A queue of people") },
   takeBack: _("Void"),
   delete: _("Delete the last digit"),
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 import trio
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.ticket import CreditPart
+from mesh.payments.formats.tap_labels import ALLOWANCE, PURCHASE_REFUND, with_prefix
 from reader.orders.intent import Basket, next_basket
 from reader.orders.order import CheckoutOrder, order_for_amount
 from reader.orders.pricing import PricedOrder
@@ -18,6 +19,12 @@ from reader.orders.recorded_top_up import RecordedTopUp
 from reader.payments.handler import Pay
 from reader.tap import events
 from reader.tap.events import Cancel, CardCharged, CardNotCharged, InvalidCommand, NotServed, Served
+
+_LABELS: Final = {
+    CreditReason.CREW: ALLOWANCE,
+    CreditReason.OVERCHARGED: PURCHASE_REFUND,
+    CreditReason.UNDELIVERED: PURCHASE_REFUND,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,10 +51,13 @@ class NewOrder:
     supervisor: int = 0
     credit: CreditPart | None = None
     asks_method: bool = False
+    is_queue: bool = False
+    """True for a crew allowance that each presented wristband gets, until staff cancel."""
 
     def to_basket(self, nonce: bytes, begun_ms: int) -> Basket:
         """`nonce` is 16 fresh random bytes, and `begun_ms` is Unix time."""
-        basket = Basket(self.operation, self.amount_minor, nonce, self.about, self.card)
+        tap_id = with_prefix(nonce, _LABELS.get(self.reason, b""))
+        basket = Basket(self.operation, self.amount_minor, tap_id, self.about, self.card)
         if self.products is not None:
             order = CheckoutOrder(nonce, self.products.to_order(begun_ms, self.cashier), summary=self.products.summary)
             basket = next_basket(replace(order, supervisor=self.supervisor))
@@ -64,6 +74,7 @@ class NewOrder:
             is_overridden=self.is_overridden,
             credit=self.credit,
             asks_method=self.asks_method,
+            served=frozenset() if self.is_queue else None,
         )
 
 

@@ -214,6 +214,8 @@ class TapNotice(Enum):
     VOID_ARMED = "void_armed"
     NOT_THE_ONE_THAT_PAID = "not_the_one_that_paid"
     NOT_THE_OLD_ONE = "not_the_old_one"
+    HAS_ALLOWANCE = "has_allowance"
+    QUEUE_ENDED = "queue_ended"
     CHECK_NEEDED = "check_needed"
     CHECK_ANSWERED = "check_answered"
     CHECK_UNANSWERED = "check_unanswered"

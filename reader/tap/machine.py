@@ -40,6 +40,7 @@ from mesh.errors import LocalError
 from mesh.limits import OPEN_INTENTS_MAX
 from mesh.messages import _
 from mesh.payments.entries.wristband_record import WristbandRecord
+from mesh.payments.formats.tap_labels import goods_part
 from reader.card import BlankWristband, ValidWristband
 from reader.orders.intent import Basket, Intent, IntentDraft, OpenIntent
 from reader.orders.operations import TICKET_CREDIT, TOP_UPS, Handover
@@ -49,6 +50,7 @@ from reader.payments.handler import Pay
 from reader.payments.top_up_voids import card_refund_after, refund_order
 from reader.payments.top_ups import NOT_POSSIBLE, tap_supplement, with_charge_status
 from reader.tap import approvals, cash_payouts, events, payment_flow, phases, spent_vouchers, torn_credits
+from reader.tap.allowance_queue import next_in_queue
 from reader.tap.cancellation import refund_to_replacement
 from reader.tap.events import Amber, Green, Red, Screen, Show, TapNotice, WristbandRead, WriteSlot
 from reader.tap.phases import Aborting, AbortReason, Armed, ConfirmingServed, Idle, Unfinished, Writing
@@ -181,6 +183,8 @@ def _stop_accepting_taps(state: TapState, context: TapContext) -> TapState:
 def _step(state: TapState, event: events.Event, context: TapContext) -> Transition:
     if state.waiting_payout is not None and isinstance(event, events.Arm | events.Cancel):
         state = replace(state, waiting_payout=None)
+    if state.queue is not None and isinstance(event, events.Arm | events.Cancel):
+        state = replace(state, queue=None)
     if state.cancelled_top_up is not None and isinstance(event, events.Arm | events.VoidLast | WristbandRead):
         state = replace(state, cancelled_top_up=None)
     if isinstance(event, events.StaffEvent):
@@ -264,7 +268,7 @@ def _resolve_earlier_tap(
         intent = opened.intent
         if intent.card != read.presented.card or torn_credits.has_moved_on(opened, read.presented):
             continue
-        still_armed = None if armed and armed.is_same_order(intent) else armed
+        still_armed = next_in_queue(armed, intent) if armed and armed.is_same_order(intent) else armed
         match opened.committed, torn_credits.resolve_with_logs(intent, read.presented, context):
             case False, (TornTapVerdict.WRITTEN | TornTapVerdict.MOVED_ON) if intent.is_partial_payment:
                 resolved = payment_flow.resolve_torn_partial_tap(state, intent, armed, read)
@@ -305,6 +309,8 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
     presented = read.presented
     if basket.refund_method is not None:
         return state, (Show(armed_notice(basket)),)
+    if presented.card in (basket.served or ()):
+        return notify(state, TapNotice.HAS_ALLOWANCE, basket)
     if basket.card not in {b"", presented.card}:
         refund = refund_to_replacement(state, basket, presented, context)
         return refund or notify(state, TapNotice.NOT_THE_ONE_THAT_PAID, basket)
@@ -342,6 +348,8 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         adjustment=basket.adjustment,
     )
     pending = phases.IntentPending(draft, presented.view.is_torn, read.began_us)
+    if basket.served is not None:
+        state = replace(state, queue=basket)
     return replace(state, phase=pending, share=basket if tap.later_minor else None), (events.StoreIntent(draft),)
 
 
@@ -386,7 +394,7 @@ def _decline(
     if basket.order is None or basket.order.required_method is not None:
         return replace(state, phase=idle_phase(state, context)), (*request_check, Show(red))
     if refusal.reason is DeclineReason.NOT_ENOUGH_BALANCE and isinstance(presented.view, ValidWristband):
-        red = replace(red, available_minor=presented.usable_minor)
+        red = replace(red, available_minor=presented.spendable_minor(goods_part(basket.tap_id, basket.amount_minor)))
     return replace(state, phase=Idle(basket, context.now_us)), (*request_check, Show(red))
 
 
@@ -465,6 +473,8 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
     if (refund := card_refund_after(intent)) is not None:
         return payment_flow.await_card_refund(state, phase, refund_order(refund), context)
     state, armed = payment_flow.on_final_tap_committed(state, phase)
+    if state.queue is not None and state.queue.tap_id == intent.tap_id:
+        armed = next_in_queue(state.queue, intent)
     elapsed_ms = (context.now_us - phase.began_us) / 1000
     green = Green(intent, context.usable_after(intent), elapsed_ms, already_paid=False)
     open_intents = tuple(

@@ -116,6 +116,8 @@ def _end_order(state: TapState, notice: TapNotice) -> Transition:
     """Disarm an order for which nothing was written."""
     assert isinstance(state.phase, Armed)
     basket = state.phase.basket
+    if basket.served:
+        notice = TapNotice.QUEUE_ENDED
     previous = PreviousOrder(unfinished=_torn_tap_of(state, basket))
     return replace(state, phase=Idle()), (Show(order_notice(notice, basket, previous)),)
 

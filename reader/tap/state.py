@@ -49,6 +49,8 @@ class TapState:
     """The amount of which the latest tap pays only a part, because of the per-tap cap."""
     given_up: Intent | None = None
     """The torn tap that staff were last told to cancel."""
+    queue: Basket | None = None
+    """The crew allowance to arm again once its tap is committed."""
 
     @property
     def open_question(self) -> Intent | None:

@@ -46,6 +46,7 @@ from reader.wristbands.account_usage import deducted_minor, is_excess_suspect, u
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
+from reader.wristbands.own_money import likely_allowance_minor, possible_allowance_minor
 from reader.wristbands.statement import MiniStatement, mini_statement
 from reader.wristbands.stolen_keys import may_be_forged, missing_signer
 from reader.wristbands.terms import VenueTerms
@@ -173,6 +174,12 @@ class VenueViews:
             has_stale_correction=partial(has_stale_correction, self._views, card),
             has_excess_return=partial(has_excess_return, self._views, card),
         )
+        if self._views.has_allowances():
+            status = replace(
+                status,
+                likely_allowance_minor=partial(likely_allowance_minor, cards, record),
+                possible_allowance_minor=partial(possible_allowance_minor, cards, record),
+            )
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)
         return replace(status, unsettled_minor=sum(unsettled), unsettled_taps=len(unsettled))

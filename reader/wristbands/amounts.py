@@ -21,6 +21,18 @@ _USED_SINCE_TOP_UP: Final = TapRefusal(
     _("This wristband has changed since the top-up. Tap it again to check its balance."),
     _("This top-up can no longer be changed."),
 )
+_ONLY_ALLOWANCE: Final = TapRefusal(
+    DeclineReason.NOTHING_TO_PAY_OUT,
+    _("Do not pay out: this balance is a crew allowance."),
+    _("A crew allowance is not paid out."),
+    charge_status="",
+)
+_MAY_BE_ALLOWANCE: Final = TapRefusal(
+    DeclineReason.NOT_IN_THE_BOOKS,
+    _("Do not pay out yet. Try again once this till has synced: this may be a crew allowance."),
+    _("Your wristband cannot be checked right now. Please come back later, or ask at the office."),
+    charge_status="",
+)
 
 
 def amount_for(basket: Basket, presented: PresentedWristband, owed_minor: int | None = None) -> int | TapRefusal:
@@ -43,7 +55,7 @@ def amount_for(basket: Basket, presented: PresentedWristband, owed_minor: int | 
 
 
 def _payout(presented: PresentedWristband, owed_minor: int | None) -> int | TapRefusal:
-    """Return what is owed, less what is held back for a previous wristband (spec/money.md, "Charges").
+    """Return what is owed, less any crew allowance and what is held back (spec/money.md, "Charges").
 
     If `owed_minor` is unknown, the record's balance is owed (spec/tap.md, "Payouts and sightings").
     """
@@ -63,8 +75,11 @@ def _payout(presented: PresentedWristband, owed_minor: int | None) -> int | TapR
     if owed_minor is None:
         owed_minor = record.balance
     payable_minor = owed_minor - presented.settlement.held_back_minor()
+    own_minor = payable_minor - presented.settlement.possible_allowance_minor()
+    if own_minor > 0:
+        return min(record.balance, own_minor)  # No tap can take more than its record has.
     if payable_minor > 0:
-        return min(record.balance, payable_minor)  # No tap can take more than its record has.
+        return _ONLY_ALLOWANCE if presented.settlement.likely_allowance_minor() >= payable_minor else _MAY_BE_ALLOWANCE
     text = _("Do not pay out. Send the guest to the office: this balance was already spent with a previous wristband.")
     return TapRefusal(DeclineReason.NOT_IN_THE_BOOKS, text, _("Please ask at the office."), charge_status="")
 

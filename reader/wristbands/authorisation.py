@@ -80,6 +80,7 @@ def authorise(
         or _check_payout_holds(tap, presented)
         or _check_deductions(tap, presented, terms)
         or _check_duplicates(tap, presented, terms)
+        or _check_own_money(tap, presented)
         or _check_issuance(tap, presented, terms, device)
     )
     if refusal is not None:
@@ -162,6 +163,16 @@ def _check_cash_for_ticket_credit(presented: PresentedWristband) -> TapRefusal |
         attendee = _("Your wristband cannot be checked right now. Please come back later, or ask at the office.")
         return TapRefusal(DeclineReason.TICKET_UNCONFIRMED, text, attendee, charge_status="")
     return None
+
+
+def _check_own_money(tap: TapRequest, presented: PresentedWristband) -> TapRefusal | None:
+    """Keep a crew allowance from paying a deposit or a tip, either of which can become cash."""
+    if tap.operation is not Operation.SALE or not tap.own_minor:
+        return None
+    if presented.spendable_minor(tap.total_minor - tap.own_minor) >= min(tap.total_minor, presented.usable_minor):
+        return None
+    text = _("A crew allowance pays no deposit or tip.")
+    return TapRefusal(DeclineReason.NOT_ENOUGH_BALANCE, text, text)
 
 
 def _check_issuance(

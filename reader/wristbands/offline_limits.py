@@ -101,6 +101,9 @@ class SettlementStatus:
     """Looks up whether a reader that is above its cap has credited a deposit, which only payouts need."""
     has_stale_correction: Callable[[], bool] = field(default=lambda: False, compare=False, repr=False)
     """Looks up whether a manager's correction may count twice, which only payouts need."""
+    likely_allowance_minor: Callable[[], int] = field(default=lambda: 0, compare=False, repr=False)
+    possible_allowance_minor: Callable[[], int] = field(default=lambda: 0, compare=False, repr=False)
+    """Look up the crew allowance, for a sale and for a payout (:mod:`reader.wristbands.own_money`)."""
 
     def with_unfinished(self, debits_minor: Sequence[int]) -> SettlementStatus:
         """Include this reader's torn debits, which are committed without another check if their copy returns."""

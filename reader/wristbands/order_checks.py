@@ -8,9 +8,10 @@ from mesh.core.kinds import Operation, Role
 from mesh.limits import SALE_TENDERS_MAX
 from mesh.messages import _
 from mesh.payments.entries.tap_validation import REQUIRED_ROLE
+from mesh.payments.formats.tap_labels import goods_part
 from mesh.payments.views.wristbands.caps import TillCap, TillTotals, first_exceeded_cap
 from reader.orders.intent import Basket
-from reader.orders.operations import CREDIT, TOP_UP_VOID, signed_operation
+from reader.orders.operations import CREDIT, CREW_ALLOWANCE, TOP_UP_VOID, signed_operation
 from reader.wristbands import decline_text
 from reader.wristbands.refusal import DeclineReason, TapRefusal
 from reader.wristbands.terms import VenueTerms
@@ -31,6 +32,8 @@ class TapRequest:
     is_ticket_void: bool = False
     is_deposit_return: bool = False
     """True for a refund that any reader may credit: what an order owes the guest beyond the payments it reverses."""
+    own_minor: int = 0
+    """For a sale, the deposits and tips in `total_minor`, which no crew allowance pays."""
 
     @property
     def total_minor(self) -> int:
@@ -50,8 +53,9 @@ def next_tap(basket: Basket, terms: VenueTerms | None) -> TapRequest:
         amount_minor=basket.amount_minor,
         about=basket.about,
         is_top_up_void=basket.info is TOP_UP_VOID,
-        is_credit=basket.info is CREDIT,
+        is_credit=basket.info in (CREDIT, CREW_ALLOWANCE),
         is_overridden=basket.is_overridden,
+        own_minor=basket.amount_minor - goods_part(basket.tap_id, basket.amount_minor),
     )
     if basket.credit is not None:  # A ticket's credit.
         return replace(tap, is_ticket_void=tap.is_top_up_void)

@@ -48,6 +48,11 @@ class PresentedWristband:
         """The record's balance, less what a manager has debited."""
         return self.view.record.balance - self.settlement.deducted_minor if isinstance(self.view, ValidWristband) else 0
 
+    def spendable_minor(self, goods_minor: int) -> int:
+        """Return the most that can pay for an order with these goods. A crew allowance pays for nothing else."""
+        allowance_minor = min(self.usable_minor, self.settlement.likely_allowance_minor())
+        return self.usable_minor - max(0, allowance_minor - goods_minor)
+
     @property
     def free_minor(self) -> int:
         """The usable balance, without ticket credit that was cancelled or loaded twice."""

@@ -63,6 +63,7 @@ class MiniStatement:
     """The part of `account_minor` that the wristband shows to be spent, although no valid entry does."""
     deducted_minor: int = 0
     """The part of the wristband's balance that a manager has debited, or that is held back as unpaid ticket credit."""
+    crew_allowance_minor: int = 0
 
     @property
     def movable_minor(self) -> int:
@@ -110,6 +111,7 @@ def mini_statement(
         signed_record=view.sealed if isinstance(view, ValidWristband) else b"",
         withheld_minor=max(0, account.balance_minor - statement.movable_minor),
         deducted_minor=presented.settlement.deducted_minor + presented.usable_minor - presented.free_minor,
+        crew_allowance_minor=min(presented.free_minor, presented.settlement.likely_allowance_minor()),
     )
 
 

@@ -56,6 +56,7 @@ from mesh.limits import FRAME_BYTES_MAX
 from mesh.payments.entries import bank_payout, trader
 from mesh.payments.entries.aborted_credit import decode_aborted_credit, encode_aborted_credit
 from mesh.payments.entries.adjustment import Adjustment, decode_adjustment
+from mesh.payments.entries.allowance_notice import NOTICE_BODY, decode_allowance_notice
 from mesh.payments.entries.backend import (
     BackendProgress,
     BackendRequest,
@@ -535,6 +536,7 @@ PLAIN: Final = {
         (Delivery({("Bar A", 1): 24, ("Bar A", 300): 1, ("K\u00e4sebar", 1): -24}, 2).encode(),),
         bytes_max=512,
     ),
+    "allowance notice": Target(decode_allowance_notice, (NOTICE_BODY,), bytes_max=64),
     "rules": Target(lambda data: encode_rules(decode_rules(data)), (encode_rules(RULES_LATEST),), bytes_max=64),
     "card record": Target(lambda data: decode_record(data).encode(), (WORLD.band.sealed[:RECORD_BYTES],), bytes_max=64),
     "receipt": Target(reread_receipt, (RECEIPT,)),

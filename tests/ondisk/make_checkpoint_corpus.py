@@ -17,6 +17,7 @@ from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.entries.aborted_credit import encode_aborted_credit
 from mesh.payments.entries.adjustment import Adjustment, CreditReason
+from mesh.payments.entries.allowance_notice import NOTICE_BODY
 from mesh.payments.entries.backend import (
     BackendRequest,
 )
@@ -316,6 +317,12 @@ def takings():
     return [as_history(VENUE, [LogWriter(TILL), office])]
 
 
+def allowance_notices():
+    till = LogWriter(TILL, Lane.CONTROL)
+    till.append(Kind.ALLOWANCE_NOTICE, NOTICE_BODY)
+    return [as_history(VENUE, [LogWriter(TILL), till])]
+
+
 SOURCES = (
     released_events,
     wristband_histories,
@@ -339,6 +346,7 @@ SOURCES = (
     tickets,
     deposit_returns,
     backends,
+    allowance_notices,
     takings,
 )
 

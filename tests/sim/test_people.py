@@ -9,7 +9,7 @@ from tests.simulators.people.money.coverage import REQUIRED
 from tests.simulators.people.money.festival import ACTIONS, Assertion
 from tests.simulators.people.money.search import draw_history, parse_history, run_history, shrink
 from tests.simulators.people.money.steps import parse_step
-from tests.simulators.people.money.table import BLOCKS, HURRIED_WORDS, SCRIPTED
+from tests.simulators.people.money.table import BLOCKS, CREW_WORDS, HURRIED_WORDS, SCRIPTED
 from tests.support.tiers import seed_sweep
 
 SEEDS = range(1, 1001)
@@ -17,6 +17,9 @@ TICKET = "order_credit=30 import_list"
 ENDED = "top_up=50 Bob.top_up=40 end_event claim Bob.claim#1"
 
 EPISODES = {
+    "allowance_is_never_paid_out": (
+        "place_register#3 top_up=10 give_allowance=30 buy_cups@C lose_wristband ask_at_till pay_out buy_cups@C"
+    ),
     # Managers' refunds
     "refund_is_spent_after_a_balance_sync": "top_up buy_cups@C refund_purchase#1 refund_purchase ask_at_till buy=8",
     "refund_and_a_torn_offline_void": (
@@ -226,7 +229,7 @@ def test_many_seeds(seed):
 
 
 def test_table_has_every_action():
-    assert {parse_step(word).action for word in (*HURRIED_WORDS, *SCRIPTED, *BLOCKS)} == ACTIONS.keys()
+    assert {parse_step(word).action for word in (*HURRIED_WORDS, *CREW_WORDS, *SCRIPTED, *BLOCKS)} == ACTIONS.keys()
 
 
 def test_steps_can_be_pasted_into_an_episode():

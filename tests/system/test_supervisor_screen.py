@@ -9,7 +9,7 @@ from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE, STAFF
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
-from tests.support.processes.panel_clock import hold_panels
+from tests.support.processes.panel_clock import expire_panels, hold_panels
 
 __all__ = ["hold_panels"]
 
@@ -91,3 +91,26 @@ def test_prompt_that_outlasts_its_request_approves_nothing(tmp_path, require_pro
         staff.sees("plain", "READY")
         enter(staff, "Supervisor's PIN: Refund of a sale EUR 60.00", "8264", "Approve")
         assert "nothing is waiting for approval" in bar.program.until("refused", "amber").get("reason", "")
+
+
+@pytest.mark.full
+def test_queue_of_crew_allowances(tmp_path, require_program):
+    office = create_office(tmp_path / "event")
+    publish_list(office, STAFF, "name;pin;supervisor\nAnna;4711;\nBen;8264;yes\n")
+    with ExitStack() as stack:
+        till = Reader(enrol(office, "Till", "till"), stack)
+        browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
+        staff = Fingers(browser.open(till.start("--screen=0").first("screen")["address"], 800, 480))
+        enter(staff, "Enter your PIN", "4711", "Sign in")
+        staff.reads("Anna is signed in.")
+        staff.touch("More", "Wristbands", "Crew allowance")
+        enter(staff, "Allowance per person", "30", "OK")
+        staff.touch("A queue of people")
+        enter(staff, "Supervisor's PIN: Crew allowances of EUR 30.00 each", "8264", "Approve")
+        staff.reads("Given so far: 0.")
+        till.present()
+        staff.sees("green", "ALLOWANCE ADDED")
+        expire_panels()
+        staff.reads("Given so far: 1.")
+        staff.choose("Cancel")
+        staff.reads("The allowances that were added remain valid.")

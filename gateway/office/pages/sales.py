@@ -28,7 +28,7 @@ from mesh.payments.views.night.scope import select_night
 from mesh.payments.views.register.day import CashierTotal
 from mesh.payments.views.register.z_report import z_report_lines, z_report_title
 from mesh.payments.views.reports.journals import JournalSource, build_journals
-from mesh.payments.views.reports.labels import product_title, register_labels
+from mesh.payments.views.reports.labels import CREDITS_LABEL, product_title, register_labels
 from mesh.payments.views.sales.takings import sum_takings
 from mesh.payments.views.sales.totals import sum_totals
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
@@ -49,12 +49,14 @@ def sales_page(visit: Visit) -> Page:
     sales = _read_sales(visit)
     period, report = sales.select(night)
     hours, bars = list(report.by_hour()), takings_report.takings_by_label(report)
-    products = [(product_title(name), total) for name, total in sorted(report.products.by_name.items())]
+    by_name = sorted(report.products.by_name.items())
+    products = [(product_title(name), total) for name, total in by_name if name != CREDITS_LABEL]
+    items = {key: sold for key, sold in sales.sellers.sales(report).items() if key.item != sellers.CREDITS_ITEM}
     minutes = sales.index.by_minute(period.scope.night)
     amounts = minutes or [(start_ms, takings.turnover_minor) for start_ms, takings in hours]
     draw = chart_by_minute if minutes else chart_by_hour
-    total, by_seller = report.total(), sellers.seller_tables(sales.sellers.sales(report))
-    methods = {PaymentMethod.WRISTBAND: total.sold_minor - total.refunded_minor, **total.by_method}
+    total, by_seller = report.total(), sellers.seller_tables(items)
+    methods = {PaymentMethod.WRISTBAND: total.wristband_turnover_minor, **total.by_method}
     return Page(
         "sales.html",
         night=night,
@@ -63,7 +65,7 @@ def sales_page(visit: Visit) -> Page:
         total=total,
         methods={label: methods[method] for method, label in PAYMENT_LABELS.items() if method in methods},
         sellers=[[(name, sum_totals(sold for _, sold in rows)), *rows] for name, rows in by_seller.items()],
-        all_sellers=[("Total", sum_totals(report.products.by_rate.values()))],
+        all_sellers=[("Total", sum_totals(items.values()))],
         adjusted=sum_takings(report.adjusted.values()) if report.adjusted else None,
         chart=draw(amounts) if amounts else None,
         chart_unit="minute" if minutes else "hour",

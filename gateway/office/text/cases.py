@@ -132,6 +132,8 @@ def balance_notes(account: Fields, money: _Money) -> Iterator[str]:
         yield f"Some taps are missing, so the balance may change. Without them it is {money(account['posted_minor'])}."
     if account["unconfirmed_minor"]:
         yield f"The wristband shows a further credit of {money(account['unconfirmed_minor'])}, which is not confirmed."
+    if account["crew_allowance_minor"]:
+        yield f"{money(account['crew_allowance_minor'])} of the balance is a crew allowance, which is never paid out."
     if account["held_back_minor"]:
         yield f"{money(account['held_back_minor'])} is held back until the previous wristband's case is resolved."
     for branch in account.get("branches", ()):

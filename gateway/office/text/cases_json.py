@@ -82,6 +82,7 @@ def _balance_fields(account: WristbandAccount, statement: AccountStatement) -> F
         "has_missing_taps": statement.has_gaps,
         "unconfirmed_minor": statement.unconfirmed_minor,
         "held_back_minor": statement.held_back_minor,
+        "crew_allowance_minor": statement.crew_allowance_minor,
     }
 
 

@@ -35,6 +35,7 @@ from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.ticket import TicketLoad
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.formats.tap_labels import ALLOWANCE
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.monitoring.open_bars import OpenBar
 from mesh.payments.views.night.missing_money import sum_missing_sales, sum_unposted_changes, unposted_changes
@@ -44,11 +45,13 @@ from mesh.payments.views.night.shifts import RegisterShift
 from mesh.payments.views.register.sales import product_names
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.allowance import is_interrupted_allowance
 from mesh.payments.views.wristbands.caps import CapViolation
 from mesh.payments.views.wristbands.cases import assess_cases, read_tap, status_of
 from mesh.payments.views.wristbands.corroboration import SoleWitness, find_sole_witnesses, uncorroborated_taps
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount
 from mesh.payments.views.wristbands.reissues import paid_before_reissue_minor
+from mesh.payments.views.wristbands.statement import unspent_allowances
 
 _UNLIMITED: Final = 2**63 - 1
 
@@ -324,6 +327,13 @@ class LedgerReports:
         if not rules_of(self._logs.rules_version()).reports_all_missing_taps:
             return max(0, posted_minor - missing_sales_minor)
         return posted_minor + sum_unposted_changes(self.cases().wristband_source(), self._uncertain_wristbands())
+
+    def unspent_allowances(self, takings: TakingsReport) -> int:
+        """Return the part of :meth:`owed_to_guests` that is crew allowance, and so owed to nobody."""
+        recipients = {placed.body.card for placed in takings.placed if is_interrupted_allowance(placed.body)}
+        if takings.total().credits_minor:
+            recipients.update(self._rows.cards_with_label(ALLOWANCE))
+        return unspent_allowances(self.cases().wristband_source(), recipients).total() if recipients else 0
 
     def unposted_changes(self) -> dict[bytes, int]:
         return unposted_changes(self.cases().wristband_source(), self._uncertain_wristbands())

@@ -290,6 +290,10 @@ class LedgerRows(Protocol):
 
     def cards_of_tap(self, log: int, tap_id: bytes) -> Collection[bytes]: ...
 
+    def cards_with_label(self, label: bytes) -> Collection[bytes]:
+        """Return the wristbands with a tap whose id begins with these bytes. This scans all taps."""
+        ...
+
     def cards_of_taps(self, taps: Collection[tuple[int, bytes]]) -> Collection[bytes]:
         """Return the wristbands of all these (log, tap id) pairs."""
         ...

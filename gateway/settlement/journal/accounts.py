@@ -30,6 +30,7 @@ class Account(StrEnum):
     DRAWERS = "Drawer differences"
     VOUCHERS = "Vouchers and gifts"
     CREDITS = "Own credits without receipt"
+    ALLOWANCES = "Crew allowances"
     EXCLUDED = "Left out of traders' statements"
     CASH = "Cash"
     CASH_MOVED = "Cash taken out of drawers"

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.reports.sellers import owner_of
+from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.views.reports.labels import rate_title
@@ -119,6 +120,8 @@ class JournalDraft:
         1190: debit Owed to guests, credit Due to traders:Maria
         """
         account, description = _ITEMS[item.account]
+        if item.account is SalesAccount.CREDITS and item.reason == CreditReason.CREW:
+            account = description = Account.ALLOWANCES
         seller = owner_of(item.account, holder)  # Deposits, top-ups and payouts are always the organiser's.
         heading = heading._replace(description=heading.description or description, seller=seller, rate=item.rate)
         tender = _tender_account(item.method, holder)

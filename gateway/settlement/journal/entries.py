@@ -253,6 +253,7 @@ class _Builder:
             ("Top-ups after a revoked till's cutoff", Account.SUSPENSE, Account.CASH, summary.untrusted_top_ups_minor),
             ("Sales not synced", Account.GUESTS, Account.UNSYNCED, summary.missing_sales_minor),
             ("Other taps not synced", Account.UNSYNCED, Account.GUESTS, summary.other_unposted_minor),
+            ("Unspent crew allowances", Account.GUESTS, Account.ALLOWANCES, summary.crew_allowances_minor),
             (Account.UNLOADED, Account.SHOP, Account.UNLOADED, self._unloaded_minor(summary)),
         ):
             draft.post(draft.at_end(description), amount_minor, debit=debit, credit=credit)

@@ -196,6 +196,9 @@ class PostgresRows:
     def cards_of_tap(self, log: int, tap_id: bytes) -> set[bytes]:
         return self.cards_of_taps([(log, tap_id)])
 
+    def cards_with_label(self, label: bytes) -> list[bytes]:
+        return self._column("SELECT card FROM {schema}.tap WHERE position(%s::bytea IN tap_id) = 1", label)
+
     def cards_of_taps(self, taps: Collection[tuple[int, bytes]]) -> set[bytes]:
         return {wristband for (wristband,) in self._look_up(queries.CARDS_OF_TAPS, taps)}
 

@@ -20,6 +20,7 @@ from mesh.payments.views.sales.postings import SalesAccount
 from mesh.payments.views.sales.totals import SalesTotal
 
 _ORGANISER_LABEL: Final = "Organiser"
+CREDITS_ITEM: Final = "credits without receipt"
 _ITEMS: Final = {
     SalesAccount.GOODS: "goods",
     SalesAccount.REFUNDS: "goods",
@@ -28,7 +29,7 @@ _ITEMS: Final = {
     SalesAccount.DEPOSITS_CHARGED: "deposits",
     SalesAccount.DEPOSITS_RETURNED: "deposits",
     SalesAccount.TIPS: "tips",
-    SalesAccount.CREDITS: "credits without receipt",
+    SalesAccount.CREDITS: CREDITS_ITEM,
 }
 _ALWAYS_THE_ORGANISERS: Final = frozenset(
     {SalesAccount.DEPOSITS_CHARGED, SalesAccount.DEPOSITS_RETURNED, SalesAccount.TOP_UPS, SalesAccount.PAYOUTS}

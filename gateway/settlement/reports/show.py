@@ -40,7 +40,8 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
     risk, credited_minor = total_risk(ledger, totals, conflicts), ledger.reports.credited_top_ups()
     posted_minor = -totals.accounts[Account.CARD_LIABILITY]
     missing_minor = min(ledger.reports.missing_sales(), posted_minor)
-    owed_minor = ledger.reports.owed_to_guests(posted_minor, missing_minor)
+    allowances_minor = ledger.reports.unspent_allowances(takings)
+    owed_minor = ledger.reports.owed_to_guests(posted_minor, missing_minor) - allowances_minor
     money: MoneyFormat = str if config is None else partial(format_plain_amount, currency=config.currency)
     with_code: MoneyFormat = str if config is None else config.currency.format
     return join_sections(
@@ -49,7 +50,8 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
         format_section("Summary", _summary_lines(owed_minor, takings, risk, with_code)),
         format_section("Warnings", incidents.warning_lines(ledger, overview, config, reimbursements)),
         format_section(
-            "Wristband money", _reconciliation_lines(totals, credited_minor, missing_minor, owed_minor, money)
+            "Wristband money",
+            _reconciliation_lines(totals, credited_minor, missing_minor, owed_minor, allowances_minor, money),
         ),
         format_section("Owed to each bar", _owed_lines(takings, money)),
         deposit_lines(takings, money),
@@ -88,7 +90,12 @@ def _summary_lines(owed_minor: int, takings: TakingsReport, risk: Risk, money: M
 
 
 def _reconciliation_lines(
-    totals: LedgerTotals, credited_minor: int, missing_minor: int, owed_minor: int, money: MoneyFormat
+    totals: LedgerTotals,
+    credited_minor: int,
+    missing_minor: int,
+    owed_minor: int,
+    allowances_minor: int,
+    money: MoneyFormat,
 ) -> Iterator[str]:
     """Yield the accounts as a calculation that leads from the top-ups to the amount owed to guests."""
     accounts = totals.accounts
@@ -97,7 +104,7 @@ def _reconciliation_lines(
         "- Top-ups rejected by a manager": max(0, -credited_minor),
         "+ Reimbursed by the venue": accounts[Account.BORNE_BY_VENUE] - credited_minor,
         "+ Spent beyond the balance (lost)": accounts[Account.LOSS],
-        "+ Other taps not posted": owed_minor + missing_minor + accounts[Account.CARD_LIABILITY],
+        "+ Other taps not posted": owed_minor + allowances_minor + missing_minor + accounts[Account.CARD_LIABILITY],
         "+ In suspense": accounts[Account.SUSPENSE],
         "+ Unmatched transfers to replacement wristbands": accounts[Account.MOVED],
     }
@@ -107,6 +114,7 @@ def _reconciliation_lines(
         "- Donations": -accounts[Account.DONATIONS],
         "- Paid by hand": -accounts[Account.PAID_BY_HAND],
         "- Expired balances": -accounts[Account.EXPIRED],
+        "- Unspent crew allowances": allowances_minor,
         "- Corrections for traders": -accounts[Account.TRADER_CORRECTIONS],
     }
     amounts = {

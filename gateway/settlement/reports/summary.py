@@ -87,6 +87,8 @@ class ClosingSummary:
     """The part of that which wristbands show to be spent."""
     owed_to_guests_minor: int
     """The sum of the balances that tills and guests see, which include the taps that are not posted."""
+    crew_allowances_minor: int = 0
+    """The unspent allowances. They are part of `owed_minor`, but not of `owed_to_guests_minor`."""
     lost_minor: int
     """The part of the sales, payouts and balances that no guest paid in: reimbursements and overdrafts."""
     suspense_minor: int
@@ -110,7 +112,7 @@ class ClosingSummary:
 
     @property
     def other_unposted_minor(self) -> int:
-        return self.owed_to_guests_minor - (self.owed_minor - self.missing_sales_minor)
+        return self.owed_to_guests_minor + self.crew_allowances_minor - (self.owed_minor - self.missing_sales_minor)
 
     @property
     def paid_in_minor(self) -> int:
@@ -148,8 +150,10 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     missing_sales_minor = min(reports.missing_sales(), sum(balances))
     holdings, lists_open = reports.holdings(), rules_of(config.rules).summarises_open_amounts
     holdings.fold_closes()
+    takings = reports.takings()
+    allowances_minor = reports.unspent_allowances(takings)
     return ClosingSummary(
-        **_common_fields(config, reports.takings(), ledger.payouts.all()),
+        **_common_fields(config, takings, ledger.payouts.all()),
         **_unattributed_fields(reports.missing_taps(), [*in_suspense, accounts[Account.MOVED], untrusted_minor]),
         **(_open_fields(holdings, reports.irregular(), *reports.tickets(holdings)) if lists_open else {}),
         credited_top_ups_minor=reports.credited_top_ups(),
@@ -162,7 +166,8 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
         trader_corrections_minor=-accounts[Account.TRADER_CORRECTIONS],
         owed_minor=sum(balances),
         missing_sales_minor=missing_sales_minor,
-        owed_to_guests_minor=reports.owed_to_guests(sum(balances), missing_sales_minor),
+        owed_to_guests_minor=reports.owed_to_guests(sum(balances), missing_sales_minor) - allowances_minor,
+        crew_allowances_minor=allowances_minor,
         lost_minor=risk.lost_minor,
         suspense_minor=accounts[Account.SUSPENSE] + accounts[Account.MOVED] + untrusted_minor,
         owed_wristbands=len(balances),
@@ -200,6 +205,7 @@ def replica_summary(
         owed_minor=wristbands.balance_minor,
         missing_sales_minor=missing_sales_minor,
         owed_to_guests_minor=report.owed_to_guests_minor,
+        crew_allowances_minor=totals.crew_allowances_minor,
         lost_minor=totals.lost_minor,
         suspense_minor=totals.suspense_minor + untrusted_minor,
         at_risk_minor=totals.at_risk_minor,
@@ -306,6 +312,7 @@ def summary_fields(summary: ClosingSummary) -> dict[str, object]:
         "owed_minor": summary.owed_minor,
         "missing_sales_minor": summary.missing_sales_minor,
         "owed_to_guests_minor": summary.owed_to_guests_minor,
+        "crew_allowances_minor": summary.crew_allowances_minor,
         "lost_minor": summary.lost_minor,
         "suspense_minor": summary.suspense_minor,
         "at_risk_minor": summary.at_risk_minor,

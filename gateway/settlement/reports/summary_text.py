@@ -40,6 +40,7 @@ def use_rows(summary: ClosingSummary) -> dict[str, int]:
         **_term("Paid by hand", summary.paid_by_hand_minor),
         "+ Donated": summary.donated_minor,
         **_term("Expired", summary.expired_minor),
+        **_term("Unspent crew allowances", summary.crew_allowances_minor),
         "+ Owed to guests": summary.owed_to_guests_minor,
         "- Lost, including reimbursements": summary.lost_minor,
         **_term("In suspense", -summary.suspense_minor),

@@ -47,7 +47,7 @@ from mesh.payments.views.sales.sale_reader import read_sale
 from mesh.payments.views.sales.takings import SUMMED_FIELDS, Takings, sum_takings
 from mesh.payments.views.sales.totals import SalesTotal, group_by_hour
 
-_FORMAT: Final = 7
+_FORMAT: Final = 8
 """Raise this whenever the sales model or the layout of the files changes."""
 _FINGERPRINT_BYTES: Final = 8
 _MINUTE_MS: Final = 60_000

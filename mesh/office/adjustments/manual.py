@@ -179,11 +179,15 @@ def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None
         # Signing it again with the next number confirms it (spec/adjustments.md, "Stale adjustments").
         confirmations = [replace(body, number=body.number + 1) for body in repeated]
         return replace(plan, adjustments=confirmations, notes=[_CONFIRMED])
-    notes = [note for body in plan.adjustments for note in check_balance(holdings, body.card, body.wristband_minor)]
+    notes = [
+        note
+        for body in plan.adjustments
+        for note in check_balance(holdings, body.card, body.wristband_minor, body.sales_minor)
+    ]
     return replace(plan, notes=notes if plan.adjustments else [REPEATED])
 
 
-def check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[str]:
+def check_balance(holdings: Holdings, card: bytes, change_minor: int, sales_minor: int = 0) -> list[str]:
     """Refuse to overdraw a wristband. Return what the manager should know about its account."""
     if not card:
         return []
@@ -199,7 +203,10 @@ def check_balance(holdings: Holdings, card: bytes, change_minor: int) -> list[st
         remarks.append("the wristband was reported lost, so confirm its owner before you pay anything")
     if payable.is_replaced:
         remarks.append(f"the wristband was replaced by {newest}")
-    if payable.amount_minor + change_minor < 0:
+    if payable.crew_allowance_minor:
+        remarks.append(f"a further {money(payable.crew_allowance_minor)} is a crew allowance, which is never paid out")
+    from_allowance_minor = min(payable.crew_allowance_minor, max(0, sales_minor))  # It pays only for sales.
+    if payable.amount_minor + from_allowance_minor + change_minor < 0:
         if any(payout.state is PayoutState.PENDING for payout in payable.payouts):
             remarks.append("a signed payout run pays its balance, so first cancel that run")
         elif paid_minor := paid_out_minor(payable.payouts):
@@ -228,7 +235,7 @@ def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
     notes = []
     for part in parts:
         checked_change_minor = 0 if may_overdraw else -part.wristband_minor
-        notes += check_balance(holdings, part.card, checked_change_minor)
+        notes += check_balance(holdings, part.card, checked_change_minor, -part.sales_minor)
     amount = event_config(holdings.views).currency.format(max(map(abs, found.amounts)))
     summary = f"This cancels the adjustment of {amount}." if any(found.amounts) else "It was already cancelled."
     return make_plan(holdings.views, [part.cancelled() for part in parts], notes=[summary, *notes])

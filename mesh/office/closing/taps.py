@@ -54,6 +54,8 @@ def missing_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outco
             yield rows.draft(parts, _SUSPECT, Verdict.ACCEPT if is_cleared else Verdict.REJECT)
         elif first.suspects and first.doubt is not None:
             yield rows.draft(parts, _SUSPECT, Verdict.ACCEPT if is_cleared else Verdict.SALES_ONLY)
+        elif views.has_allowances() and any(taps.draft.top_ups_minor > 0 for taps in parts):
+            yield rows.draft(parts, _LOST, Verdict.ACCEPT, "If this was a crew allowance, accepting makes it payable.")
         else:
             yield rows.draft(parts, _LOST, Verdict.ACCEPT)
 

@@ -132,6 +132,10 @@ def explain_theft(exposure: CloneExposure, stolen: StolenDeviceExposure, currenc
         ),
         *_explain_returns(stolen, currency),
         (
+            "An offline bar that lacks a wristband's earlier taps can let a crew allowance pay deposits and tips: at "
+            "most the allowance, and at most the offline ceiling until it syncs. That is deducted from any own money."
+        ),
+        (
             "After the revocation, the key can still copy wristbands that have money, until their accounts are empty. "
             f"Each can cost as much as a cloned wristband, plus {currency.format(stolen.limits.ceiling_minor)}."
         ),

@@ -31,6 +31,8 @@ class CreditReason(IntEnum):
     UNDELIVERED = 2
     GOODWILL = 3
     OTHER = 4
+    CREW = 5
+    """An allowance (spec/allowances.md)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +46,7 @@ class Adjustment:
     @property
     def credit_reason(self) -> CreditReason:
         """The reason, or OTHER if a later release has added it."""
-        return CreditReason(min(self.reason, CreditReason.OTHER))
+        return CreditReason(self.reason) if self.reason <= max(CreditReason) else CreditReason.OTHER
 
     def encode(self) -> bytes:
         return encode([self.top_up, self.corrected_minor, int(self.reason)])

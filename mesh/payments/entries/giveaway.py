@@ -25,7 +25,7 @@ from mesh.payments.entries.staff import NO_CASHIER
 
 
 class GiveawayReason(IntEnum):
-    """The numbers are stored, and the names appear in JSON. Each `CreditReason` and `DiscountReason` has a namesake."""
+    """The numbers are stored, and the names appear in JSON. Credits and discounts map to them by name."""
 
     UNSTATED = 0
     OVERCHARGED = 1

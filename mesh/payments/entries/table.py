@@ -16,6 +16,7 @@ from mesh.core.kinds import Kind, Lane
 from mesh.errors import PeerError
 from mesh.payments.entries.aborted_credit import ABORTED_CREDIT
 from mesh.payments.entries.adjustment import ADJUSTMENT
+from mesh.payments.entries.allowance_notice import ALLOWANCE_NOTICE
 from mesh.payments.entries.approval_release import APPROVAL_RELEASE
 from mesh.payments.entries.backend import BACKEND_PROGRESS, BACKEND_REQUEST
 from mesh.payments.entries.bank_payout import BANK_PAYOUT, PAYOUT_CORRECTION, PAYOUT_RELEASE, PAYOUT_REVERSAL
@@ -66,6 +67,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     DEVICE_RETURN,
     WRISTBAND_BLOCK,
     CHIP_KEY,
+    ALLOWANCE_NOTICE,
     TAKINGS,
     *(SUPERVISORS, GIVEAWAY, FIRST_NIGHT),
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),

@@ -19,6 +19,7 @@ from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.log_flags import stated_night
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
+from mesh.payments.entries.allowance_notice import NOTICE_BODY
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
 from mesh.payments.entries.catalogue import decode_catalogue
 from mesh.payments.entries.fields import KIND
@@ -28,6 +29,7 @@ from mesh.payments.entries.tap_body import TapValues
 from mesh.payments.entries.tap_validation import TapValidation
 from mesh.payments.entries.trader import Assignment, decode_assignment
 from mesh.payments.formats.chip_keys import ChipKeys, may_hold_chip_keys
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.config.document import VenueConfig, VenueConfigView
 from mesh.payments.views.giveaways.deposits import DepositsView
 from mesh.payments.views.giveaways.view import GiveawaysView
@@ -131,6 +133,8 @@ class DeviceViews:
         self.list_updates = ListUpdatesView(self.trust)
         self.confirmations = ConfirmationsView(self.trust, tables)
         self.rules = RulesView()
+        self.allowance_tills = set[int]()
+        """The serials of the tills that know that the event has crew allowances."""
         self.replayed_kinds = REPLAYED_KINDS
         self.bulk_kinds = frozenset({Kind.TICKET_LIST})
         self.background_kinds = BACKGROUND_KINDS
@@ -205,6 +209,10 @@ class DeviceViews:
         config = self.venue.document()
         return RULES_INITIAL if config is None else config.rules
 
+    def has_allowances(self) -> bool:
+        """Return True if a till may have given a crew allowance."""
+        return bool(self.allowance_tills) and rules_of(self.money_rules()).has_allowances
+
     def contest(self, log_id: bytes, genesis: Genesis, from_seq: int) -> list[bytes]:
         """Distrust a log from `from_seq` on. Return the ids of the wristbands that have a new conflict."""
         self.cards.open_log(log_id, genesis)
@@ -244,6 +252,11 @@ class _ControlEntry(NamedTuple):
 def _fold_rules(views: DeviceViews, entry: _ControlEntry) -> None:
     if entry.author.roles & RULES_WRITERS:
         views.rules.fold(entry.author, entry.body)
+
+
+def _fold_allowance_notice(views: DeviceViews, entry: _ControlEntry) -> None:
+    if Role.TILL in entry.author.roles and entry.body == NOTICE_BODY:
+        views.allowance_tills.add(entry.author.serial)
 
 
 def _fold_device(views: DeviceViews, entry: _ControlEntry) -> None:
@@ -292,6 +305,7 @@ _REPLAYED_FOLDS: Final[_Folds] = {
     **{kind: partial(_fold_night, kind) for kind in NIGHT_KINDS},
     Kind.CARRIED: lambda views, entry: views.carried.fold(entry.body, entry.time_ms, entry.author.serial),
     Kind.RULES: _fold_rules,
+    Kind.ALLOWANCE_NOTICE: _fold_allowance_notice,
     Kind.DEVICE: _fold_device,
     Kind.DEVICE_RETURN: lambda views, entry: views.returns.fold(*entry.with_roles),
     Kind.WRISTBAND_BLOCK: lambda views, entry: views.blocks.fold(*entry.with_roles),

@@ -13,6 +13,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
 from mesh.payments.views.tickets.duplicates import held_duplicates
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.allowance import crew_allowance_minor
 from mesh.payments.views.wristbands.caps import TillCap
 from mesh.payments.views.wristbands.case_status import find_resolution
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
@@ -61,6 +62,8 @@ class Payable:
     is_replaced: bool
     held_back_minor: int = 0
     """A further amount, which waits for a decision about a previous wristband."""
+    crew_allowance_minor: int = 0
+    """The rest of the balance, which is never paid out."""
 
     def draft(self, run: bytes, claim: bytes, method: PayoutMethod, payee: bytes) -> BankPayout:
         """Return the body that pays `amount_minor`, which must not be 0."""
@@ -77,7 +80,7 @@ class Payable:
 
 
 def assess_payable(views: DeviceViews, card: bytes, read_entry: ReadEntry) -> Payable:
-    """Return what a reissue would move, less what was already paid out for the same money.
+    """Return what a reissue would move, less any crew allowance and what was already paid out for the same money.
 
     `read_entry` is called only at gaps and reissues, which most wristbands do not have.
     """
@@ -99,14 +102,16 @@ def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Pay
         Hold.RIVAL_PAYOUT: has_rivals(account.payouts),
         Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(member.payouts) for member in guest_accounts),
     }
-    amount_minor = min(statement.owed_minor - statement.held_back_minor, AMOUNT_MINOR_MAX)
+    held_back_minor = min(statement.own_minor, statement.held_back_minor)
+    amount_minor = min(statement.own_minor - held_back_minor, AMOUNT_MINOR_MAX)
     return Payable(
         card=card,
         amount_minor=amount_minor,
         holds=tuple(hold for hold, applies in reasons.items() if applies),
         payouts=account.payouts,
         is_replaced=bool(outgoing_reissues(account)),
-        held_back_minor=statement.held_back_minor,
+        held_back_minor=held_back_minor,
+        crew_allowance_minor=statement.crew_allowance_minor,
     )
 
 
@@ -117,9 +122,9 @@ def release_holds(views: DeviceViews, payout: SignedPayout, read_entry: ReadEntr
     statement = wristband_statement(wristband_source(views, read_entry), card)
     # Missing taps matter now only if they overdraw the account, and rivals only if they are this payout's.
     holds = set(_assess(views, card, statement).holds) - {Hold.MISSING_TAPS, Hold.RIVAL_PAYOUT}
-    # The pending payout is debited already. What remains must cover what is deducted for previous wristbands.
+    # The pending payout is debited already. What remains must cover previous wristbands' debts, and any allowance.
     available_minor = statement.available_minor - _passed_on_minor(account)
-    deductions_minor = statement.paid_before_minor + statement.undecided_minor
+    deductions_minor = statement.paid_before_minor + statement.undecided_minor + crew_allowance_minor(views.cards, card)
     if rivals_of(payout, account.payouts):
         holds.add(Hold.RIVAL_PAYOUT)
     elif available_minor < deductions_minor:

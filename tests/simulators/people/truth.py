@@ -190,6 +190,8 @@ class Guest:
     deals: list[Deal] = field(default_factory=list)
     gifts: list[int] = field(default_factory=list)
     """What a manager has given."""
+    allowances: list[Deal] = field(default_factory=list)
+    """The deals that gave credit for goods only."""
     credited_back: int = 0
     """The wrong debits that a manager undoes with a second correction."""
     borne_for_tills: int = 0

@@ -81,6 +81,9 @@ class MemoryRows(rows.NoPrefetch):
     def cards_of_tap(self, log: int, tap_id: bytes) -> set[bytes]:
         return {card for card, fact in self._taps if (fact.log, fact.tap_id) == (log, tap_id)}
 
+    def cards_with_label(self, label: bytes) -> set[bytes]:
+        return {card for card, fact in self._taps if fact.tap_id.startswith(label)}
+
     def cards_of_taps(self, taps: Collection[tuple[int, bytes]]) -> set[bytes]:
         return {card for card, fact in self._taps if (fact.log, fact.tap_id) in taps}
 

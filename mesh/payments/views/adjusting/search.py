@@ -27,6 +27,7 @@ from mesh.payments.views.unfinished_top_ups import UnfinishedTopUp, unfinished_t
 from mesh.payments.views.workplaces import with_bar
 from mesh.payments.views.wristbands.account import WristbandAccount
 from mesh.payments.views.wristbands.adjustments import superseding
+from mesh.payments.views.wristbands.allowance import is_interrupted_allowance
 from mesh.payments.views.wristbands.balance import direct_amounts
 from mesh.payments.views.wristbands.gap_search import HistoryGap, search_history
 from mesh.payments.views.wristbands.gap_split import CountAs
@@ -129,6 +130,7 @@ class TapSearch:
         is_till = Role.TILL in top_up.till.roles
         is_deposit = tap.operation is Operation.REFUND and not is_till
         may_be_deposit = tap.operation is Operation.REFUND and is_till and bool(self._deposits_minor)
+        may_be_deposit &= not is_interrupted_allowance(draft)
         if is_deposit or (may_be_deposit and self._count_as is CountAs.DEPOSITS):
             draft = replace(draft, serial=None)
 

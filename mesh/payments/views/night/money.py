@@ -167,6 +167,7 @@ class EventMoney:
             donations_minor=self.wristbands.donations_minor,
             other_unposted_minor=other_unposted_minor,
             untrusted_top_ups_minor=self._untrusted_top_ups_minor,
+            crew_allowances_minor=self.wristbands.crew_allowances_minor,
         )
 
     def _unposted_problems(self, doubted: Mapping[int, int]) -> Iterator[tuple[int, Problem]]:
@@ -232,7 +233,9 @@ def _sum_stored(parts: Iterable[LogTotals]) -> Totals:
 
 def _night_figures(night: Night, stored: Iterable[LogTotals]) -> NightFigures:
     totals = _sum_stored(part for part in stored if part.night == night.number)
-    return NightFigures(night.number, night.is_corrections, totals.sales_minor, totals.top_ups_minor)
+    return NightFigures(
+        night.number, night.is_corrections, totals.sales_minor, totals.top_ups_minor, totals.credits_minor
+    )
 
 
 def _money_by_device(holdings: Holdings, amounts: _Amounts) -> dict[int, DeviceMoney]:

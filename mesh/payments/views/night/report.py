@@ -6,7 +6,7 @@ device that signed them. Signs of life are converted to the observer's clock (do
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
@@ -238,6 +238,8 @@ class EventTotals:
     """What gaps add to guests' balances apart from the missing sales, such as top-ups less payouts."""
     untrusted_top_ups_minor: int = 0
     """The top-ups after revoked tills' cutoffs, which reduce `suspense_minor`."""
+    crew_allowances_minor: int = 0
+    """The unspent allowances, which are on wristbands but not owed to guests."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -382,6 +384,12 @@ class NightFigures:
     is_corrections: bool
     sales_minor: int
     top_ups_minor: int
+    credits_minor: int = field(default=0, compare=False)
+    """The credits without a receipt, which `sales_minor` deducts. Archives do not state them."""
+
+    @property
+    def turnover_minor(self) -> int:
+        return self.sales_minor + self.credits_minor
 
 
 @dataclass(frozen=True, slots=True)
@@ -422,7 +430,7 @@ class NightReport:
 
     @property
     def owed_to_guests_minor(self) -> int:
-        return max(0, self._balances_minor)
+        return max(0, self._balances_minor - self.totals.crew_allowances_minor)
 
     @property
     def _balances_minor(self) -> int:
@@ -453,7 +461,7 @@ class NightReport:
             "corrections for traders": self.adjusted.traders_minor,
         }
         paid_out = {place: amount_minor for place, amount_minor in payouts.items() if amount_minor}
-        return {"on wristbands": self.owed_to_guests_minor, **self.sales_places(), **paid_out}
+        return {"on wristbands": max(0, self._balances_minor), **self.sales_places(), **paid_out}
 
     def money_sources(self) -> dict[str, int]:
         """Return who paid for the balances and sales. The venue pays for what is lost or in suspense."""

@@ -23,6 +23,7 @@ from mesh.payments.views.wristbands.losses import (
 )
 from mesh.payments.views.wristbands.missing_writes import has_gaps, record_consumed, unexplained_reads
 from mesh.payments.views.wristbands.overview import scan_wristbands
+from mesh.payments.views.wristbands.statement import unspent_allowances
 from mesh.payments.views.wristbands.witnesses import WristbandSource
 
 
@@ -41,10 +42,12 @@ class WristbandFindings:
     bank_payouts_minor: int
     donations_minor: int
     untrusted_top_ups_minor: int = 0
+    crew_allowances_minor: int = 0
+    """The part of the balances that is unspent allowance."""
     irregular: set[bytes] = field(default_factory=set)
     """The wristbands that may have a tap which is not posted as it was signed."""
     not_emptied: set[bytes] = field(default_factory=set)
-    """The wristbands that have a bank payout, in any state, and a positive posted balance."""
+    """The wristbands that have a bank payout, in any state, and own money left."""
     replaced: list[bytes] = field(default_factory=list)
     """The wristbands whose balance was moved to another one."""
     losses: list[AttributedLoss] = field(default_factory=list)
@@ -116,4 +119,8 @@ def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindin
     findings.with_gaps += sorted(
         set(filter(views.cards.seen_records, views.cards.sightings.cards())) - {*findings.with_gaps}
     )
+    if views.has_allowances():
+        unspent = unspent_allowances(reader.source, views.cards.allowance_recipients())
+        findings.crew_allowances_minor = unspent.total()
+        findings.not_emptied -= {card for card in unspent if views.cards.account(card).balance_minor <= unspent[card]}
     return findings

@@ -32,6 +32,7 @@ CREDIT_LABELS: Final[Mapping[CreditReason, str]] = {
     CreditReason.OVERCHARGED: _("Overcharged"),
     CreditReason.UNDELIVERED: _("Order not received"),
     CreditReason.GOODWILL: _("Goodwill"),
+    CreditReason.CREW: _("Crew allowance"),
     CreditReason.OTHER: _("Other reason"),
     CreditReason.UNSTATED: _("No reason given"),
 }

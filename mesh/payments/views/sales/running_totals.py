@@ -61,6 +61,8 @@ class Totals(NamedTuple):
     """Sale taps less void taps, which an acknowledgement states too."""
     other_sales_minor: int = 0
     """The part of `sales_minor` that was not paid with wristbands."""
+    credits_minor: int = 0
+    """The credits without a receipt that `sales_minor` deducts, if they have a reason or a cashier."""
 
 
 def add_up(parts: Iterable[Totals]) -> Totals:
@@ -127,6 +129,7 @@ def _tap_totals(operation: int, amount_minor: int, supplement: Supplement | None
         *_cash(postings),
         amount_minor,
         _CONTROL_SIGNS.get(operation, 0) * amount_minor,
+        credits_minor=0 if supplement is None else _debit(postings, SalesAccount.CREDITS),
     )
 
 
@@ -183,13 +186,14 @@ def _encode_totals(totals: Totals | None) -> tuple[int, ...] | None:
         totals.recorded_minor,
         totals.control_minor,
         totals.other_sales_minor,
+        totals.credits_minor,
     )
 
 
 def _decode_totals(row: Sequence[int] | None) -> Totals | None:
     if row is None:
         return None
-    sales, top_ups, cash, cash_postings, recorded, control, other_sales = row
+    sales, top_ups, cash, cash_postings, recorded, control, other_sales, credited = row
     return Totals(
         sales_minor=sales,
         top_ups_minor=top_ups,
@@ -198,6 +202,7 @@ def _decode_totals(row: Sequence[int] | None) -> Totals | None:
         recorded_minor=recorded,
         control_minor=control,
         other_sales_minor=other_sales,
+        credits_minor=credited,
     )
 
 

@@ -39,6 +39,8 @@ class Takings:
     cups_sold: int = 0
     cups_returned: int = 0
     """The numbers of deposit items."""
+    credits_minor: int = 0
+    """The part of `refunded_minor` that has no receipt, such as crew allowances."""
 
     @property
     def owed_minor(self) -> int:
@@ -46,8 +48,12 @@ class Takings:
 
     @property
     def turnover_minor(self) -> int:
-        """Sales less refunds, by all payment methods."""
-        return self.sold_minor - self.refunded_minor + self.by_method.total()
+        """Sales less refunds, by all payment methods. A credit without a receipt reverses no sale."""
+        return self.wristband_turnover_minor + self.by_method.total()
+
+    @property
+    def wristband_turnover_minor(self) -> int:
+        return self.sold_minor - self.refunded_minor + self.credits_minor
 
     def add(self, posting: Posting, times: int) -> None:
         debit_minor = posting.amount_minor * times
@@ -73,6 +79,8 @@ class Takings:
                     self.card_top_ups_minor -= debit_minor
                 elif posting.method is PaymentMethod.TICKET:
                     self.ticket_top_ups_minor -= debit_minor
+            case SalesAccount.CREDITS:
+                self.credits_minor += debit_minor
             case SalesAccount.PAYOUTS:
                 self.paid_out_minor += debit_minor
             case SalesAccount.ROUNDING:
@@ -97,6 +105,7 @@ SUMMED_FIELDS: Final[tuple[str, ...]] = (
     "ticket_top_ups_minor",
     "cups_sold",
     "cups_returned",
+    "credits_minor",
 )
 """The takings index stores the amounts in this order."""
 assert {*SUMMED_FIELDS, "by_method"} == set(Takings.__annotations__), "every amount must be summed"

@@ -76,13 +76,23 @@ def sum_lines(postings: Tally, key: Callable[[Posting], _Key]) -> dict[_Key, Sal
 
 
 def merge_postings(postings: Tally) -> Postings:
-    """Return one posting for each account, payment method and VAT rate, without products or quantities."""
-    totals, key = defaultdict[Any, SalesTotal](SalesTotal), attrgetter("account", "method", "rate", "is_tender")
+    """Return one posting for each account, payment method, VAT rate and reason, without products or quantities."""
+    totals = defaultdict[Any, SalesTotal](SalesTotal)
+    key = attrgetter("account", "method", "rate", "reason", "is_tender")
     for posting, times in postings.items():
         totals[key(posting)].credit(posting, times)
     return tuple(
-        Posting(account, -total.gross_minor, method, 0, total.net_minor and -total.net_minor, rate, is_tender=is_tender)
-        for (account, method, rate, is_tender), total in totals.items()
+        Posting(
+            account,
+            -total.gross_minor,
+            method,
+            0,
+            total.net_minor and -total.net_minor,
+            rate,
+            reason=reason,
+            is_tender=is_tender,
+        )
+        for (account, method, rate, reason, is_tender), total in totals.items()
     )
 
 

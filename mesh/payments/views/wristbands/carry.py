@@ -123,12 +123,12 @@ def _carried_minor(cards: Wristbands, card: bytes, account: WristbandAccount, ne
     """Return what the old wristband `card` adds to its replacement: negative for an overdraft."""
     if account.balance_minor <= 0:
         return -office_overdraft_minor(account)
-    if _has_gap(cards, card, account):
+    if has_gap(cards, card, account):
         return 0  # Missing taps may have spent the balance.
     return max(0, compute_balance(cards, card, account=account, into=new).available_minor)
 
 
-def _has_gap(cards: Wristbands, card: bytes, account: WristbandAccount) -> bool:
+def has_gap(cards: Wristbands, card: bytes, account: WristbandAccount) -> bool:
     """Return True if a valid tap consumed a record that no trusted tap, abort, adjustment or reissue explains."""
     fills = [signed.body for signed in account.adjustments if signed.body.gap is not None]
     known = {BLANK, *settled_records(account), *(fill.subject for fill in fills)}

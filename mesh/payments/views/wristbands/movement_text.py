@@ -15,6 +15,7 @@ _ACTIVITIES: Final = {
     Activity.PURCHASE: _("Purchase"),
     Activity.VOID: _("Payment cancelled"),
     Activity.REFUND: _("Money back"),
+    Activity.CREW_ALLOWANCE: _("Crew allowance"),
     Activity.CASH_PAYOUT: _("Paid out in cash"),
     Activity.MOVED_IN: _("Moved from your previous wristband"),
     Activity.MOVED_OUT: _("Moved to a new wristband"),

@@ -18,6 +18,7 @@ from mesh.payments.entries.sale import LineKind, SaleBody, decode_sale
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
 from mesh.payments.views.wristbands.account import Reimbursement, SignedAdjustment, WristbandAccount
+from mesh.payments.views.wristbands.allowance import is_allowance
 from mesh.payments.views.wristbands.cases import CaseSource, read_entry
 from mesh.payments.views.wristbands.statement import AccountStatement, wristband_statement
 from mesh.payments.views.wristbands.top_up_voids import is_top_up_void
@@ -36,6 +37,7 @@ class Activity(Enum):
     MOVED_IN = auto()
     MOVED_OUT = auto()
     REIMBURSEMENT = auto()
+    CREW_ALLOWANCE = auto()
 
 
 _ACTIVITIES: Final[dict[int, Activity]] = {
@@ -112,6 +114,8 @@ def _tap_movements(source: CaseSource, account: WristbandAccount) -> Iterator[Mo
     while taps:
         first = taps.pop(0)
         activity = Activity.TOP_UP_CORRECTION if _corrects_top_up(source, first) else _ACTIVITIES[first.operation]
+        if is_allowance(first):
+            activity = Activity.CREW_ALLOWANCE
         place = source.genesis(first.log).certificate.name
         movement = Movement(activity, _time_ms(source, first), place, first.delta_minor, taps=(first,))
         can_have_order = activity in {Activity.PURCHASE, Activity.REFUND, Activity.VOID}

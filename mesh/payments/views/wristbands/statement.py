@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
@@ -12,6 +13,7 @@ from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.membership.devices import DevicesView
 from mesh.payments.views.wristbands.adjustments import credited_top_ups
+from mesh.payments.views.wristbands.allowance import crew_allowance_minor
 from mesh.payments.views.wristbands.balance import compute_balance, newest_record
 from mesh.payments.views.wristbands.evidence import is_tap
 from mesh.payments.views.wristbands.gaps import Gap
@@ -59,6 +61,8 @@ class AccountStatement:
     """The net credit that only unproven records show. It is not owed until an entry or a manager confirms it."""
     undecided_minor: int = 0
     """Spending with a previous wristband that a manager may still charge to this one."""
+    crew_allowance_minor: int = 0
+    """The part of `movable_minor` that only buys goods."""
 
     @property
     def held_back_minor(self) -> int:
@@ -66,8 +70,13 @@ class AccountStatement:
         return min(self.owed_minor, self.undecided_minor)
 
     @property
+    def own_minor(self) -> int:
+        """The balance without the crew allowance. Only this may be paid out."""
+        return max(0, self.owed_minor - self.crew_allowance_minor)
+
+    @property
     def owed_minor(self) -> int:
-        """The balance to show and to pay out. It is never negative: the venue bears an overdraft."""
+        """The balance to show. It is never negative: the venue bears an overdraft."""
         return max(0, self.movable_minor - self.paid_before_minor)
 
     @property
@@ -136,7 +145,14 @@ def account_statement(cards: Wristbands, card: bytes, witnesses: Collection[Witn
         unposted_minor=balance.proven_minor - balance.posted_minor,
         unconfirmed_minor=balance.unconfirmed_minor,
         undecided_minor=held_back_minor(cards, card),
+        crew_allowance_minor=min(max(0, available_minor), crew_allowance_minor(cards, card)),
     )
+
+
+def unspent_allowances(source: WristbandSource, recipients: Iterable[bytes]) -> Counter[bytes]:
+    """Return the crew allowances that are left on these wristbands and their replacements. No guest is owed them."""
+    holders = with_successors(source.cards, recipients, origin=b"")
+    return Counter({card: wristband_statement(source, card).crew_allowance_minor for card in holders})
 
 
 def _rejected_replacements_minor(cards: Wristbands, card: bytes) -> int:

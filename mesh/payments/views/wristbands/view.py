@@ -28,6 +28,7 @@ from mesh.payments.entries.tap_validation import TapRejection
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, record_hash
 from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.formats.tap_labels import ALLOWANCE
 from mesh.payments.views.wristbands.account import (
     ConflictBranches,
     SignedAdjustment,
@@ -36,6 +37,7 @@ from mesh.payments.views.wristbands.account import (
 )
 from mesh.payments.views.wristbands.accounting import Aborts, apply_rules
 from mesh.payments.views.wristbands.adjustments import credited_top_ups
+from mesh.payments.views.wristbands.allowance import is_interrupted_allowance
 from mesh.payments.views.wristbands.carry import carry_over
 from mesh.payments.views.wristbands.claims import (
     decision_claim,
@@ -494,6 +496,12 @@ class WristbandsView:
 
     def log_id(self, txn: Transaction | EntryPosition) -> bytes:
         return self._logs.by_number[txn.log].log_id
+
+    def allowance_recipients(self) -> set[bytes]:
+        """Return the wristbands that may have been given a crew allowance. This scans all taps."""
+        recovered = (signed.body for signed in self.adjustments(Reason.MISSING_TAPS))
+        tapped = {card for card, packed in self._state.packed.scan() if ALLOWANCE in packed}
+        return tapped | {body.card for body in recovered if is_interrupted_allowance(body)}
 
     def has_tap(self, card: bytes, tap_id: bytes) -> bool:
         return tap_id in (self._state.packed.get(card) or b"")

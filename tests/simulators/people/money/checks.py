@@ -30,7 +30,7 @@ from mesh.payments.views.wristbands.cases import find_cases
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossReason
 from reader.tap.events import Balance, Red
 from reader.wristbands.authorisation import DeclineReason
-from tests.simulators.people.money import shop
+from tests.simulators.people.money import crew, shop
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
@@ -74,7 +74,7 @@ def check_readers(festival: Festival, person: Person) -> None:
     if not is_known and not any(venue.knowledge.knows(venue.office.name, moment) for moment in last.seen):
         return
     payable, on_chip = festival.payable(chip.wristband), decode_record(chip.state.data[:RECORD_BYTES]).balance
-    owed, writes = payable.amount_minor + payable.held_back_minor, [last]
+    owed, writes = payable.amount_minor + payable.held_back_minor + payable.crew_allowance_minor, [last]
     while writes[-1].previous is not None:
         writes.append(writes[-1].previous)
     # A reader goes by the wristband and its offline limits where the office cannot count on a tap's entry.
@@ -147,7 +147,7 @@ def _check_totals(festival: Festival) -> None:
         card, payable = festival.counters.cards[band], festival.payable(band)
         if not payable.holds and not payable.is_replaced and card in office.views.cards.cards():
             allowed = decide_reissue(ledger.reports.cases().wristband_source().cards, card, 0).allowed_minor
-            owed = payable.amount_minor + payable.held_back_minor
+            owed = payable.amount_minor + payable.held_back_minor + payable.crew_allowance_minor
             message = f"for {band.name}, the ledger approves {euros(allowed)}, and the office has {euros(owed)}"
             festival.require(allowed == owed, Assertion.BALANCES_AGREE, message)
     summary, report = closing_summary(ledger), night_report(office, now_ms=0)
@@ -167,7 +167,7 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
     reimbursements = venue.ledger.reports.borne_by_venue(limit=1000)
     for name in _MUST_BE_ZERO:
         festival.require(not getattr(summary, name), Assertion.BOOKS_CLOSED, f"{name} is {getattr(summary, name)}")
-    waiting = sum(map(tolerance.unexpired, festival.truth.guests))
+    waiting = sum(tolerance.unexpired(guest) + crew.unspent(festival, guest) for guest in festival.truth.guests)
     festival.require(summary.owed_minor == waiting, Assertion.BOOKS_CLOSED, f"owed_minor is {summary.owed_minor}")
     festival.require(not summary.finality.is_provisional, Assertion.BOOKS_CLOSED, "the summary is provisional")
     is_explained = all(one.reason is not LossReason.UNEXPLAINED for one in losses)
@@ -182,7 +182,8 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
         expired = _expired(festival, guest.wristbands)
         lost = sum(one.amount_minor for one in losses if one.card in cards and one.reason not in TOP_UP_REASONS)
         lost += guest.borne_for_tills + sum(one.amount_minor for one in reimbursements if one.card in cards)
-        _check_guest(festival, tolerance, guest, books, expired + tolerance.unexpired(guest), lost)
+        left = tolerance.unexpired(guest) + crew.unspent(festival, guest)
+        _check_guest(festival, tolerance, guest, books, expired + left, lost)
         charged = (one.venue_cost_minor for one in adjusted if one.reason is Reason.DUPLICATE_CREDIT)
         _check_loss(festival, tolerance, guest, forgiven=guest.borne_for_tills + sum(charged))
         all_expired, all_lost = all_expired + expired, all_lost + lost
@@ -225,7 +226,7 @@ def _check_guest(
     festival.require(expired + unloaded - lost - kept in doubt + forged, Assertion.DIFFERENCE_NAMED, message)
     excused = tolerance.for_thefts(guest) + tolerance.for_gifts(guest) - doubt.low
     excused += _expired(festival, (band for band in guest.wristbands if tolerance.may_expire(guest, band)))
-    excused += tolerance.unexpired(guest)
+    excused += tolerance.unexpired(guest) + crew.unspent(festival, guest)
     # Summary keeps such credit as owed: a lost till may have loaded it, or it may be a cancelled ticket's new booking.
     has_lost_till = any(device.is_till for device in festival.missing)
     if has_lost_till or any(other.has_loaded_cancelled_credit for other in festival.truth.guests):

@@ -62,6 +62,7 @@ class Assertion(IntEnum):
     COMPLETE_IS_TRUE = auto()
     JOURNAL_TRUE = auto()
     FRAUD_UNREWARDED = auto()
+    ALLOWANCE_KEPT = auto()
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")

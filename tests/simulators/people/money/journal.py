@@ -10,6 +10,7 @@ from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.text import FINISHED, journal_verdict
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.statement import Contents
+from tests.simulators.people.money import crew
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
 from tests.simulators.people.truth import Deal, Flow, euros, total
@@ -45,8 +46,9 @@ def check_journal(
     own_goods = [deal for deal in of(Flow.GOODS) if not deal.trader]
     cash_sales = sum(one.cash + one.card for one in own_goods)
     deposits = sum(one.deposit for one in deals if one.trader)
-    revenue = Account.SALES, Account.DEPOSITS, Account.CREDITS, Account.VAT
-    expect(revenue, total(own_goods) - cash_sales + deposits, doubted)
+    revenue = Account.SALES, Account.DEPOSITS, Account.CREDITS, Account.ALLOWANCES, Account.VAT
+    unspent = sum(crew.unspent(festival, guest) for guest in truth.guests)
+    expect(revenue, total(own_goods) - cash_sales + deposits - unspent, doubted)
     own = truth.deals_of("")
     expect([Account.CASH], sum(deal.taken_in_cash for deal in own))
     expect([Account.CARDS], sum(deal.taken_by_card for deal in own))

@@ -10,12 +10,15 @@ from typing import Final
 
 from gateway.settlement.journal.reading import read_journal
 from tests.simulators.people import runner
-from tests.simulators.people.money import bars, blocks, checks, closing, coverage, cups, drawers, frauds, journal  # noqa: F401  # Some only register actions.
+from tests.simulators.people.money import bars, blocks, checks, closing, coverage, crew, cups, drawers, frauds, journal  # noqa: F401  # Some only register actions.
 from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.money.refunds import settle_refunds
 from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
 from tests.simulators.people.money.table import (
     AFTER,
+    CREW,
+    CREW_REMAINDERS,
+    CREW_WORDS,
     DURING,
     HURRIED,
     HURRIED_AFTER,
@@ -62,6 +65,8 @@ def draw_history(seed: int, themes: Sequence[str] = (), *, is_hurried: bool = Fa
     words = HURRIED_WORDS if is_hurried else WORDS
     if is_hurried:
         layout = replace(layout, commission=rng.choice((0, 10)))
+    if not themes and seed % RARE_PERIOD in CREW_REMAINDERS:
+        return History(tuple(_draw_crew_steps(rng, layout)), layout, is_hurried)
     rare = "" if themes else RARE.get(seed % RARE_PERIOD, "")
     themes = themes or [name for name in during if rng.random() < 0.5] or ["guests"]
     draw = partial(_draw_steps, rng, layout, rng.choice((0.0, 0.1, 0.3)))
@@ -91,6 +96,15 @@ def draw_history(seed: int, themes: Sequence[str] = (), *, is_hurried: bool = Fa
         # The other guest takes over, because further top-ups and losses would hide the episode's effect.
         steps = [*opening, *(replace(step, guest=1 - opening[0].guest) for step in steps)]
     return History(tuple(steps), layout, is_hurried)
+
+
+def _draw_crew_steps(rng: random.Random, layout: Layout) -> Iterator[Step]:
+    """The organiser runs the tills, and both guests are volunteers."""
+    yield from (Step("place_register", device=till, choice=3) for till in range(layout.tills))
+    yield from map(parse_step, ("give_allowance=30", "Bob.top_up=10", "Bob.give_allowance=30"))
+    mishaps = rng.choice((0.0, 0.1, 0.3))
+    for _ in range(rng.randint(3, 8)):
+        yield from _draw_steps(rng, layout, mishaps, rng.choice(CREW + CREW_WORDS))
 
 
 def _draw_steps(rng: random.Random, layout: Layout, mishaps: float, episode: str) -> Iterator[Step]:
@@ -127,6 +141,7 @@ def play(festival: Festival, history: History) -> Outcome:
         books = read_journal(festival.office, festival.claims)
         tolerance = NamedTolerance(festival, books) if history.is_hurried else Tolerance(festival)
         checks.check_books(festival, tolerance, statements)
+        crew.check_allowances(festival)
         frauds.check_rewards(festival, tolerance)
         journal.check_journal(festival, tolerance, books, statements)
     unprovable = tolerance.unproven(deal for guest in festival.truth.guests for deal in guest.deals)

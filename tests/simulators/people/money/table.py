@@ -195,6 +195,24 @@ changes no other seed, so choose a remainder that no mutant has recorded.
 """
 RARE_PERIOD: Final = 100
 
+CREW: Final = (
+    "give_allowance buy pay_out",
+    "give_allowance!ac buy pay_out",
+    "top_up buy_cups return_cups pay_out",
+    "buy@A void_sale@A pay_out",
+    "buy refund_purchase pay_out",
+    "top_up@A void_top_up@A",
+    "partition@B give_allowance@A pay_out@B connect_all",
+    "partition@B give_allowance@A buy_cups@B connect_all return_cups",
+    "buy@A lose_wristband ask_at_till void_sale@A pay_out",
+    "partition@A give_allowance@A lose_wristband ask_at_till@B connect_all",
+    "partition@A lose_wristband ask_at_till@B thief.buy@A connect_all pay_out",
+    "copy partition@A buy@A thief.buy@B connect_all ask_at_till pay_out",
+)
+CREW_WORDS: Final = ("give_allowance", "top_up", "buy_cups", "split_order", "pay_by_hand", "never_claim", "next_night")
+CREW_REMAINDERS: Final = range(61, 68)
+"""The seeds that draw only from those two. They lose no till, whose allowances nobody can tell from top-ups."""
+
 
 def _words(*themes: tuple[str, ...]) -> set[str]:
     words = (word for theme in themes for episode in theme for word in episode.split())

@@ -1,0 +1,100 @@
+"""Split a balance into crew allowance and the guest's own money (spec/allowances.md).
+
+The allowance is what tills gave, less the goods bought since. All else, such as top-ups, payouts, deposits and tips,
+changes only the rest of the balance. A voided or disputed purchase counts as if it had never been made.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from mesh.core.kinds import Operation
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
+from mesh.payments.entries.transaction import Transaction
+from mesh.payments.entries.wristband_record import decode_record
+from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.formats.tap_labels import ALLOWANCE, PURCHASE_REFUND, goods_part
+from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.replacements import with_predecessors
+from mesh.payments.views.wristbands.witnesses import Wristbands
+
+
+class _Change(NamedTuple):
+    position: float
+    """The write counter of its record; infinite if it has none."""
+    given_minor: int = 0
+    bought_minor: int = 0
+    """Negative for a refund."""
+
+
+def crew_allowance_minor(cards: Wristbands, card: bytes) -> int:
+    """Return the unspent allowance of a wristband and of those that it replaced. It may exceed the balance."""
+    if not rules_of(cards.rules()).has_allowances:
+        return 0
+    oldest_first = list(with_predecessors(cards, card))[::-1]
+    if not any(_has_allowance(cards.own_account(member)) for member in oldest_first):
+        return 0
+    changes: list[_Change] = []
+    for member in oldest_first:
+        changes += sorted(_changes(cards, member))
+        if member != card:
+            # Purchases that overdraw a replaced wristband take nothing from its replacement until they are charged.
+            changes.append(_Change(math.inf, bought_minor=min(0, cards.account(member).balance_minor)))
+    return _unspent_minor(changes)
+
+
+def _unspent_minor(changes: Iterable[_Change]) -> int:
+    given_minor = 0
+    left_minor = 0  # Negative while own money pays for goods, so that a refund returns that first.
+    for change in changes:
+        if change.given_minor:
+            left_minor = min(max(0, left_minor), given_minor) + change.given_minor
+            given_minor += change.given_minor
+        left_minor -= change.bought_minor
+    return min(max(0, left_minor), given_minor)
+
+
+def is_allowance(tap: Transaction) -> bool:
+    return tap.operation == Operation.REFUND and tap.tap_id.startswith(ALLOWANCE)
+
+
+def is_interrupted_allowance(adjustment: ManagerAdjustment) -> bool:
+    return adjustment.gap == UNFINISHED_TOP_UP and adjustment.subject.startswith(ALLOWANCE)
+
+
+def _has_allowance(account: WristbandAccount) -> bool:
+    has_tap = any(map(is_allowance, account.counted + account.uncounted))
+    return has_tap or any(is_interrupted_allowance(signed.body) for signed in account.adjustments)
+
+
+def _changes(cards: Wristbands, card: bytes) -> Iterator[_Change]:
+    account = cards.account(card)
+    positions = {tap.written: decode_record(record).seq for tap, record in cards.taps(card)}
+    adjustments = [signed.body for signed in account.adjustments if signed.body.wristband_minor]
+    accepted = {body.subject for body in adjustments if body.reason is Reason.UNTRUSTED_TAP}
+    taps = [*account.counted, *(tap for tap in account.uncounted if tap.written in accepted)]
+    voided_minor = Counter[bytes]()
+    for void in (tap for tap in taps if tap.operation == Operation.VOID):
+        voided_minor[void.voided] += goods_part(void.tap_id, void.amount_minor)
+
+    for tap in taps:
+        position = positions[tap.written]
+        if is_allowance(tap):
+            yield _Change(position, given_minor=tap.amount_minor)
+        elif tap.operation == Operation.REFUND and tap.tap_id.startswith(PURCHASE_REFUND):
+            yield _Change(position, bought_minor=-tap.amount_minor)
+        elif tap.operation == Operation.SALE and tap.written not in account.disputed:
+            kept_minor = goods_part(tap.tap_id, tap.amount_minor) - voided_minor[tap.tap_id]
+            yield _Change(position, bought_minor=max(0, kept_minor))
+    for body in adjustments:
+        if is_interrupted_allowance(body):
+            yield _Change(math.inf, given_minor=body.wristband_minor)
+        elif body.purchase is not None:
+            if account.disputed.isdisjoint(body.purchase.taps):
+                sold_at = max(positions.get(record, math.inf) for record in body.purchase.taps)
+                yield _Change(sold_at, bought_minor=body.sales_minor)
+        elif body.serial is not None:  # Without a register, its sales are returned deposits.
+            yield _Change((body.gap and body.gap.last_seq) or math.inf, bought_minor=body.sales_minor)

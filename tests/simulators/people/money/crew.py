@@ -1,0 +1,71 @@
+"""Crew allowances: they buy goods first, and never leave as cash or as a transfer."""
+
+from __future__ import annotations
+
+from itertools import accumulate
+
+from mesh.core.kinds import Kind, Operation
+from mesh.payments.entries.adjustment import CreditReason
+from mesh.payments.entries.allowance_notice import NOTICE_BODY
+from reader.register.allowances import uninformed_tills
+from reader.tap.commands import NewOrder
+from tests.simulators.people.money.festival import Assertion, Festival, action
+from tests.simulators.people.money.guests import chip_for_credit
+from tests.simulators.people.money.steps import Step
+from tests.simulators.people.truth import Flow, Guest, euros, total
+
+
+@action
+def give_allowance(festival: Festival, step: Step) -> None:
+    till = festival.till(step)
+    for other in (till, *festival.venue.readers):
+        has_heard = other is till or other.views.has_allowances()
+        if other.is_till and has_heard and other.certificate.serial not in other.views.allowance_tills:
+            other.publish(Kind.ALLOWANCE_NOTICE, NOTICE_BODY)
+            festival.venue.sync()
+    if not uninformed_tills(till.views):
+        person = festival.person(step)
+        order = NewOrder(Operation.REFUND, step.amount, reason=CreditReason.CREW)
+        before = len(person.guest.deals)
+        festival.counters.order(till, person, chip_for_credit(festival, person), order, step.mishap)
+        person.guest.allowances += person.guest.deals[before:]
+
+
+def unspent(festival: Festival, guest: Guest) -> int:
+    """Return the allowance that the office says is left. :func:`check_allowances` compares it with the truth."""
+    return sum(festival.payable(band).crew_allowance_minor for band in guest.wristbands)
+
+
+def check_allowances(festival: Festival) -> None:
+    for guest in festival.truth.guests:
+        if guest.allowances:
+            _check_payments(festival, guest)
+            _check_spent_first(festival, guest)
+
+
+def _check_payments(festival: Festival, guest: Guest) -> None:
+    """A guest takes home no more money than they brought, counting a cup as its deposit."""
+    own = [deal for deal in guest.deals if deal.by_owner]
+    payments = guest.of(Flow.MONEY, Flow.BANK, Flow.BY_HAND)
+    gained = -total(payments) - sum(deal.deposit for deal in own)
+    # An offline till may pay own money a second time, and an offline bar may sell a cup that own money does not cover.
+    excused = min(guest.unforeseeable(payments), sum(max(0, deal.cents) for deal in payments) + _returned(guest))
+    for deal in own:
+        if any(earlier.begun < deal.begun and earlier.moment not in deal.knew for earlier in guest.deals):
+            excused += max(0, -deal.deposit)
+    message = f"{guest.name} has turned {euros(gained)} of an allowance into money; {euros(excused)} is excused"
+    festival.require(gained <= excused, Assertion.ALLOWANCE_KEPT, message)
+
+
+def _returned(guest: Guest) -> int:
+    return sum(max(0, deal.deposit) for deal in guest.deals)
+
+
+def _check_spent_first(festival: Festival, guest: Guest) -> None:
+    """What is left is at most the allowances less the goods, counted from some moment to the end."""
+    deals = [deal for deal in reversed(guest.of(Flow.GOODS)) if deal.by_owner]
+    most = max(accumulate((deal.cents - deal.deposit for deal in deals), initial=0))
+    most += _returned(guest)  # Returned cups pay for the goods of their own order.
+    left = unspent(festival, guest)
+    message = f"{guest.name} has at most {euros(most)} of an allowance left, and the office keeps {euros(left)}"
+    festival.require(left <= most, Assertion.ALLOWANCE_KEPT, message)
