@@ -113,6 +113,13 @@ def test_failed_ledger_restarts_and_its_copies_wait_to_be_resumed(venue, tmp_pat
         browser.wait_for("/", "The ledger is running")
 
 
+def test_paired_manager_sees_nothing_of_this_computer(venue, tmp_path):
+    copy = shutil.copytree(venue, tmp_path / "copy")  # It starts no program.
+    with running_office(copy, shared=True) as organiser, organiser.paired("Mia", "manager") as manager:
+        assert 'id="hosted"' in organiser.get("/devices").html
+        assert 'id="hosted"' not in manager.get("/devices").html + manager.get("/overview").html
+
+
 def test_copied_directory_starts_nothing_even_if_declared_moved(venue, tmp_path, monkeypatch):
     monkeypatch.setenv("TAPMESH_DEVICE", "none")
     with running_office(venue) as browser:

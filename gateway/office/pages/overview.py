@@ -9,6 +9,7 @@ from functools import partial
 from gateway.office.acknowledged import warning_keys
 from gateway.office.buttons import page_text, with_buttons
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
+from gateway.office.pages.this_computer import REGISTER_NAME
 from gateway.office.payout_steps import Status, Step
 from gateway.office.progress import Progress
 from gateway.office.setup_steps import setup_steps
@@ -37,10 +38,14 @@ def overview(visit: Visit) -> Page:
     steps = _find_setup_steps(visit)
     if not steps:
         return Page("overview.html", dashboard=dashboard, steps=None)
+    # The office's own register takes a moment to start, which is no cause for an alarm.
+    has_registers = any(
+        device.name != REGISTER_NAME or device.presence.heard_ms is not None for device in report.devices
+    )
     is_unsold = steps["sale"].status not in {Status.DONE, Status.CHECK}
     return Page(
         "overview.html",
-        dashboard=dashboard if report.devices else None,
+        dashboard=dashboard if has_registers else None,
         steps=steps,
         is_checklist_open=is_unsold or visit.office.needs_backup,
     )

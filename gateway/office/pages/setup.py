@@ -46,7 +46,7 @@ def create(form: Submission) -> Done:
         partial(create_event, form.venue, *event, manager="manager", marker=BACKUP_PENDING_FILE, complete=add_devices)
     )
     form.office.open_if_created()
-    return Done(to="/")
+    return Done("The event was created.", to="/")
 
 
 @routes.page("/backup")
