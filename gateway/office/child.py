@@ -56,7 +56,7 @@ async def wait_until_unlocked(directory: Path) -> None:
 async def _read_events(output: trio.abc.ReceiveStream, on_event: Callable[[dict[str, Any]], None]) -> None:
     decoder = LineDecoder(_LINE_BYTES_MAX)
     async for data in output:
-        for line in decoder.feed(data):
+        for line in decoder.feed(bytes(data)):
             with suppress(json.JSONDecodeError):
                 on_event(json.loads(line))
 

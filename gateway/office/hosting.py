@@ -54,6 +54,8 @@ class HostedProgram:
                 self.failure = reason
             case {"event": "nfc_lost" | "nfc_restored"}:
                 self.nfc_problem = event.get("reason")
+            case _:
+                pass
 
 
 class Hosting:
