@@ -4,7 +4,7 @@ The first check that fails gives the reason:
 
 1. The device has a venue configuration and the role that the operation requires.
 2. The wristband is readable and belongs to this event, and its record belongs to this chip.
-3. The replicated logs do not show the wristband to be replaced, paid out, blocked, rolled back or cloned
+3. The replicated logs do not show the wristband to be replaced, lost, paid out, blocked, rolled back or cloned
    (both in :mod:`reader.wristbands.wristband_checks`). A payout also requires that the balance is not held back.
 4. The amount is within the balance, less a manager's debits and any duplicate of a ticket's credit. Only a blank
    wristband can be issued.

@@ -1,4 +1,4 @@
-"""The help desk blocks a wristband on a phone, and a real till then serves only its owner."""
+"""The help desk blocks a wristband from a paired browser, and a real till then serves only its owner."""
 
 import re
 

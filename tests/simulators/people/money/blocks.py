@@ -45,7 +45,8 @@ def hand_in(festival: Festival, step: Step) -> None:
 @action
 def claim_as_finder(festival: Festival, step: Step) -> None:
     for chip in festival.people[step.guest, "thief"].chips[-1:]:
-        payouts.file_claim(festival, chip.wristband, "A thief")
+        if festival.counters.cards[chip.wristband] in festival.venue.office.cards.cards():  # Or it has no guest page.
+            payouts.file_claim(festival, chip.wristband, "A thief")
 
 
 @action

@@ -184,7 +184,7 @@ RARE: Final = {
     27: "top_up@B=10 buy@A=5!ac top_up@B steal@B#2 top_up@A",
     44: "top_up@A pay_out@A copy top_up@A=30#0!ac thief.buy@A#0 copy refund@A=50!ac thief.buy@A#0 buy@A=5",
     76: "top_up@A lose_wristband claim_as_finder report_loss try_every_way@A ask_at_till@B buy",
-    77: "top_up@A partition@B lose_wristband report_loss thief.buy@B connect_all try_every_way claim_as_finder",
+    77: "top_up@A partition@B lose_wristband report_loss thief.buy@B connect_all claim_as_finder report_loss",
     78: "top_up@A lose_wristband report_loss claim_as_finder hand_in buy",
     87: "top_up=50 buy@A partition@A refund_purchase void_sale@A buy_cups@B refund_purchase",
 }
