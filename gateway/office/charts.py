@@ -19,6 +19,7 @@ _HOUR_LABELS_MAX: Final = 36
 _MINUTE_LABELS_MAX: Final = 15
 _DAY_LABELS_MAX: Final = 12
 _GRID_LINES_MAX: Final = 5
+_PHONE_CHARACTER_PERCENT: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +41,16 @@ class ColumnChart:
     column_width: float
     grid: Sequence[tuple[float, int]]
     """The position and amount of each horizontal line."""
+
+    def labelled_on_phones(self, label: str) -> list[Column]:
+        """Return the columns whose `label`, which names a field, has room in a narrow plot."""
+        kept = []
+        free_x = 0.0
+        for column in self.columns:
+            if (text := getattr(column, label)) and column.x >= free_x:
+                kept.append(column)
+                free_x = column.x + (len(text) + 1) * _PHONE_CHARACTER_PERCENT
+        return kept
 
 
 def chart_by_hour(amounts: Sequence[tuple[int, int]]) -> ColumnChart:

@@ -8,6 +8,7 @@ from itertools import chain
 
 import pytest
 
+from gateway.office.charts import chart_by_minute
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind
 from mesh.payments.entries.catalogue import Catalogue, Product
@@ -211,3 +212,8 @@ def test_history_has_the_products_of_a_refund(tmp_path):
     store_logs(event.home / "manager", *event.logs)
     taps = json.loads(tapmesh("cases", "history", guest.card.hex(), event.home / "manager", "--json"))["taps"]
     assert [tap["products"] for tap in taps] == ["", "Beer, Fries", "Fries"]
+
+
+def test_phones_leave_out_times_that_would_overlap():
+    chart = chart_by_minute([(minute * 60_000, 500) for minute in range(5)])
+    assert [column.x for column in chart.labelled_on_phones("time_label")] == [0, 25]
