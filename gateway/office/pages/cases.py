@@ -16,7 +16,7 @@ from gateway.office.replica import Replica
 from gateway.office.text.cases import (
     answer_lines,
     balance_notes,
-    decision_lines,
+    decision_advice,
     describe_guests_share,
     describe_operation,
     summarise_charge,
@@ -184,7 +184,7 @@ def resolve(form: Submission) -> Done:
     review = partial(_confirm_decision, form)
     recorded = trio.run(record_decision, form.venue, name, action, keep, first, last, review)
     page = f"/wristbands?{urlencode({'number': name})}" if first else f"/cases/show?{urlencode({'case': name})}"
-    return Done(summarise_decision(recorded), *decision_lines(recorded, is_informed=True), to=page)
+    return Done(summarise_decision(recorded), *decision_advice(recorded), to=page)
 
 
 def _answer(form: Submission) -> Done:

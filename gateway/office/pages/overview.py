@@ -73,7 +73,7 @@ def acknowledge(form: Submission) -> Done:
     if key not in problems:
         raise LocalError("this warning has changed or cleared, so it was not acknowledged. Check the list again")
     form.office.acknowledged.record(key, is_acknowledged=True)
-    return Done(sentences("Acknowledged:", problems[key].text))
+    return Done(sentences("Folded away for everyone:", problems[key].text))
 
 
 @routes.action("/warnings/restore", "Restoring the warning")

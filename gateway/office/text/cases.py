@@ -15,7 +15,7 @@ from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_time, money_format, operation_label
 from mesh.payments.formatting.table import format_table
-from mesh.payments.remedies import Caution, ChangeLimits, ShowCase, advise, option, replace_at_till
+from mesh.payments.remedies import Caution, ChangeLimits, ShowCase, advise, replace_at_till
 from mesh.payments.views.wristbands.cases import DoubleSpendCase, branch_name
 from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.number import wristband_number
@@ -290,7 +290,7 @@ def _describe_share(
 def answer_lines(recorded: RecordedAnswer) -> Iterator[str]:
     yield describe_guests_share(recorded)
     if recorded.decision is not None:
-        yield from decision_lines(recorded.decision, is_informed=True)
+        yield from decision_advice(recorded.decision)
     elif recorded.draft.charge is not None:
         yield from charge_lines(recorded.draft.charge)
 
@@ -305,7 +305,7 @@ def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator
         yield "This decision was already in effect, so nothing changed."
     keeping = "" if action is CaseAction.WRITE_OFF else f", keeping branch {kept}"
     result = "reimbursement deferred" if draft.decision.is_deferred else _PAST_TENSE[action.name.lower()].lower()
-    yield advise(f"Case {case.id}: {result}", option(keeping), ".")
+    yield f"Case {case.id}: {result}{keeping}."
     taps = (tap for branch in case.branches for tap in branch.taps if tap.transaction.is_posted)
     disputed = [tap for tap in taps if tap.transaction.written in draft.decision.disputed]
     if disputed and action is not CaseAction.WRITE_OFF:
@@ -315,6 +315,12 @@ def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator
         f" (before: {money(before.credited_minor)})" if before.credited_minor not in {0, case.credited_minor} else ""
     )
     yield f"Reimbursed by the venue: {money(case.credited_minor)} in total{change}."
+    yield from decision_advice(recorded)
+
+
+def decision_advice(recorded: RecordedDecision) -> Iterator[str]:
+    draft = recorded.draft
+    money = recorded.currency.format
     if draft.above_cap_minor:
         yield advise(
             f"A further {money(draft.above_cap_minor)} is above the reimbursement cap. To credit it, raise ",
@@ -322,7 +328,7 @@ def decision_lines(recorded: RecordedDecision, *, is_informed: bool) -> Iterator
         )
     if recorded.charge is not None:
         yield from charge_lines(recorded.charge)
-    yield _next_step(case, action, recorded.balances[1], money)
+    yield _next_step(recorded.after, draft.decision.action, recorded.balances[1], money)
     yield from _outdated_lines(recorded.outdated_devices)
 
 

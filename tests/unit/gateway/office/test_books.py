@@ -137,7 +137,7 @@ def test_wristband_is_found_by_its_top_up_and_a_clone_is_resolved_as_previewed(e
         assert f"ends up with EUR 171.80 on wristband {number}" in browser.submit(page, "/cases/resolve").text
         own = next(branch["name"] for branch in case["branches"] if branch["taps"][0]["device"] == "Bar A")
         preview = browser.submit(page, "/cases/resolve", keep=own)
-        assert "balance 171.80 176.15 Guest: wristband blocked can pay" in preview.text
+        assert f"balance of {number} 171.80 176.15 Guest: wristband blocked can pay" in preview.text
         assert "reimbursed for this case 0.00 4.35" in preview.text
         assert command_json(event, "cases", "list")["cases"] == [case]
         assert "can pay again" in browser.confirm(preview).text
@@ -150,7 +150,7 @@ def test_purchases_of_a_finder_are_reimbursed_from_the_history(event):
     with office_of(event) as browser:
         last = command_json(event, "cases", "history", number)["taps"][-1]["name"]
         preview = browser.submit(browser.get(f"/wristbands?number={number}"), "/cases/resolve", first=last)
-        assert "balance 182.65 187.00" in preview.text
+        assert f"balance of {number} 182.65 187.00" in preview.text
         assert "Includes reimbursements of EUR 4.35" in browser.confirm(preview).text
 
 
