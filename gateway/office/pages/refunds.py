@@ -18,6 +18,7 @@ def refund(form: Submission) -> Done:
         if plan.adjustments:
             form.confirm("refund_preview.html", button="Refund", plan=plan)
 
-    request = {name: form.text(name) for name in ("wristband", "tap", "amount", "version")}
-    plan = adjust(form.venue, partial(plan_purchase_refund, **request), review)
+    wristband, tap, amount, version = map(form.text, ("wristband", "tap", "amount", "version"))
+    draft = partial(plan_purchase_refund, wristband=wristband, tap=tap, amount=amount, version=version)
+    plan = adjust(form.venue, draft, review)
     return Done(signed_text(plan), *plan.notes) if plan.adjustments else Done("This refund was already made.")

@@ -25,8 +25,10 @@ def refund_purchase(festival: Festival, step: Step) -> None:
     left = sale.deposit - sale.cents - total(sale.refunds)
     festival.require(offered <= left, Assertion.PAID_ONCE, f"{euros(left)} is left, and {euros(offered)} is offered")
     cents = offered // 2 if step.choice % 2 else offered
-    request = {"wristband": festival.number(band), "tap": row, "amount": f"{cents / 100:.2f}"}
-    plan = partial(plan_purchase_refund, **request, version=str(len(sale.refunds)))
+    typed = f"{cents / 100:.2f}"
+    plan = partial(
+        plan_purchase_refund, wristband=festival.number(band), tap=row, amount=typed, version=str(len(sale.refunds))
+    )
     if cents and festival.adjust(f"adjust refund {band.name} {euros(cents)}", plan):
         refund = festival.truth.add(guest, Flow.GOODS, festival.venue.office.name, cents)
         refund.bar = sale.bar
