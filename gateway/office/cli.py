@@ -18,6 +18,7 @@ from gateway.office.commands.publish import network_options
 from gateway.office.jobs import Jobs
 from gateway.office.office import Office
 from gateway.office.pages import ROUTES
+from gateway.office.rehearsal import Rehearsal
 from gateway.office.server import OfficeServer
 from gateway.office.sharing import Sharing
 from mesh.commands.default_venue import default_venue
@@ -142,6 +143,7 @@ async def serve_office(
     async with trio.open_nursery() as nursery:
         jobs = Jobs(state, nursery)
         nursery.start_soon(OfficeServer(state, ROUTES, access, jobs).serve, listeners)
+        state.rehearsal = Rehearsal(state.venue, nursery)
         state.sharing = Sharing(state.venue, nursery, partial(_serve_team, state, jobs))
         if share:
             await state.sharing.listen(share, tls)

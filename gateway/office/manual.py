@@ -32,6 +32,7 @@ TOPICS: Final = {
     "/lists/vouchers": "vouchers",
     "/overview": "dashboard",
     "/payouts": "payouts",
+    "/rehearsal": "event",
     "/sales": "reports",
     "/sales/giveaways": "permissions",
     "/settings": "limits",

@@ -16,6 +16,7 @@ from gateway.office.child import STOP_S_MAX
 from gateway.office.hosting import Hosting
 from gateway.office.joining import JoinListener
 from gateway.office.ledger_move import release_ledger
+from gateway.office.rehearsal import Rehearsal
 from gateway.office.replica import Loader
 from gateway.office.roles import User
 from gateway.office.sharing import Sharing
@@ -37,8 +38,9 @@ _STOP_S_MAX: Final = STOP_S_MAX + 1
 
 
 class Office:
+    # The server sets these before it answers a request.
     sharing: Sharing
-    """Set by the server before it answers a request."""
+    rehearsal: Rehearsal
 
     def __init__(
         self, venue: Path, network: NetworkSettings, joining: JoinServerOptions, ledger: str | None = None

@@ -11,9 +11,11 @@ from pathlib import Path
 import click
 import trio
 
+from mesh.commands.options import DIRECTORY
 from mesh.commands.output import echo_lines
 from mesh.commands.running import run_interruptible
-from mesh.demo.event import LOOPBACK
+from mesh.demo.event import LOOPBACK, RIVERSIDE
+from mesh.demo.festival.rehearsal import read_profile
 from mesh.demo.festival.server import FestivalServer
 from mesh.demo.festival.site import LEDGER, ZONES
 from mesh.demo.fiscal_play import PANELS as FISCAL_PANELS
@@ -25,6 +27,7 @@ from mesh.demo.stage import LineStage, PanelStage, Stage
 from mesh.demo.watch import play_script
 from mesh.shell.system.interrupts import STOP_OR_HANG_UP, receive_signals
 from mesh.shell.system.output import Output
+from mesh.shell.system.standard_input import input_lines
 
 
 @click.command()
@@ -39,6 +42,9 @@ from mesh.shell.system.output import Output
 @click.option("--keyed", is_flag=True, help="Use keyed wristbands, so that the clone is declined at its first tap.")
 @click.option("--play", is_flag=True, help="Run a small festival that you play in a browser, until Ctrl-C.")
 @click.option("--watch", is_flag=True, help="Run that festival with a script as its player, until Ctrl-C.")
+@click.option("--rehearse", type=DIRECTORY, help="Play that festival with the prices of the event in this directory.")
+@click.option("--bar", metavar="NAME", help="Rehearse with the products of this bar [default: all products].")
+@click.option("--until-eof", is_flag=True, help="End the festival when standard input closes; for use as a subprocess.")
 @click.option("--verbose", "-v", is_flag=True, help="Also show each process's log; on a terminal, as live panels.")
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @click.option(
@@ -57,6 +63,9 @@ def demo(  # noqa: PLR0913 - one parameter per option
     keyed: bool,
     play: bool,
     watch: bool,
+    rehearse: Path | None,
+    bar: str | None,
+    until_eof: bool,
     verbose: bool,
     as_json: bool,
 ) -> None:
@@ -65,12 +74,18 @@ def demo(  # noqa: PLR0913 - one parameter per option
     Runs four bars, a courier, a gateway and a settlement service. Writes the double-spend proof to case.cbor and the
     root certificate that verifies it to venue.pem. The exit code is 0 only if every check passes.
     """
+    if bar is not None and rehearse is None:
+        raise click.UsageError("--bar needs --rehearse")
+    play = play or rehearse is not None
     _require_one_mode(play=play, keyed=keyed, watch=watch, fiscal=fiscal, phone=phone, no_courier=no_courier)
     panels = FISCAL_PANELS if fiscal else (*ZONES, LEDGER) if play or watch else PANELS
     stage = Stage() if as_json else PanelStage(panels) if verbose and sys.stdout.isatty() else LineStage(verbose)
     if play or watch:
+        profile = RIVERSIDE if rehearse is None else trio.run(read_profile, rehearse, bar)
+        server = FestivalServer(seed, stage, is_scripted=watch, profile=profile)
+        work = partial(_run_festival, server, stage, Output(as_json))
         with stage.showing():
-            trio.run(_until_signal, partial(_run_festival, seed, stage, Output(as_json), is_scripted=watch))
+            trio.run(partial(_until_stopped, work, until_eof=until_eof))
         return
     is_interactive = sys.stdout.isatty() and not as_json
     phone_at = (local_address() if is_interactive else LOOPBACK) if phone else None
@@ -88,12 +103,14 @@ def _require_one_mode(**modes: bool) -> None:
         raise click.UsageError(f"{chosen[0]} cannot be combined with {' or '.join(chosen[1:])}")
 
 
-async def _until_signal(work: Callable[[], Awaitable[None]]) -> None:
+async def _until_stopped(work: Callable[[], Awaitable[None]], *, until_eof: bool) -> None:
     received = None
     with receive_signals(STOP_OR_HANG_UP) as signals:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(work)
+                if until_eof:
+                    nursery.start_soon(_cancel_at_eof, nursery.cancel_scope)
                 received = await anext(signals)
                 nursery.cancel_scope.cancel()
         except* (DemoFailed, trio.BrokenResourceError):
@@ -101,13 +118,18 @@ async def _until_signal(work: Callable[[], Awaitable[None]]) -> None:
                 raise
 
 
-async def _run_festival(seed: int, stage: Stage, output: Output, *, is_scripted: bool) -> None:
+async def _cancel_at_eof(scope: trio.CancelScope) -> None:
+    async for _ in input_lines():
+        pass
+    scope.cancel()
+
+
+async def _run_festival(server: FestivalServer, stage: Stage, output: Output) -> None:
     stage.act("Starting a till, two bars, a gateway, the ledger and the office...")
-    server = FestivalServer(seed, stage, is_scripted=is_scripted)
     async with trio.open_nursery() as nursery:
         address = await nursery.start(server.run)
         assert server.festival is not None
-        if is_scripted:
+        if server.festival.is_scripted:
             server.festival.tasks.start_soon(play_script, server.festival, address, stage, output)
         else:
             output.emit("festival", None, address=address, directory=str(server.festival.programs.site))

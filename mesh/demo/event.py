@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 import random
 import socket
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -14,7 +16,9 @@ from mesh.demo.processes import DemoFailed
 from mesh.office.key_rollout import turn_on
 from mesh.office.settings import new_event_fields
 from mesh.office.venue import accept_response, build_bootstrap, create_venue, enrol
-from mesh.payments.formats.currency import currency_of
+from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.formats.cash_rounding import NO_ROUNDING
+from mesh.payments.formats.currency import Currency, currency_of
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.keys import ROOT_FILE, load_identity
@@ -25,8 +29,7 @@ SOUTH: Final = "south"
 OFFICE: Final = "Office"
 LOOPBACK: Final = "127.0.0.1"
 ANY_PORT: Final = f"{LOOPBACK}:0"
-_CURRENCY: Final = "EUR"
-_PER_TAP_CAP: Final = "50.00"
+_CAP_EUROS: Final = 50
 _WRISTBAND_PORTS: Final = range(10_000, 20_000)
 """Below the ephemeral port range."""
 _Configure = Callable[[Path], Awaitable[None]]
@@ -39,6 +42,31 @@ class Device(NamedTuple):
     zone: str = ""
 
 
+class EventProfile(NamedTuple):
+    name: str
+    currency: Currency
+    per_tap_cap_minor: int
+    cash_rounding_minor: int = NO_ROUNDING
+    prices: Catalogue | None = None
+    """A real event's, in a rehearsal."""
+
+    def worth_minor(self, euros: int) -> int:
+        """Return a round amount that buys about as much as `euros`, going by the per-tap cap.
+
+        >>> RIVERSIDE.worth_minor(30), EventProfile("", currency_of("KRW"), 70_000).worth_minor(30)
+        (3000, 30000)
+        """
+        magnitude = round(math.log10(self.per_tap_cap_minor / _CAP_EUROS))
+        return euros * int(10 ** max(magnitude, self.currency.exponent))
+
+    def worth(self, euros: int) -> str:
+        """Return that amount in whole units, as staff type it."""
+        return str(self.worth_minor(euros) // 10**self.currency.exponent)
+
+
+RIVERSIDE: Final = EventProfile("Riverside Festival", currency_of("EUR"), _CAP_EUROS * 100)
+
+
 def directory_of(site: Path, name: str) -> Path:
     return site / name.lower().replace(" ", "-")
 
@@ -48,14 +76,21 @@ def root_certificate(site: Path) -> Path:
 
 
 async def create_event(
-    site: Path, devices: Mapping[str, Device], configure: _Configure | None = None, *, keyed: bool = False
+    site: Path,
+    devices: Mapping[str, Device],
+    configure: _Configure | None = None,
+    *,
+    keyed: bool = False,
+    profile: EventProfile = RIVERSIDE,
 ) -> None:
     """Create an event and its devices in the directory `site`. Working in this process saves a start per command.
 
     `configure` is called with the office's directory. The devices then receive everything that the office has signed.
     """
     venue, zones = directory_of(site, OFFICE), sorted({device.zone for device in devices.values() if device.zone})
-    await create_venue(venue, OFFICE, new_event_fields("Riverside Festival", _CURRENCY, zones, _PER_TAP_CAP, None))
+    cap = profile.currency.format_plain(profile.per_tap_cap_minor)
+    fields = new_event_fields(profile.name, profile.currency.code, zones, cap, None)
+    await create_venue(venue, OFFICE, replace(fields, cash_rounding_minor=profile.cash_rounding_minor))
     if keyed:
         await turn_on(venue)  # Later it would wait for every enrolled register to report its version.
     for name, device in devices.items():
@@ -92,4 +127,4 @@ def _reserve_port(port: int) -> bool:
 
 
 def format_money(minor: int) -> str:
-    return currency_of(_CURRENCY).format(minor)
+    return RIVERSIDE.currency.format(minor)

@@ -26,7 +26,7 @@ COMMAND_ONLY = (
     "venue (release|revoke --(list|help|exclude-payouts))|wristband personalise|join CODE"
 )
 """What the office cannot do. Every page that a test opens is checked for any other command."""
-JARGON = re.compile(r"\b([Bb]ranch|[Rr]eissu|(of|from) \d+ bars?\b(?! night)|(?<![.\d])\d+ (other )?bars\b)")
+JARGON = re.compile(r"\b([Bb]ranch|[Rr]eissu|(of|from) \d+ bars?\b(?! night)|(?<![.\d])(?<!JPY )\d+ (other )?bars\b)")
 """Nor may any page have these words, or count registers as bars."""
 
 
@@ -121,9 +121,9 @@ class OfficeBrowser:
         member = next(one for one in self.office.team.members.values() if one.name == name)
         assert "no longer has access" in self.submit(self.get("/team"), "/team/remove", id=member.id).text
 
-    def wait_for(self, path, text):
+    def wait_for(self, path, text, deadline_s=DEADLINE_S):
         """Reload a page until it shows `text`."""
-        deadline = time.monotonic() + DEADLINE_S
+        deadline = time.monotonic() + deadline_s
         while text not in (document := self.get(path)).text:
             assert time.monotonic() < deadline, document.text
             time.sleep(0.2)

@@ -9,6 +9,7 @@ from typing import Final, NoReturn
 
 import trio
 
+from mesh.demo.event import EventProfile
 from mesh.demo.festival.counters import Counter, Wristband
 from mesh.demo.festival.site import TILL
 from mesh.demo.festival.tray import blank_wristband
@@ -22,7 +23,7 @@ _TAPS_MAX: Final = 5
 _ITEMS: Final = (1, 1, 1, 2, 2, 3)
 _TOP_UPS: Final = (30, 40, 50, 50, 80)
 _CASH_SHARE: Final = 0.2
-_SPENT_BELOW_MINOR: Final = 1500
+_SPENT_BELOW_EUROS: Final = 15
 """Guests with a lower balance go home, and leave it to be claimed."""
 
 
@@ -30,6 +31,7 @@ _SPENT_BELOW_MINOR: Final = 1500
 class Crowd:
     site: Path
     random: Random
+    profile: EventProfile
     orders_left: int = 0
     is_paused: bool = False
     _guests: list[Wristband] = field(default_factory=list)
@@ -58,7 +60,9 @@ class Crowd:
                 await self._pay(counter, guest)
 
     async def _top_up(self, counter: Counter) -> None:
-        if len(self._guests) < _GUESTS_MAX and await counter.order(f"topup {self.random.choice(_TOP_UPS)}"):
+        if len(self._guests) >= _GUESTS_MAX:
+            return
+        if await counter.order(f"topup {self.profile.worth(self.random.choice(_TOP_UPS))}"):
             await self._pay(counter, blank_wristband("Guest", self.site, self.random))
 
     async def _buy(self, counter: Counter) -> None:
@@ -85,5 +89,5 @@ class Crowd:
             await counter.type("cancel")
         elif guest.verdict.fields.get("already"):
             await counter.type("served")
-        elif (guest.balance_minor or 0) >= _SPENT_BELOW_MINOR:
+        elif (guest.balance_minor or 0) >= self.profile.worth_minor(_SPENT_BELOW_EUROS):
             self._guests.append(guest)

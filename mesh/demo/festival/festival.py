@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 import trio
 
-from mesh.demo.event import create_event
+from mesh.demo.event import RIVERSIDE, EventProfile, create_event
 from mesh.demo.festival import site
 from mesh.demo.festival.counters import Counter, Wristband
 from mesh.demo.festival.crowd import Crowd
@@ -54,11 +54,14 @@ class Resend(NamedTuple):
 
 
 class Festival:
-    def __init__(self, programs: Programs, network: Network, tasks: trio.Nursery, seed: int) -> None:
+    def __init__(
+        self, programs: Programs, network: Network, tasks: trio.Nursery, seed: int, profile: EventProfile = RIVERSIDE
+    ) -> None:
+        self.profile = profile
         self.programs, self.network, self.tasks = programs, network, tasks
         self.counters = {name: Counter(name, programs) for name in REGISTERS}
         self.tray = Tray(programs.site, Random(f"tray {seed}"))
-        self.crowd = Crowd(programs.site, Random(f"crowd {seed}"))
+        self.crowd = Crowd(programs.site, Random(f"crowd {seed}"), profile)
         self.observed = Observation()
         self.cases: dict[str, Case] = {}
         self.last_resend: Resend | None = None
@@ -76,7 +79,7 @@ class Festival:
         for _ in range(_FIRST_WRISTBANDS):
             self.tray.add()
         for counter in self.counters.values():
-            await self.programs.children[counter.name].ask("float 150", "drawer")
+            await self.programs.children[counter.name].ask(f"float {self.profile.worth(150)}", "drawer")
             self.tasks.start_soon(self.crowd.queue_at, counter)
         self.tasks.start_soon(self._observe, Observer(self.programs.site, COURIER if self.is_scripted else SERVER))
         for link in LINKS:
@@ -183,7 +186,9 @@ class Festival:
 
 
 @asynccontextmanager
-async def open_festival(seed: int, stage: Stage, page_port: int, *, is_scripted: bool) -> AsyncIterator[Festival]:
+async def open_festival(
+    seed: int, stage: Stage, page_port: int, *, is_scripted: bool, profile: EventProfile
+) -> AsyncIterator[Festival]:
     """Run a new festival for the page on `page_port`. Its processes and files are gone after the block."""
 
     def on_line(child: ChildProcess, line: OutputLine) -> None:
@@ -194,11 +199,11 @@ async def open_festival(seed: int, stage: Stage, page_port: int, *, is_scripted:
     async with open_launcher(devices, on_line) as launcher, trio.open_nursery() as tasks:
         network = Network()
         await network.open(tasks, page_port)
-        festival = Festival(Programs(launcher, network, tasks), network, tasks, seed)
+        festival = Festival(Programs(launcher, network, tasks), network, tasks, seed, profile)
         addresses = {"guest_page": festival.programs.pages[GUEST_PAGE]}
         if SERVER in devices:
             addresses["phone_uplink"] = f"http://{network.relays[MOBILE_DATA]}/"
-        await create_event(launcher.site, devices, partial(site.configure_venue, addresses))
+        await create_event(launcher.site, devices, partial(site.configure_venue, profile, addresses), profile=profile)
         await festival.start()
         yield festival
         tasks.cancel_scope.cancel()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final, NamedTuple
 
 from mesh.demo.event import SOUTH
@@ -12,7 +13,7 @@ from mesh.demo.festival.programs import Power
 from mesh.demo.festival.site import BARS, COURIER, GATEWAY, LEDGER, MAIN_BAR, NETWORKS, REGISTERS, TILL, UPLINK, ZONES
 from mesh.demo.festival.tray import COLOURS, Clone
 
-_ENOUGH_MINOR: Final = 1000
+_ENOUGH_EUROS: Final = 10
 """Enough for any one product."""
 
 
@@ -100,7 +101,7 @@ def _spend_twice(festival: Festival, clone: Clone) -> Hint | None:
     wristband = clone.copy if clone.paid_at(clone.original) else clone.original
     visited = {ZONES[register] for register in clone.paid_at(clone.original) + clone.paid_at(clone.copy)}
     bar = next((bar for bar in BARS if ZONES[bar] not in visited), None)
-    if bar is None or not (_is_usable(festival, wristband) and _has_enough(wristband)):
+    if bar is None or not (_is_usable(festival, wristband) and _has_enough(festival, wristband)):
         return None
     if festival.network.has_mobile_data:
         return Hint("The phone could warn the other bar in time. Switch off its mobile data.", "mobile data")
@@ -124,7 +125,7 @@ def _fund(festival: Festival) -> Hint:
     wristband = next(_current_wristbands(festival), None)
     if wristband is None:
         return Hint("Take a new wristband.", "add")
-    return _pay(festival, TILL, "At the Till, press 50.", wristband)
+    return _pay(festival, TILL, f"At the Till, press {festival.profile.worth(50)}.", wristband)
 
 
 def _buy(festival: Festival, bar: str, wristband: Wristband) -> Hint:
@@ -155,11 +156,11 @@ def _obstacle(festival: Festival, *devices: str) -> Hint | None:
 
 
 def _funded(festival: Festival) -> Wristband | None:
-    return next(filter(_has_enough, _current_wristbands(festival)), None)
+    return next(filter(partial(_has_enough, festival), _current_wristbands(festival)), None)
 
 
-def _has_enough(wristband: Wristband) -> bool:
-    return (wristband.balance_minor or 0) >= _ENOUGH_MINOR
+def _has_enough(festival: Festival, wristband: Wristband) -> bool:
+    return (wristband.balance_minor or 0) >= festival.profile.worth_minor(_ENOUGH_EUROS)
 
 
 def _current_wristbands(festival: Festival) -> Iterator[Wristband]:

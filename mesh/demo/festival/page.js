@@ -17,6 +17,10 @@ function draw() {
     button.disabled = !state || state.is_scripted;
   }
   if (!state) return;
+  setText(query("title"), `${state.name} · tapmesh`);
+  setText(query("h1 span"), state.name);
+  query("#tagline").hidden = state.is_rehearsal;
+  query("#rehearsal").hidden = !state.is_rehearsal;
   const hint = drawGuide(state);
   const wristband = drawSite(state, hint);
   highlight(hint, wristband);

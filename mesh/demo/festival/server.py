@@ -14,7 +14,7 @@ from typing import Final, NoReturn
 
 import trio
 
-from mesh.demo.event import LOOPBACK
+from mesh.demo.event import LOOPBACK, RIVERSIDE, EventProfile
 from mesh.demo.festival.controls import execute, export_proof
 from mesh.demo.festival.festival import Festival, open_festival
 from mesh.demo.festival.tray import NotPossible
@@ -45,8 +45,10 @@ _STARTING: Final = "The festival is starting."
 
 
 class FestivalServer:
-    def __init__(self, seed: int, stage: Stage, *, is_scripted: bool = False) -> None:
-        self._open = partial(open_festival, seed, stage, is_scripted=is_scripted)
+    def __init__(
+        self, seed: int, stage: Stage, *, is_scripted: bool = False, profile: EventProfile = RIVERSIDE
+    ) -> None:
+        self._open = partial(open_festival, seed, stage, is_scripted=is_scripted, profile=profile)
         self._token = new_token()
         self._files = load_files(__package__, _FILES) | load_files("mesh.web", SHARED_FILES)
         self._restart = trio.Event()

@@ -8,9 +8,10 @@ from typing import Final, NamedTuple
 
 import trio
 
-from mesh.core.kinds import Role
-from mesh.demo.event import NORTH, OFFICE, SOUTH, Device
+from mesh.core.kinds import Kind, Lane, Role
+from mesh.demo.event import NORTH, OFFICE, SOUTH, Device, EventProfile
 from mesh.office.list_import import import_delivery, import_prices
+from mesh.office.manager import open_manager
 from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.tickets.importing import import_credit
 from mesh.office.tickets.shop_list import read_shop_list
@@ -83,29 +84,45 @@ PRODUCTS: Final = (
 
 class Ticket(NamedTuple):
     code: str
-    credit: str
+    euros: int
 
 
-VISITOR_TICKET: Final = Ticket("RIVER-7K4M-Q2XD", "25.00")
-TICKETS: Final = (VISITOR_TICKET, Ticket("RIVER-3H9P-W6TB", "40.00"), Ticket("RIVER-8C5N-F4RJ", "60.00"))
+VISITOR_TICKET: Final = Ticket("RIVER-7K4M-Q2XD", 25)
+TICKETS: Final = (VISITOR_TICKET, Ticket("RIVER-3H9P-W6TB", 40), Ticket("RIVER-8C5N-F4RJ", 60))
 """The ticket shop's list. The other guests never arrive, so the office shows their credit as not loaded."""
 
 
-async def configure_venue(addresses: dict[str, str], venue: Path) -> None:
-    """Publish the lists, and let a trader run one bar. `addresses` are venue settings."""
+async def configure_venue(profile: EventProfile, addresses: dict[str, str], venue: Path) -> None:
+    """Publish the tickets and prices. `addresses` are venue settings."""
     await change_settings(venue, SettingsChange(typed=addresses))
+    await trio.to_thread.run_sync(_publish_tickets, profile, venue)
+    if profile.prices is None:
+        await _set_up_riverside(venue)
+        return
+    async with open_manager(venue) as manager:
+        await manager.append(Lane.CONTROL, Kind.CATALOGUE, profile.prices.encode())
+
+
+async def _set_up_riverside(venue: Path) -> None:
+    """Publish its prices and stock, and let a trader run one bar."""
     await trio.to_thread.run_sync(_publish_lists, venue)
     for_commission = partial(assign, nights=None, rate=1000, vat_rate=1900, is_on_net=False)
     await at_office(venue, partial(for_commission, name="Sunset Drinks", bars=[BEACH_BAR]))
 
 
 def _publish_lists(venue: Path) -> None:
-    def ignore(*_: object) -> None: ...
-
     prices = [(one.name, one.price, one.vat, one.bar, one.deposit) for one in PRODUCTS]
     cup = (CUP, "2.00", "19", "", "")
-    import_prices(venue, encode_csv([("product", "price", "vat", "bars", "deposit"), *prices, cup]), ignore, ignore)
+    import_prices(venue, encode_csv([("product", "price", "vat", "bars", "deposit"), *prices, cup]), _ignore, _ignore)
     stock = [(one.bar, one.name, one.stock) for one in PRODUCTS]
-    import_delivery(venue, encode_csv([("bar", "product", "number"), *stock]), ignore, ignore, again=False)
-    shop = read_shop_list(encode_csv([("ticket code", "credit"), *TICKETS]), read_config(venue).card_id_key)
-    import_credit(venue, shop, (), ignore, withdraw_absent=False)
+    import_delivery(venue, encode_csv([("bar", "product", "number"), *stock]), _ignore, _ignore, again=False)
+
+
+def _publish_tickets(profile: EventProfile, venue: Path) -> None:
+    rows = [(ticket.code, profile.worth(ticket.euros)) for ticket in TICKETS]
+    shop = read_shop_list(encode_csv([("ticket code", "credit"), *rows]), read_config(venue).card_id_key)
+    import_credit(venue, shop, (), _ignore, withdraw_absent=False)
+
+
+def _ignore(*_: object) -> None:
+    """Nobody reviews these lists."""

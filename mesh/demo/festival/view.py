@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from mesh.demo.event import format_money
 from mesh.demo.festival.counters import Wristband
 from mesh.demo.festival.festival import Case, Festival, Resend
 from mesh.demo.festival.guide import STEPS
@@ -27,12 +26,16 @@ class View:
 
     def __init__(self, festival: Festival) -> None:
         self._festival = festival
+        self._currency = festival.profile.currency
         self._done: set[str] = set()
 
     def describe(self) -> dict[str, Any]:
         festival = self._festival
         programs, ledger, resend = festival.programs, festival.observed.ledger, festival.last_resend
+        is_resend_current = resend and ledger and resend.after["taps"] == ledger["taps"]
         return {
+            "name": festival.profile.name,
+            "is_rehearsal": festival.profile.prices is not None,
             "is_scripted": festival.is_scripted,
             "narration": festival.narration,
             "pages": programs.pages,
@@ -43,7 +46,7 @@ class View:
                 for name, counter in festival.counters.items()
             },
             "wristbands": [self._wristband(one) for one in festival.tray.wristbands.values()],
-            "ticket_credit": VISITOR_TICKET.credit,
+            "ticket_credit": self._currency.format_plain(festival.profile.worth_minor(VISITOR_TICKET.euros)),
             "has_crowd": festival.crowd.is_present,
             "cut": sorted(festival.network.cut),
             "has_mobile_data": festival.network.has_mobile_data,
@@ -51,9 +54,9 @@ class View:
             "links": [{"ends": link, "state": self._link_state(link)} for link in LINKS],
             "nodes": {name: self._node(name) for name in (*ZONES, LEDGER, COURIER)},
             "cases": [self._case(key, case) for key, case in festival.cases.items()],
-            "ledger": ledger and _totals(ledger),
+            "ledger": ledger and self._totals(ledger),
             "is_resending": festival.is_resending,
-            "resend": _resend(resend) if resend and ledger and resend.after["taps"] == ledger["taps"] else None,
+            "resend": self._resend(resend) if resend and is_resend_current else None,
         }
 
     def _guide(self) -> list[dict[str, Any]]:
@@ -67,7 +70,7 @@ class View:
         return {
             "name": wristband.name,
             "number": wristband_number(wristband.card) if wristband.card else "",
-            "balance": None if wristband.balance_minor is None else format_money(wristband.balance_minor),
+            "balance": None if wristband.balance_minor is None else self._currency.format(wristband.balance_minor),
             "outcome": wristband.verdict
             and _OUTCOMES.get(wristband.verdict.fields.get("notice", wristband.verdict.event)),
             "is_in_use": wristband.name in self._festival.tray.in_use,
@@ -82,7 +85,7 @@ class View:
     def _node(self, name: str) -> dict[str, Any]:
         observed, has = self._festival.observed, partial(self._festival.has, name)
         latest = [
-            {"register": one.register, "amount": format_money(one.amount_minor), "is_here": has(one)}
+            {"register": one.register, "amount": self._currency.format(one.amount_minor), "is_here": has(one)}
             for one in observed.payments[-_LATEST_PAYMENTS:]
         ]
         stored, is_revoked = sum(map(has, observed.payments)), observed.is_revoked(name)
@@ -98,14 +101,17 @@ class View:
         return {
             "id": key,
             "wristband": wristband_number(bytes.fromhex(case.fields["card"])),
-            "taps": [tap | {"amount": format_money(tap["amount_minor"])} for tap in taps],
+            "taps": [tap | {"amount": self._currency.format(tap["amount_minor"])} for tap in taps],
             "was_offline": case.was_offline,
         }
 
+    def _totals(self, ledger: dict[str, Any]) -> dict[str, Any]:
+        return {"sales": self._currency.format(ledger["sales_minor"]), "is_balanced": ledger["balanced"]}
 
-def _totals(ledger: dict[str, Any]) -> dict[str, Any]:
-    return {"sales": format_money(ledger["sales_minor"]), "is_balanced": ledger["balanced"]}
-
-
-def _resend(resend: Resend) -> dict[str, Any]:
-    return {"resent": resend.resent, "new": resend.new, "is_unchanged": resend.is_unchanged, **_totals(resend.after)}
+    def _resend(self, resend: Resend) -> dict[str, Any]:
+        return {
+            "resent": resend.resent,
+            "new": resend.new,
+            "is_unchanged": resend.is_unchanged,
+            **self._totals(resend.after),
+        }

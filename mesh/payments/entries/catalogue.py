@@ -102,6 +102,11 @@ class Catalogue:
         numbers = {product.deposit for product in self.products}
         return tuple(product for product in self.products if product.number in numbers)
 
+    @property
+    def bars(self) -> list[str]:
+        """The bars and registers that any product names."""
+        return sorted({bar for product in self.products for bar in product.bars})
+
     def at(self, bar: str, *others: str) -> Catalogue:
         """Return the list restricted to one register's products and all deposit items. The digest is unchanged.
 

@@ -14,7 +14,9 @@ pytestmark = pytest.mark.full
 
 
 @pytest.fixture
-def venue(tmp_path):
+def venue(tmp_path, monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as unused:  # Tests run in parallel.
+        monkeypatch.setattr("gateway.office.sharing.SHARED_PORT", unused.getsockname()[1])
     create_office(tmp_path / "event")
     return tmp_path / "event"
 
