@@ -121,6 +121,7 @@ EPISODES = {
     "lost_return_reaches_the_guest": "top_up partition@C return_cups@C lose@C buy write_off",
     "invented_cups_buy_fries_up_to_the_cap": "invent_returns@C=2#1",
     "cups_come_back_by_cash_card_and_voucher": "return_cups=2#0 return_cups=5#0 return_cups=5#2 invent_returns@A=30",
+    "cash_for_cups_after_a_cutoff": "top_up partition return_cups=2 lose revoke buy find",
     "invented_returns_stop_at_the_cap": "top_up invent_returns@C pay_out",
     "thiefs_cups_are_credited_to_the_guest": "top_up copy thief.return_cups",
     "forged_return_is_not_paid": "top_up steal@C forge_return revoke",

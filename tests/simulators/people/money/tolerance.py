@@ -39,8 +39,9 @@ class Tolerance:
         }
 
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
-        """Return the taps of which the books may not know what they were for."""
-        return [deal for deal in deals if deal.wristband and not self._truth.is_trusted(deal, self._office)]
+        """Return the taps and cup returns of which the books may not know what they were for."""
+        itemised = (deal for deal in deals if deal.wristband or deal.deposit > 0)
+        return [deal for deal in itemised if not self._truth.is_trusted(deal, self._office)]
 
     def for_guest(self, guest: Guest) -> Bounds:
         return margin(self.unproven(guest.deals))
