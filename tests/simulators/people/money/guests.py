@@ -60,7 +60,7 @@ def mistype_top_up(festival: Festival, step: Step) -> None:
     screen = festival.counters.order(
         till, person, chip_for_credit(festival, person), NewOrder(Operation.TOP_UP, 3 * step.amount)
     )
-    if isinstance(screen, Green):
+    if isinstance(screen, Green) and screen.intent.operation is not Operation.REISSUE:  # A torn one may finish now.
         deal = festival.counters.deals[screen.intent.tap_id]
         deal.cents, festival.mistyped[deal] = step.amount, deal.knew
         festival.story.append(f"  The guest has paid only {euros(step.amount)}")
