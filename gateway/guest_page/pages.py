@@ -18,7 +18,7 @@ from mesh.messages import _, render
 from mesh.office.payouts.payee import Payee, PayeeField, format_iban
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.translations import shipped_catalogue
+from mesh.translations import LANGUAGE_NAMES, shipped_catalogue
 from mesh.web.http import Response
 from mesh.web.pages import PAGE_HEADERS
 from mesh.web.templates import render_template
@@ -108,7 +108,7 @@ class Pages:
             t=texts.labels(self.language),
             say=partial(render, catalogue=shipped_catalogue(self.language)),
             language=self.language,
-            languages=texts.LANGUAGE_NAMES,
+            languages=LANGUAGE_NAMES,
             event=self.event,
             contact=self.organiser.contact and _("Organiser: {contact}").format(contact=self.organiser.contact),
             legal_url=self.organiser.legal_url,

@@ -33,6 +33,7 @@ from mesh.office.payouts.page_holds import decode_holds
 from mesh.office.payouts.payee import BadPayee, Payee, make_payee, parse_email
 from mesh.payments.formats.access_code import access_link
 from mesh.shell.system.runtime import unix_ms
+from mesh.translations import choose_language
 from mesh.web.http import Request, Response
 
 _COOKIE_NAME: Final = "tapmesh_browser"
@@ -54,7 +55,7 @@ class GuestSite:
 
     def pages(self, request: Request) -> Pages:
         """Return the renderer for this request's language."""
-        language = texts.choose_language(request.query.get("lang", ""), request.headers.get("accept-language", ""))
+        language = choose_language(request.query.get("lang", ""), request.headers.get("accept-language", ""))
         config = self.ledger.state.config
         event, address = ("", None) if config is None else (config.name, config.guest_page)
         return Pages(language, event, self.settings.organiser, address or "/", partial(self.store.has_rows, CODES))

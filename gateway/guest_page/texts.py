@@ -8,9 +8,7 @@ from typing import Final
 
 from mesh.messages import _, render
 from mesh.office.payouts.payee import PayeeField
-from mesh.translations import LANGUAGES, shipped_catalogue
-
-LANGUAGE_NAMES: Final = {"en": "English", "de": "Deutsch", "fr": "Français"}
+from mesh.translations import shipped_catalogue
 
 LABELS: Final = {
     "title": _("Your wristband balance"),
@@ -82,23 +80,3 @@ NOT_FOUND: Final = _("This page does not exist.")
 def labels(language: str) -> Mapping[str, str]:
     catalogue = shipped_catalogue(language)
     return {name: render(message, catalogue) for name, message in LABELS.items()}
-
-
-def choose_language(chosen: str, accept_language: str) -> str:
-    """Return the language that the guest chose, or else the browser's most preferred one that is available.
-
-    >>> choose_language("", "nl, en;q=0.5, de-CH;q=0.8")
-    'de'
-    """
-    if chosen in LANGUAGES:
-        return chosen
-    best, best_weight = LANGUAGES[0], 0.0
-    for item in accept_language.lower().replace(" ", "").split(","):
-        tag, _separator, quality = item.partition(";q=")
-        try:
-            language, weight = tag.partition("-")[0], float(quality or 1)
-        except ValueError:
-            continue
-        if language in LANGUAGES and weight > best_weight:
-            best, best_weight = language, weight
-    return best

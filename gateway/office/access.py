@@ -6,19 +6,23 @@ Neither listener accepts the other's cookie. The organiser's secrets are new at 
 from __future__ import annotations
 
 import hmac
+from dataclasses import replace
 from typing import Final
 
 from gateway.office.handlers import Page
-from gateway.office.roles import ORGANISER, User
+from gateway.office.roles import ORGANISER, OfficeRole, User
 from gateway.office.team import Team
+from mesh.messages import _
+from mesh.translations import LANGUAGES, choose_language
 from mesh.web.access import is_same_token, new_token
-from mesh.web.http import Request
+from mesh.web.http import Request, Response
 from mesh.web.origin import is_own_host
 from mesh.web.pairing import key_digest
 from mesh.web.site import Site
 
 _PAIRING_COOKIE: Final = "__Host-tapmesh-office"
-_PAIRING_ATTRIBUTES: Final = f"Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={365 * 24 * 3600}"
+_LANGUAGE_COOKIE: Final = "__Host-tapmesh-language"
+_SHARED_ATTRIBUTES: Final = f"Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={365 * 24 * 3600}"
 """With SameSite=Strict, a link from another app would look unpaired."""
 
 
@@ -45,11 +49,14 @@ class LocalAccess:
     def sign_in_page(self, request: Request) -> Page:
         return Page("sign_in.html")
 
+    def language(self, request: Request) -> str | None:
+        return None
+
 
 class SharedAccess:
     scheme = "https"
-    signed_out = "This browser is not paired. Nothing was changed."
-    wrong_token = "This QR code has expired, or was already used. Tell the organiser."
+    signed_out = _("This browser is not paired. Nothing was changed.")
+    wrong_token = _("This QR code has expired, or was already used. Tell the organiser.")
 
     def __init__(self, site: Site, team: Team) -> None:
         self._site, self._team, self.address = site, team, site.url
@@ -59,13 +66,30 @@ class SharedAccess:
 
     def sign_in(self, token: str) -> str | None:
         key = self._team.redeem(token)
-        return key and f"{_PAIRING_COOKIE}={key}; {_PAIRING_ATTRIBUTES}"
+        return key and f"{_PAIRING_COOKIE}={key}; {_SHARED_ATTRIBUTES}"
 
     def identify(self, request: Request) -> User | None:
         return self._team.members.get(_pairing_id(request))
 
     def sign_in_page(self, request: Request) -> Page:
         return Page("pair.html", code=self._team.confirmation_code(_pairing_id(request)))
+
+    def language(self, request: Request) -> str | None:
+        """Return None for every role but the help desk, because their tasks are not translated."""
+        user = self.identify(request)
+        if user is not None and user.role is not OfficeRole.HELP_DESK:
+            return None
+        chosen = request.query.get("lang") or _read_cookie(request, _LANGUAGE_COOKIE)
+        return choose_language(chosen, request.headers.get("accept-language", ""))
+
+
+def remember_language(request: Request, response: Response) -> Response:
+    """Keep a chosen language in a cookie. A page that polls /sync names its own language, which is not a choice."""
+    chosen = request.query.get("lang")
+    if chosen not in LANGUAGES or request.path == "/sync":
+        return response
+    cookie = f"{_LANGUAGE_COOKIE}={chosen}; {_SHARED_ATTRIBUTES}"
+    return replace(response, headers={"set-cookie": cookie, **response.headers})
 
 
 def _pairing_id(request: Request) -> str:

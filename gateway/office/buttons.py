@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 from urllib.parse import quote_plus
 
+from gateway.office.language import translate
 from gateway.office.roles import ORGANISER, User
-from mesh import messages
+from mesh.messages import _
 from mesh.payments import remedies
 from mesh.web.markup import Markup, render, tag
 
@@ -42,7 +43,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.ChangePin: Button("Change the PIN", "/settings#reissue"),
     remedies.UseNewestRules: Button("Open the settings", "/settings#rules"),
     remedies.RotateKey: Button("Wristband keys", "/settings#keys"),
-    remedies.ListCases: Button("Open the cases", "/cases"),
+    remedies.ListCases: Button(_("Open the cases"), "/cases"),
     remedies.ShowCase: Button("Open the case", "/cases", "/cases/show?case="),
     remedies.ShowWristband: Button("Open the wristband", "/wristbands", "/wristbands?number="),
     remedies.ShowNight: Button("Show the night", "/closing"),
@@ -71,26 +72,26 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
 _NAMES_COMMAND: Final = re.compile(r"('|: |sudo )tapmesh [a-z]")
 
 
-def with_buttons(message: str, user: User = ORGANISER) -> Markup:
-    buttons = dict.fromkeys(_render_button(remedy, user) for remedy in remedies.remedies_in(message))
-    return Markup(render([page_text(message, user), *((" ", button) for button in buttons)]))
+def with_buttons(message: str, user: User = ORGANISER, language: str = "en") -> Markup:
+    buttons = dict.fromkeys(_render_button(remedy, user, language) for remedy in remedies.remedies_in(message))
+    return Markup(render([page_text(message, user, language), *((" ", button) for button in buttons)]))
 
 
-def page_text(message: str, user: User) -> str:
+def page_text(message: str, user: User, language: str = "en") -> str:
     """Return a message's wording for pages. Only the organiser has a terminal, so others are told no command."""
-    text = messages.render(message, {})
+    text = translate(language, message)
     if user.is_organiser or not _NAMES_COMMAND.search(text):
         return text
     kept = (sentence for sentence in re.split(r"(?<=\.) ", text) if not _NAMES_COMMAND.search(sentence))
-    return " ".join([*kept, "This needs the organiser."])
+    return " ".join([*kept, translate(language, _("This needs the organiser."))])
 
 
-def _render_button(remedy: remedies.Remedy, user: User) -> Markup:
+def _render_button(remedy: remedies.Remedy, user: User, language: str) -> Markup:
     label, address, subject_page, form = BUTTONS[type(remedy)]
     if not (user.may("POST", form) if form else user.may("GET", address)):
-        return tag("small", "(Ask the organiser.)")
+        return tag("small", translate(language, _("(Ask the organiser.)")))
     if subject_page and len(remedy.subjects) == 1:
         address = subject_page + quote_plus(remedy.subjects[0])
     if remedy.night is not None:
         address += f"{'&' if '?' in address else '?'}night={remedy.night}"
-    return tag("a.button.remedy-button", label, href=address)
+    return tag("a.button.remedy-button", translate(language, label), href=address)

@@ -11,6 +11,7 @@ from typing import TypeAlias
 
 from gateway.office.buttons import with_buttons
 from gateway.office.form_data import FormData
+from gateway.office.language import TRANSLATED_PAGES, language_context, translate
 from gateway.office.office import Office
 from gateway.office.progress import Progress
 from gateway.office.replica import Replica
@@ -163,15 +164,21 @@ class Routes:
         self.actions |= other.actions
 
 
-def render(office: Office, user: User | None, template: str, context: Mapping[str, object]) -> str:
-    """Render a template with the names that all of them may use."""
+def render(
+    office: Office, user: User | None, template: str, context: Mapping[str, object], language: str | None = None
+) -> str:
+    """Render a template with the names that all of them may use. Without a `language`, it offers only English."""
     config = office.config
+    is_translated = language is not None
+    language = language or "en"
     shared = {
+        **language_context(language),
+        "translated_pages": TRANSLATED_PAGES if is_translated else (),
         "config": config,
-        "money": None if config is None else config.currency.format,
+        "money": None if config is None else lambda minor: translate(language, config.currency.format(minor)),
         "clock": format_local_minute,
         "user": user,
-        "with_buttons": partial(with_buttons, user=user or ORGANISER),
+        "with_buttons": partial(with_buttons, user=user or ORGANISER, language=language),
         "is_caution": is_caution,
         "sentence": lambda text: capitalise(text if text.endswith("?") else with_full_stop(text)),
     }

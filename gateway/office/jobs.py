@@ -20,7 +20,7 @@ from gateway.office.handlers import Action, Done, Download, NeedsConfirmation, P
 from gateway.office.office import Office
 from gateway.office.progress import Progress, describe_failure
 from gateway.office.roles import User
-from mesh.messages import render
+from mesh.messages import _, render
 from mesh.payments.remedies import Caution
 from mesh.shell.system.output import log_to_stderr
 from mesh.shell.system.runtime import first_error, unix_ms
@@ -61,7 +61,7 @@ class Job:
     confirmed: Preview | None = None
     answers: dict[str, list[str]] = field(default_factory=dict)
     id: str = field(default_factory=lambda: secrets.token_hex(8))
-    progress: Progress = field(default_factory=lambda: Progress("Waiting for the previous change"))
+    progress: Progress = field(default_factory=lambda: Progress(_("Waiting for the previous change")))
     finished: trio.Event = field(default_factory=trio.Event)
     outcome: Outcome | None = None
 

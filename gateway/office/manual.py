@@ -8,6 +8,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
+from gateway.office.language import STAFF_SHEETS, render_staff_sheet
 from mesh.web.http import Response
 from mesh.web.pages import CONTENT_TYPES, PAGE_HEADERS
 
@@ -70,7 +71,11 @@ class Manual:
         return address if address in self._files else None
 
     def response(self, path: str) -> Response | None:
-        """Return one of the site's files, or None if it has no such file."""
+        """Return one of the site's files, or None if it has no such file. The sheets for bar staff need no site."""
+        for language, name in STAFF_SHEETS.items():
+            if path == PREFIX + name:
+                sheet = render_staff_sheet(language).encode()
+                return Response(HTTPStatus.OK, CONTENT_TYPES[".html"], sheet, headers=_HEADERS)
         file = self._files.get(path)
         if file is None or not file.is_file():  # An upgrade deletes the previous version's.
             return None

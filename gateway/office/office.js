@@ -5,6 +5,8 @@ const OLD_S = 60;
 const CONFIRMATION_POLL_MS = 1000;
 const PHONE_COLUMNS_MAX = 5;
 const IS_PAIRED = location.protocol === "https:";
+const LANGUAGE = document.documentElement.lang;
+const TEXTS = document.body.dataset;
 
 const element = (id) => document.getElementById(id);
 
@@ -17,7 +19,7 @@ function signIn() {
   const form = element("sign-in");
   if (!form) return;
   form.elements.token.value = token;
-  element("unpaired")?.replaceChildren("Pairing…");
+  element("unpaired")?.replaceChildren(`${TEXTS.pairing}…`);
   form.submit();
 }
 
@@ -40,7 +42,7 @@ function showAge() {
   const sync = element("sync");
   if (sync.dataset.age === undefined) return;
   const ageS = Number(sync.dataset.age) + Math.max(0, Date.now() - ageReceivedMs) / 1000;
-  element("sync-age").textContent = `Synced ${duration(ageS)} ago`;
+  element("sync-age").textContent = TEXTS.synced.replace("{duration}", duration(ageS));
   sync.classList.toggle("old", ageS > OLD_S);
 }
 
@@ -82,20 +84,18 @@ async function refresh() {
   const parts = [...document.querySelectorAll("[data-live]")];
   const request = new AbortController();
   setTimeout(() => request.abort(), TIMEOUT_MS);
-  const response = await fetch(parts.length ? location.href : "/sync", { signal: request.signal });
+  const response = await fetch(parts.length ? location.href : `/sync?lang=${LANGUAGE}`, { signal: request.signal });
   const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
   labelWideTables(fresh);
   const sync = fresh.getElementById("sync");
   if (fresh.getElementById("unpaired")) return location.replace("/");
   if (fresh.getElementById("working")) return;
+  if (sync && fresh.documentElement.lang !== LANGUAGE) return location.reload(); // Another tab has changed it.
   if (sync && parts.length && !fresh.getElementById("restored")) element("restored")?.remove();
   if (!sync) {
-    element("sync-state").textContent = IS_PAIRED
-      ? "The office is busy"
-      : "The office was restarted: open its new address";
+    element("sync-state").textContent = IS_PAIRED ? TEXTS.busy : "The office was restarted: open its new address";
   } else if (!parts.length) {
-    element("sync-state").textContent =
-      `${fresh.getElementById("sync-state").textContent} · Reload to update this page`;
+    element("sync-state").textContent = `${fresh.getElementById("sync-state").textContent} · ${TEXTS.reload}`;
   } else if (parts.map((part) => replacePart(part, fresh.getElementById(part.id))).every(Boolean)) {
     element("sync").replaceWith(sync);
     ageReceivedMs = Date.now();
@@ -111,9 +111,7 @@ async function refreshForever() {
       element("sync-state").classList.remove("offline");
     } catch {
       element("sync-state").classList.add("offline");
-      element("sync-state").textContent = IS_PAIRED
-        ? "No connection to the office"
-        : "No connection: is 'tapmesh office' running?";
+      element("sync-state").textContent = IS_PAIRED ? TEXTS.offline : "No connection: is 'tapmesh office' running?";
     }
     showAge();
   }

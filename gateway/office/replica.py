@@ -23,6 +23,7 @@ from gateway.office.sync import BackgroundSync
 from gateway.settlement.journal.entries import EventJournal, build_journal
 from mesh.dashboard.feed import CPU_SHARE_MAX
 from mesh.errors import LocalError
+from mesh.messages import _
 from mesh.office.state import NoDocument
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.staff import StaffList
@@ -44,7 +45,7 @@ AGE_S_MAX: Final = 5.0
 REFRESH_S_MIN: Final = 3
 IDLE_RELOAD_S: Final = 60.0
 WAL_GROWTH_BYTES_MAX: Final = 64 * 2**20
-_LOADING: Final = "Reading the event"
+_LOADING: Final = _("Reading the event")
 
 
 @dataclass(frozen=True)

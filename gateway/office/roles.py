@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
+from mesh.messages import _
+
 
 class OfficeRole(IntEnum):
     """Each role includes those before it."""
@@ -19,7 +21,7 @@ class OfficeRole(IntEnum):
 
     @property
     def label(self) -> str:
-        return self.name.replace("_", " ").capitalize()
+        return _("Help desk") if self is OfficeRole.HELP_DESK else self.name.capitalize()
 
 
 SHARED_ROUTES: Final = {

@@ -18,15 +18,17 @@ from urllib.parse import quote, urlencode
 import trio
 
 from gateway.office import manual
-from gateway.office.access import FormTokens, LocalAccess, SharedAccess
+from gateway.office.access import FormTokens, LocalAccess, SharedAccess, remember_language
 from gateway.office.form_data import TEXT_BYTES_MAX, BadForm, FormData, parse_form
 from gateway.office.handlers import Done, Download, Page, Routes, Visit, render
 from gateway.office.jobs import Failed, Job, Jobs, Preview
+from gateway.office.language import TRANSLATED_PAGES
 from gateway.office.office import Office
 from gateway.office.progress import describe_failure
 from gateway.office.replica import StillLoading
 from gateway.office.roles import User
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX, TICKET_FILE_BYTES_MAX, WORKBOOK_BYTES_MAX
+from mesh.messages import _
 from mesh.payments.service.status_text import format_duration
 from mesh.web.connection_limit import ConnectionLimit
 from mesh.web.http import BodyRefused, Request, Response
@@ -99,19 +101,21 @@ class OfficeServer:
         if (user := self._access.identify(request)) is None:
             return self._sign_in_page(request, self._access.signed_out if request.method == "POST" else "")
         if "pair" in request.query:
-            reason = f"this browser is already paired as {user.name}. The organiser must remove that pairing first"
-            return self._refuse(HTTPStatus.CONFLICT, reason)
+            reason = _("this browser is already paired as {name}. The organiser must remove that pairing first")
+            return self._refuse(HTTPStatus.CONFLICT, reason.format(name=user.name), request)
         if (request.method, request.path) == ("GET", "/") and user.home != "/":
             return _redirect(user.home)
         if user.may(request.method, request.path):
             return user
-        return self._refuse(HTTPStatus.FORBIDDEN, f"the role {user.role.label} does not allow this. Ask the organiser")
+        reason = _("the role {role} does not allow this. Ask the organiser").format(role=user.role.label)
+        return self._refuse(HTTPStatus.FORBIDDEN, reason, request)
 
     async def _respond(self, request: Request) -> Response:
         try:
-            return self._check_sender(request) or self._respond_to_anyone(request) or await self._route(request)
+            response = self._check_sender(request) or self._respond_to_anyone(request) or await self._route(request)
         except BadForm as error:
             return self._refuse(HTTPStatus.BAD_REQUEST, str(error))
+        return remember_language(request, response)
 
     def _respond_to_anyone(self, request: Request) -> Response | None:
         if request.method == "POST":
@@ -141,7 +145,8 @@ class OfficeServer:
     def _post(self, request: Request, user: User) -> Response:
         data = parse_form(request.headers.get("content-type", ""), request.body)
         if not self._form_tokens.is_valid(user, data.text("_token")):
-            return self._refuse(HTTPStatus.FORBIDDEN, "this form has expired. Nothing was changed: reload its page")
+            reason = _("this form has expired. Nothing was changed: reload its page")
+            return self._refuse(HTTPStatus.FORBIDDEN, reason, request)
         if request.path == "/confirm":
             answers = {name: values for name, values in data.fields.items() if name not in _CONFIRMATION_FIELDS}
             return _redirect("/job", id=self._jobs.confirm(data.text("job"), user, answers))
@@ -165,7 +170,8 @@ class OfficeServer:
     async def _job_page(self, request: Request, user: User) -> Response:
         job = self._jobs.get(request.query.get("id", ""), user)
         if job is None:
-            return self._refuse(HTTPStatus.GONE, "this result is no longer available. Check the page before you retry")
+            reason = _("this result is no longer available. Check the page before you retry")
+            return self._refuse(HTTPStatus.GONE, reason, request)
         with trio.move_on_after(JOB_WAIT_S):
             await job.finished.wait()
         page = Page("progress.html", progress=job.progress, next=f"/job?id={job.id}&waited")
@@ -207,7 +213,7 @@ class OfficeServer:
 
     def _render(self, page: Page, request: Request, visit: Visit, here: str | None = None) -> Response:
         office, job = self._office, self._jobs.get(request.query.get("job", ""), visit.user)
-        query = urlencode({name: value for name, value in request.query.items() if name != "job"})
+        query = urlencode({name: value for name, value in request.query.items() if name not in {"job", "lang"}})
         synced_at = office.sync.synced_at if visit.shown is None else visit.shown.synced_at
         here = here or request.path + (f"?{query}" if query else "")
         frame = {
@@ -225,21 +231,23 @@ class OfficeServer:
             "done": job.outcome if job and isinstance(job.outcome, Done) else None,
             "failed": job if job and isinstance(job.outcome, Failed) else None,
         }
-        html = render(office, visit.user, page.template, frame | page.context)
+        language = self._access.language(request) if request.path in TRANSLATED_PAGES else None
+        html = render(office, visit.user, page.template, frame | page.context, language)
         return Response(HTTPStatus.OK, _HTML, html.encode("utf-8", "replace"), headers=HEADERS)
 
     def _sign_in_page(self, request: Request, error: str) -> Response:
-        return self._public_page(HTTPStatus.FORBIDDEN, self._access.sign_in_page(request), error)
+        return self._public_page(HTTPStatus.FORBIDDEN, self._access.sign_in_page(request), error, request)
 
-    def _refuse(self, status: int, reason: str) -> Response:
-        return self._public_page(status, Page("error.html"), reason)
+    def _refuse(self, status: int, reason: str, request: Request | None = None) -> Response:
+        """Pass the `request` only with a reason that is translated."""
+        return self._public_page(status, Page("error.html"), reason, request)
 
-    def _public_page(self, status: int, page: Page, message: str) -> Response:
+    def _public_page(self, status: int, page: Page, message: str, request: Request | None) -> Response:
         """Render a page that says nothing about the event."""
         context = {"message": message, "config": None, "has_navigation": False, "done": None, "failed": None}
-        html = render(
-            self._office, None, page.template, {**context, **page.context, "help": self._manual.link("/sign-in")}
-        )
+        links = {"here": "/", "help": self._manual.link("/sign-in")}
+        language = None if request is None else self._access.language(request)
+        html = render(self._office, None, page.template, {**context, **page.context, **links}, language)
         return Response(status, _HTML, html.encode(), headers=HEADERS)
 
 

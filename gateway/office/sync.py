@@ -21,6 +21,7 @@ from gateway.office.confirmations import ListConfirmations
 from gateway.office.progress import describe_failure
 from mesh.core.log_flags import is_decision_log
 from mesh.errors import LocalError
+from mesh.messages import _, join
 from mesh.office.ledger_link import sync_after_round
 from mesh.office.publishing import PublishingRound
 from mesh.office.registry_recovery import recover_registry
@@ -66,7 +67,7 @@ class BackgroundSync:
         self._directory = venue / MANAGER_DIRECTORY
         self._given_settings = settings
         self._own_peers = own_peers
-        self.state = "Starting"
+        self.state: str = _("Starting")
         self.synced_at: float | None = None
         """When the office last had all entries of a connected device or the ledger, in Unix seconds."""
         self._reached = (0, False)
@@ -114,9 +115,9 @@ class BackgroundSync:
             except* StoreInUse:
                 pass
             except* Exception as errors:  # noqa: BLE001  # Visitors must learn of every failure, including a bug.
-                self.state = f"Sync failed: {describe_failure(errors)}"
+                self.state = _("Sync failed: {reason}").format(reason=describe_failure(errors))
                 await trio.sleep(RETRY_S)
-            self.state = "Sync is paused while a change or a command is running"
+            self.state = _("Sync is paused while a change or a command is running")
             await self._wait_until_free()
 
     async def _wait_until_free(self) -> None:
@@ -169,14 +170,12 @@ class BackgroundSync:
         peers = status.peers
         self.confirmations.record(device, [peer.peer for peer in peers if peer.in_step])
         if not (peers or uplink.is_connected):
-            state = "Connecting" if is_connecting else "No device is connected"
-            self.state = state + (uplink.problem and f". Ledger: {uplink.problem}")
+            state = _("Connecting") if is_connecting else _("No device is connected")
+            self.state = join(". ", (state, uplink.problem and _("Ledger: {problem}").format(problem=uplink.problem)))
         elif (backlog := device.node.backlog(trio.current_time())) is not None:
-            self.state = f"Catching up: {backlog.percent}%"
+            self.state = _("Catching up: {percent}%").format(percent=backlog.percent)
         else:
-            self.state = (
-                "Connected" if peers else f"Connected to the ledger only{uplink.problem and ': '}{uplink.problem}"
-            )
+            self.state = _("Connected") if peers else join(": ", (_("Connected to the ledger only"), uplink.problem))
             # While sales keep arriving, two devices may never hold exactly the same entries at one moment.
             settled = any(trio.current_time() - peer.met_at > COMPARE_S for peer in peers) and not status.missing
             if settled or uplink.is_in_sync or any(peer.in_step for peer in peers):

@@ -9,6 +9,7 @@ from pathlib import Path
 from gateway.office.replica import Replica
 from gateway.office.text.cases_json import Fields, history_document
 from mesh.errors import LocalError, TapmeshError
+from mesh.messages import _
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.guest_page import load_access_key
 from mesh.office.payouts.printed_codes import wristbands_of
@@ -30,7 +31,7 @@ def search_wristband(venue: Path, replica: Replica, text: str) -> Fields:
         found["ticket"] = credit
     elif printed := _find_printed_code(venue, replica, text):
         if not (cards := printed.intersection(source.wristbands())):
-            raise LocalError("this printed code is known, but its wristband is unused, or its taps have not synced")
+            raise LocalError(_("this printed code is known, but its wristband is unused, or its taps have not synced"))
     else:
         cards = {_find_number(source, text)}
     if len(cards) == 1:
@@ -45,8 +46,10 @@ def _find_number(source: CaseSource, text: str) -> bytes:
         with nullcontext() if number == text else suppress(NoSuchCase):  # Other codes can look like the latter.
             return select_wristband(source, number)
     raise LocalError(
-        f"no printed code or ticket matches, and a wristband number has {DIGITS} characters, such as 3f9a-77c2. "
-        "Only tickets with credit are known, and their codes are case-sensitive. Or search by a top-up"
+        _(
+            "no printed code or ticket matches, and a wristband number has {count} characters, such as 3f9a-77c2. "
+            "Only tickets with credit are known, and their codes are case-sensitive. Or search by a top-up"
+        ).format(count=DIGITS)
     )
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import LocalError
+from mesh.messages import _
 from mesh.payments.entries.wristband_block import WristbandBlock
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.rules_history import rules_of
@@ -30,18 +31,22 @@ async def block_wristband(manager: Device, number: str) -> str:
     wristband = _select_wristband(manager, number)
     number = wristband_number(wristband)
     if manager.views.blocks.in_force(wristband):
-        return f"Wristband {number} was already blocked."
+        return _("Wristband {number} was already blocked.").format(number=number)
     if replacements := current_replacements(manager.cards, wristband):
         raise LocalError(
-            f"wristband {number} was replaced by {wristband_number(replacements[0])}, which has its balance. "
-            "If the guest does not have that one, block it instead. Nothing was changed"
+            _(
+                "wristband {number} was replaced by {replacement}, which has its balance. "
+                "If the guest does not have that one, block it instead. Nothing was changed"
+            ).format(number=number, replacement=wristband_number(replacements[0]))
         )
     taken_ms = {block.blocked_ms for block in manager.views.blocks.history(wristband)}
     blocked_ms = manager.surroundings.unix_ms()
     while blocked_ms in taken_ms:  # Otherwise it would count as lifted.
         blocked_ms += 1
     await manager.append(Lane.CONTROL, Kind.WRISTBAND_BLOCK, WristbandBlock(wristband, blocked_ms).encode())
-    return f"Wristband {number} is blocked at each register that syncs, and its owner keeps the balance."
+    return _("Wristband {number} is blocked at each register that syncs, and its owner keeps the balance.").format(
+        number=number
+    )
 
 
 async def unblock_wristband(manager: Device, number: str) -> str:

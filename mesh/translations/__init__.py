@@ -15,12 +15,14 @@ from typing import TYPE_CHECKING, Final
 
 from mesh.core.text import decode_text
 from mesh.errors import LocalError
+from mesh.messages import _
 from mesh.shell.system.files import read_file
 
 if TYPE_CHECKING:
     from babel.messages.catalog import Catalog
 
-LANGUAGES: Final = ("en", "de", "fr")
+LANGUAGE_NAMES: Final = {"en": "English", "de": "Deutsch", "fr": "Français"}
+LANGUAGES: Final = tuple(LANGUAGE_NAMES)
 """English is the language of the message ids. Each of the others has a PO file in this package."""
 TEXTS_BYTES_MAX: Final = 1024 * 1024
 _BUTTON_PLACEHOLDERS: Final = frozenset({"{choose}", "{confirm}", "{correct}", "{corrects}", "{sign_in}"})
@@ -35,6 +37,31 @@ class BadTranslation(LocalError):
 def shipped_catalogue(language: str) -> Mapping[str, str]:
     """Return the catalogue of one of the `LANGUAGES`. The first call parses a file, so keep it off the event loop."""
     return {} if language == "en" else parse_po(files(__package__).joinpath(f"{language}.po").read_text("utf-8"))
+
+
+def choose_language(chosen: str, accept_language: str) -> str:
+    """Return the language that the visitor chose, or else the browser's most preferred one that is available.
+
+    >>> choose_language("", "nl, en;q=0.5, de-CH;q=0.8")
+    'de'
+    """
+    if chosen in LANGUAGES:
+        return chosen
+    best, best_weight = LANGUAGES[0], 0.0
+    for item in accept_language.lower().replace(" ", "").split(","):
+        tag, _separator, quality = item.partition(";q=")
+        try:
+            language, weight = tag.partition("-")[0], float(quality or 1)
+        except ValueError:
+            continue
+        if language in LANGUAGES and weight > best_weight:
+            best, best_weight = language, weight
+    return best
+
+
+def decimal_separator(catalogue: Mapping[str, str]) -> str:
+    # Translators: write 0,00 if your language has a decimal comma.
+    return "," if "," in catalogue.get(_("0.00"), "") else "."
 
 
 def load_catalogue(name: str) -> Mapping[str, str]:

@@ -13,8 +13,16 @@ from importlib.resources import files
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from mesh.messages import _, render
-from mesh.translations import LANGUAGES, BadTranslation, parse_po, read_po, read_translation_file, shipped_catalogue
+from mesh.messages import render
+from mesh.translations import (
+    LANGUAGES,
+    BadTranslation,
+    decimal_separator,
+    parse_po,
+    read_po,
+    read_translation_file,
+    shipped_catalogue,
+)
 from reader.display import legacy_toml
 from reader.display.reworded import carry_over
 
@@ -37,8 +45,7 @@ class Translator:
 
     @property
     def decimal_separator(self) -> str:
-        # Translators: write 0,00 if your language has a decimal comma.
-        return "," if "," in self.catalogue.get(_("0.00"), "") else "."
+        return decimal_separator(self.catalogue)
 
     def translate(self, text: str) -> str:
         """Render a :class:`mesh.messages.Message`. Plain strings, such as product names, are returned unchanged."""

@@ -43,7 +43,8 @@ class Document(HTMLParser):
         self.text = " ".join(" ".join(self._words).split())
 
     def handle_data(self, data):
-        self._words.append(data)
+        if self.lasttag != "style":
+            self._words.append(data)
 
     def handle_starttag(self, tag, attrs):
         attrs = dict(attrs)
@@ -83,11 +84,11 @@ class OfficeBrowser:
         return self._finished(self.http.get(path))
 
     def walk(self, *start):
-        """Yield the address and the document of each page that links lead to."""
+        """Yield the address and the document of each page that links lead to, but no manual or other language."""
         addresses = list(start)
         for address in addresses:
             yield address, (page := self.get(address))
-            links = {link.partition("#")[0] for link in page.links if link.startswith("/")}
+            links = {link.partition("#")[0] for link in page.links if re.match("/(?!help/|.*[?&]lang=)", link)}
             addresses += sorted(links.difference(addresses))
 
     def post(self, action, fields, files=None):

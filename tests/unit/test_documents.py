@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from reader.display.translation import message_ids
+from tools.texts import extract, staff_sheets
 
 TREE: Final = Path(__file__).resolve().parents[2]
 COMMAND: Final = re.compile(r"<!-- (experiments/\S+\.py .*) -->\n")
@@ -99,12 +99,18 @@ STAFF_PAGE: Final = TREE / "docs" / "bar-staff.html"
 
 def test_staff_page_quotes_the_registers_texts():
     quoted = re.findall(r"<(?:kbd|samp)>([^<]+)<", STAFF_PAGE.read_text("utf-8"))
-    texts = {re.sub(r"\{\w+\}", "#", text) for text in message_ids()}
+    shown = [text.id for text in extract() if any(not path.startswith("gateway/") for path, _ in text.locations)]
+    texts = {re.sub(r"\{\w+\}", "#", text) for text in shown}
     assert quoted
     assert [label for label in quoted if re.sub(r"\d[\d.]*", "#", label) not in texts] == []
 
 
+def test_staff_pages_are_current():
+    for path, sheet in staff_sheets().items():
+        assert path.read_text("utf-8") == sheet, "run: python -m tools.texts"
+
+
 def test_staff_page_loads_exactly_its_own_pictures():
-    loaded = re.findall(r'(?:src|href)="([^"]+)"', STAFF_PAGE.read_text("utf-8"))
+    loaded = re.findall(r'(?:src|href)="(?!bar-staff)([^"]+)"', STAFF_PAGE.read_text("utf-8"))
     assert loaded
     assert {STAFF_PAGE.parent / path for path in loaded} == set(TREE.glob("docs/pictures/staff-*"))

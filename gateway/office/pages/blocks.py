@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from gateway.office.handlers import Done, Routes, Submission
+from mesh.messages import _
 from mesh.office.blocks import block_wristband, find_delivery, unblock_wristband
 from mesh.office.manager import as_manager
 from mesh.office.payouts.planning import event_config
@@ -25,7 +26,7 @@ def describe_block(views: DeviceViews, wristband: bytes) -> dict[str, object] | 
     }
 
 
-@routes.action("/wristbands/block", "Blocking a wristband")
+@routes.action("/wristbands/block", _("Blocking a wristband"))
 def block(form: Submission) -> Done:
     return Done(as_manager(form.venue, partial(block_wristband, number=form.text("number"))))
 

@@ -30,7 +30,7 @@ from gateway.office.text.claims import claim_documents
 from gateway.office.wristband_search import search_wristband
 from mesh.core.kinds import Role
 from mesh.errors import LocalError, TapmeshError
-from mesh.messages import message_of, render
+from mesh.messages import _, capitalise, message_of
 from mesh.office.adjustments.refunds import refundable_amounts
 from mesh.office.cases import RecordedAnswer, RecordedDecision, record_answer, record_charge, record_decision
 from mesh.office.payouts.claims import open_claims
@@ -60,7 +60,7 @@ from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 _SEARCH_FIELDS: Final = ("number", "till", "amount", "at")
 _WORDING: Final = {
-    "operation": lambda tap: render(describe_operation(tap), {}),
+    "operation": lambda tap: capitalise(describe_operation(tap)),
     "top_up_note": top_up_note,
     "balance_notes": balance_notes,
 }
@@ -120,7 +120,7 @@ def _search(venue: Path, replica: Replica, *, number: str, till: str, amount: st
         return search_wristband(venue, replica, number)
     if not (till or amount or at):
         return {}
-    query = TopUpQuery(till or None, at=parse_moment(at, "the time") if at else None)
+    query = TopUpQuery(till or None, at=parse_moment(at, _("the time")) if at else None)
     return search_top_ups(replica.holdings, query, amount or None, MATCHES_SHOWN, replica.top_ups)
 
 

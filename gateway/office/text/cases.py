@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from gateway.office.text.cases_json import Fields, tap_fields
 from gateway.office.text.charges import charge_lines, replacement_lines
 from mesh.core.kinds import Operation
+from mesh.messages import _
 from mesh.office.cases import RecordedAnswer, RecordedDecision, RecordedTopUpCredit
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.transaction import MOVED_AWAY
@@ -94,10 +95,10 @@ def search_lines(document: Fields) -> Iterator[str]:
 
 def top_up_note(top_up: Fields, money: _Money) -> str:
     if not top_up["is_valid"]:
-        return "not valid"
+        return _("not valid")
     if (corrected_minor := top_up["corrected_minor"]) is None:
         return ""
-    return f"corrected to {money(corrected_minor)}" if corrected_minor else "voided"
+    return _("corrected to {amount}").format(amount=money(corrected_minor)) if corrected_minor else _("voided")
 
 
 def history_lines(history: Fields) -> Iterator[str]:
@@ -129,17 +130,27 @@ def history_lines(history: Fields) -> Iterator[str]:
 
 def balance_notes(account: Fields, money: _Money) -> Iterator[str]:
     if account["has_missing_taps"]:
-        yield f"Some taps are missing, so the balance may change. Without them it is {money(account['posted_minor'])}."
+        yield _("Some taps are missing, so the balance may change. Without them it is {amount}.").format(
+            amount=money(account["posted_minor"])
+        )
     if account["unconfirmed_minor"]:
-        yield f"The wristband shows a further credit of {money(account['unconfirmed_minor'])}, which is not confirmed."
+        yield _("The wristband shows a further credit of {amount}, which is not confirmed.").format(
+            amount=money(account["unconfirmed_minor"])
+        )
     if account["crew_allowance_minor"]:
-        yield f"{money(account['crew_allowance_minor'])} of the balance is a crew allowance, which is never paid out."
+        yield _("{amount} of the balance is a crew allowance, which is never paid out.").format(
+            amount=money(account["crew_allowance_minor"])
+        )
     if account["held_back_minor"]:
-        yield f"{money(account['held_back_minor'])} is held back until the previous wristband's case is resolved."
+        yield _("{amount} is held back until the previous wristband's case is resolved.").format(
+            amount=money(account["held_back_minor"])
+        )
     for branch in account.get("branches", ()):
         if new := branch["replacement"]:
             used, left = money(new["used_minor"]), money(new["balance_minor"])
-            yield f"Replacement {branch['taps'][0]['moved_to']} has spent or paid out {used}, and has {left} left."
+            yield _("Replacement {number} has spent or paid out {used}, and has {left} left.").format(
+                number=branch["taps"][0]["moved_to"], used=used, left=left
+            )
 
 
 def _adjustment_row(one: Fields, money: _Money) -> tuple[str, ...]:
@@ -419,7 +430,7 @@ def _time(time_ms: int | None, pattern: str) -> str:
 
 def describe_operation(tap: Fields) -> str:
     if tap.get("is_top_up_correction") and not tap["is_top_up_void"]:
-        return "top-up correction"
+        return _("top-up correction")
     if tap.get("is_credit"):
-        return "credit without receipt"
+        return _("credit without receipt")
     return operation_label(Operation[tap["operation"].upper()], is_void=tap.get("is_top_up_void", False))

@@ -8,6 +8,7 @@ from typing import Any, Final, TypeAlias
 from gateway.office.text.charges import charge_fields, replacement_fields
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import Entry
+from mesh.messages import _
 from mesh.office.cases import RecordedDecision, RecordedTopUpCredit
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.transaction import Transaction
@@ -94,7 +95,7 @@ def _read_balance(source: CaseSource, card: bytes) -> Fields:
 def _order_fields(movement: Movement, tap: Transaction) -> Fields:
     first = movement.taps[0]
     return {
-        "products": str(describe_items(movement)) if tap == first else "Further payment for the same order",
+        "products": describe_items(movement) if tap == first else _("Further payment for the same order"),
         "is_top_up_correction": movement.activity is Activity.TOP_UP_CORRECTION,
     }
 
@@ -102,7 +103,7 @@ def _order_fields(movement: Movement, tap: Transaction) -> Fields:
 def _adjustment_fields(movement: Movement) -> Fields:
     return {
         "reason": movement.activity.name.lower(),
-        "description": str(describe_movement(movement)),
+        "description": describe_movement(movement),
         "time_ms": movement.time_ms,
         "device": movement.place,
         "amount_minor": movement.delta_minor,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from mesh.messages import _
 from mesh.payments.formatting.labels import format_time
 from mesh.payments.formatting.table import format_table
 from mesh.payments.views.wristbands.cases import CaseSource
@@ -64,16 +65,22 @@ def with_late_cash(source: CaseSource, fields: dict[str, Any]) -> dict[str, Any]
 
 def replacement_rows(fields: dict[str, Any], money: Callable[[int], str]) -> list[tuple[str, str, str, str]]:
     """Return the time, event, amount and suggested payer of the replacement, and of what its till did not know."""
-    events = [(fields["replaced_ms"], f"Replaced by {', '.join(fields['replaced_by'])}", "", "")]
+    events = [
+        (fields["replaced_ms"], _("Replaced by {numbers}").format(numbers=", ".join(fields["replaced_by"])), "", "")
+    ]
     for one in fields["purchases"]:
-        event = f"Spent at {one['device']}" if one["device"] else "Spent at a reader whose entries are lost"
-        events.append((one["time_ms"], event, money(one["amount_minor"]), "guest" if one["is_own"] else "venue"))
+        event = (
+            _("Spent at {register}").format(register=one["device"])
+            if one["device"]
+            else _("Spent at a reader whose entries are lost")
+        )
+        events.append((one["time_ms"], event, money(one["amount_minor"]), _("guest") if one["is_own"] else _("venue")))
     for key, event in (
-        ("paid_out_minor", "Paid out by the office"),
-        ("duplicated_minor", "Used by another replacement"),
+        ("paid_out_minor", _("Paid out by the office")),
+        ("duplicated_minor", _("Used by another replacement")),
     ):
         if fields[key]:
-            events.append((None, event, money(fields[key]), "guest"))
+            events.append((None, event, money(fields[key]), _("guest")))
     return [
         ("" if time_ms is None else format_time(time_ms, "%Y-%m-%d %H:%M:%S", zone=None), event, amount, payer)
         for time_ms, event, amount, payer in sorted(events, key=lambda row: row[0] or 0)

@@ -111,6 +111,9 @@ class Currency:
         else:
             message = _("{text} is ambiguous: write thousands without a separator, like {thousands}")
         example, thousands = self.format(1250)[4:], self.format(1250 * 10**self.exponent)[4:]
+        if self.exponent <= 2:  # With more decimals, `parse` takes no decimal comma.
+            example = Number(example)
+            thousands = Number(thousands)
         return message.format(text=repr(text), code=self.code, example=example, thousands=thousands)
 
 

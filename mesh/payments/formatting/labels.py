@@ -4,13 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import UTC, datetime, tzinfo
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Operation
 from mesh.core.text import format_count
-from mesh.messages import with_console_text
+from mesh.messages import _, with_console_text
 from mesh.payments.formats.currency import Currency
 from mesh.payments.service.notice_text import roles_text
+
+_OPERATIONS: Final = {
+    Operation.ISSUE: _("first top-up"),
+    Operation.TOP_UP: _("top-up"),
+    Operation.SALE: _("sale"),
+    Operation.VOID: _("void"),
+    Operation.REFUND: with_console_text(_("refund of a sale"), "refund"),  # The message "refund" is the verb.
+    Operation.PAYOUT: _("payout"),
+    Operation.REISSUE: with_console_text(_("balance transfer"), "reissue"),
+    Operation.DEPOSIT_RETURN: _("deposit return"),
+}
 
 
 def format_entries(number: int, adjective: str = "log") -> str:
@@ -19,13 +31,7 @@ def format_entries(number: int, adjective: str = "log") -> str:
 
 def operation_label(operation: Operation, *, is_void: bool = False) -> str:
     """Name an operation. `is_void` is True for a payout that voids a top-up."""
-    if is_void:
-        return "top-up void"
-    if operation is Operation.DEPOSIT_RETURN:
-        return "deposit return"
-    if operation is Operation.REISSUE:
-        return with_console_text("balance transfer", "reissue")
-    return "first top-up" if operation is Operation.ISSUE else operation.name.lower().replace("_", "-")
+    return _("top-up void") if is_void else _OPERATIONS[operation]
 
 
 def format_local_time(time_ms: int) -> str:

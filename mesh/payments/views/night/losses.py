@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from mesh.core.kinds import Role
+from mesh.messages import _
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import (
     CorrectAmount,
@@ -198,19 +199,19 @@ def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Word
 
 def _undecided_charge(number: str, assessment: ReplacedAccount, wording: Wording) -> Problem:
     """Report the first reason that a manager must decide, with its amount (spec/money.md, "Charges")."""
-    replaced = f"Wristband {number} was replaced"
     if assessment.overcharged_minor:
         amount_minor = assessment.overcharged_minor
-        text = f"{replaced}, and the guest may have been charged {wording.money(amount_minor)} too much."
+        message = _("Wristband {number} was replaced, and the guest may have been charged {amount} too much.")
     elif assessment.undecided_netted_minor:
         amount_minor = assessment.undecided_netted_minor
-        text = f"{replaced}, and a late credit pays for {wording.money(amount_minor)} that may be a finder's."
+        message = _("Wristband {number} was replaced, and a late credit pays for {amount} that may be a finder's.")
     elif assessment.suggested_minor and not assessment.charged_minor:
         amount_minor = assessment.suggested_minor
-        text = f"{replaced}, and the guest may have received {wording.money(amount_minor)} twice."
+        message = _("Wristband {number} was replaced, and the guest may have received {amount} twice.")
     else:
         amount_minor = assessment.suggested_minor
-        text = f"The accounts of wristband {number} and its replacement have changed since the last decision."
+        message = _("The accounts of wristband {number} and its replacement have changed since the last decision.")
+    text = message.format(number=number, amount=wording.money(amount_minor))
     remedy = advise(ShowCase(number).phrase("For details, run '{}'. ", ""), SETTLE_LATER)
     return Problem("undecided_charge", Severity.WARNING, number, text, remedy, amount_minor)
 

@@ -17,6 +17,7 @@ from mesh.core.device_name import folded_name
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import LocalError, PeerError
 from mesh.limits import ENTRY_SEQ_MAX
+from mesh.messages import _
 from mesh.payments.entries.adjustment import decode_adjustment
 from mesh.payments.entries.fields import BODY, TIME_MS
 from mesh.payments.entries.tap_body import TAP_ID_BYTES, decode_tap, peek_tap
@@ -82,7 +83,9 @@ class _TillLog:
     def extended(self, holdings: Holdings, log_id: bytes, last_seq: int) -> _TillLog:
         rows, corrections = [self.rows], list(self.corrections)
         for batch in holdings.batches(log_id, self.last_seq + 1, last_seq):
-            for (_, _, seq, _, time_ms, kind, body), entry_id in zip(batch.fields, batch.ids, strict=True):
+            for (_version, _log, seq, _previous, time_ms, kind, body), entry_id in zip(
+                batch.fields, batch.ids, strict=True
+            ):
                 with suppress(IndexError, PeerError, struct.error):
                     # A tap that raises a top-up is not a top-up of its own.
                     if kind == Kind.TAP and not (corrections and seq == corrections[-1][1] + 2):
@@ -101,7 +104,7 @@ class TopUpIndex:
         self._logs: dict[bytes, _TillLog] = {}
 
     def update(self, holdings: Holdings) -> None:
-        for log_id, _ in _till_logs(holdings, None):
+        for log_id, _till in _till_logs(holdings, None):
             self.read(holdings, log_id)
 
     def read(self, holdings: Holdings, log_id: bytes) -> _TillLog:
@@ -120,7 +123,8 @@ def parse_moment(text: str, field: str) -> datetime | time:
         clock = f"{match['hour']:0>2}:{match['rest']}"
         with suppress(ValueError):
             return datetime.fromisoformat(f"{match['date']} {clock}") if match["date"] else time.fromisoformat(clock)
-    raise LocalError(f"{field} {text!r} is not a time: write it like 21:14 or '2031-07-04 21:14'")
+    message = _("{field} {text} is not a time: write it like 21:14 or '2031-07-04 21:14'")
+    raise LocalError(message.format(field=field, text=repr(text)))
 
 
 def find_top_ups(

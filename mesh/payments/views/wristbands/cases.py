@@ -18,6 +18,7 @@ from mesh.core.device_name import folded_name
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Operation
 from mesh.limits import DOUBLE_SPEND_TAPS_MAX
+from mesh.messages import _
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record, record_hash
@@ -329,10 +330,12 @@ def select_wristband(source: CaseSource, name: str) -> bytes:
         return match_cases(name, cases)[0].card
     matches = sorted(card for card in source.wristbands() if card.hex().startswith(digits))
     if not matches:
-        raise NoSuchCase(f"no case or wristband matches {name!r}. Check the number, or wait until its taps have synced")
+        message = _("no case or wristband matches {name}. Check the number, or wait until its taps have synced")
+        raise NoSuchCase(message.format(name=repr(name)))
     if len(matches) > 1:
         ids = ", ".join(card.hex() for card in matches)
-        raise NoSuchCase(f"{name!r} matches {len(matches)} wristbands. Give one of their ids: {ids}")
+        message = _("{name} matches {count} wristbands. Give one of their ids: {ids}")
+        raise NoSuchCase(message.format(name=repr(name), count=len(matches), ids=ids))
     return matches[0]
 
 
@@ -348,8 +351,10 @@ def match_cases(name: str, cases: Iterable[DoubleSpendCase]) -> list[DoubleSpend
     matches = [case for case in cases if _is_named(case, _digits(name))]
     if not matches:
         raise NoSuchCase(
-            f"no case or double-spent wristband matches {name!r}. Its taps may not have synced yet, or one of them "
-            "was aborted or revoked",
+            _(
+                "no case or double-spent wristband matches {name}. Its taps may not have synced yet, or one of them "
+                "was aborted or revoked"
+            ).format(name=repr(name)),
             ListCases().phrase(". '{}' shows the known cases", ""),
             option(", and 'tapmesh cases history' the taps of any wristband"),
         )

@@ -151,7 +151,7 @@ def test_pages_offer_only_the_roles_routes_and_show_no_command_or_secret(event, 
     addresses = ["/"] if role == "viewer" else ["/", f"/wristbands?number={event.number}"]
     hidden = [HOLDER, IBAN, *([event.number, event.cloned_number] if role == "viewer" else [])]
     for address, page in team[role].walk(*addresses):
-        links = {link.partition("#")[0] for link in page.links} - {""}
+        links = {link.partition("#")[0] for link in page.links} - {"", "/help/bar-staff.html"}  # It is public.
         offered = {("POST" if "_token" in fields else "GET", action) for action, fields in page.forms}
         assert page.status == 200 and offered | {("GET", urlsplit(link).path) for link in links} <= ALLOWED[role], (
             address
