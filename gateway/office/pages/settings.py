@@ -191,7 +191,7 @@ def upgrade_rules(form: Submission) -> Done:
 
 
 def _settings_of(typed: Mapping[str, str]) -> list[Setting]:
-    return [setting for setting in (*settings_in(), *LIMITS) if setting.form and setting.key in typed]
+    return [setting for setting in (*settings_in(), *LIMITS) if setting.key in typed]
 
 
 def _save_typed(form: Submission, typed: Mapping[str, str]) -> Done:
