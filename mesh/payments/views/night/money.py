@@ -257,6 +257,7 @@ def _device_money(parts: Sequence[LogTotals], missing: MissingMoney) -> DeviceMo
         missing_minor=missing.at_least_minor,
         sales_minor=stored.sales_minor,
         top_ups_minor=stored.top_ups_minor,
+        credits_minor=stored.credits_minor,
     )
 
 

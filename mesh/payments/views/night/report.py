@@ -107,6 +107,8 @@ class DeviceMoney:
     """The stored sales less refunds, by all payment methods."""
     top_ups_minor: int = 0
     """The stored top-ups less payouts."""
+    credits_minor: int = field(default=0, compare=False)
+    """As in `NightFigures`."""
 
 
 @dataclass(frozen=True, slots=True)

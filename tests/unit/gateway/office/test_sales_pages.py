@@ -10,11 +10,12 @@ import pytest
 
 from gateway.office.charts import chart_by_minute
 from mesh.core.entry import decode_entry
-from mesh.core.kinds import Kind
+from mesh.core.kinds import Kind, Operation
 from mesh.payments.entries.catalogue import Catalogue, Product
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason
 from mesh.payments.entries.sale import LineKind, Order, SaleBody, Tender
 from mesh.payments.entries.staff import Cashier, StaffList
+from mesh.payments.entries.supplement import Supplement
 from mesh.payments.entries.till import TillAction, TillBody
 from mesh.payments.views.register.day import business_days
 from mesh.shell.storage.store import REPLICA_FILE
@@ -217,3 +218,17 @@ def test_history_has_the_products_of_a_refund(tmp_path):
 def test_phones_leave_out_times_that_would_overlap():
     chart = chart_by_minute([(minute * 60_000, 500) for minute in range(5)])
     assert [column.x for column in chart.labelled_on_phones("time_label")] == [0, 25]
+
+
+def test_credits_stand_beside_sales(tmp_path):
+    event = TraderEvent(tmp_path)
+    event.guest.sell(event.bars[0].log, 44_00)
+    event.till.log.append(Kind.SUPPLEMENT, Supplement(ANNA.number).encode())
+    event.guest.tap(event.till.log, Operation.REFUND, 30_00)
+    (event.home / "manager" / REPLICA_FILE).unlink()
+    store_logs(event.home / "manager", *event.logs)
+    with running_office(event.home) as browser:
+        browser.wait_for("/sales", "Sales, deposits and tips EUR 44.00 Credits and allowances EUR 30.00")
+        assert "14.00" not in browser.get("/sales").text
+        nights = browser.get("/closing").text
+        assert "44.00 200.00 30.00" in nights and "-30.00" not in nights
