@@ -29,7 +29,7 @@ def sentence(card: bytes, account: MiniStatement, currency: Currency) -> str:
     """Return the panel's caption: the wristband's number and any shortfall."""
     if not account.lines:
         return ""
-    caption = _("Wristband {number}").format(number=wristband_number(card))
+    caption: str = _("Wristband {number}").format(number=wristband_number(card))
     if account.crew_allowance_minor:
         caption = join(". ", (caption, _allowance(account, currency)))
     if account.deducted_minor:

@@ -88,7 +88,7 @@ class RegisterClock:
             await self._set(_parse_local_time(arguments), authorise)
         return self._reply(self.fault())
 
-    async def _set(self, unix_ms: int, authorise: Callable[[str], None]) -> None:
+    async def _set(self, unix_ms: int, authorise: Callable[[str], object]) -> None:
         if has_network_time(self._device.surroundings):
             raise RegisterError(_("this register gets its time from the internet. Nothing was changed"))
         if not has_clock_service(self._device.surroundings):
