@@ -14,6 +14,9 @@ OWN_TILL = "place_register#3"
 CLONED = "top_up=50 copy partition@C thief.buy@C=20 buy"
 
 STORIES = {
+    "refunded_purchase_is_not_taken_for_the_clones": (
+        "top_up=50 copy partition@A thief.buy@A=2 buy@B=5 refund_purchase tick_reimbursement"
+    ),
     "readers_show_what_a_clone_has_left": (
         "top_up=300 partition@C copy thief.pay_out return_cups@C buy@C=2 lose@C check_balance@B"
     ),

@@ -14,7 +14,7 @@ from mesh.payments.views.wristbands.charges import ChargeDraft, draft_transfers
 from mesh.payments.views.wristbands.late_cash import LateCash, assess_late_cash
 from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
-from mesh.payments.views.wristbands.reimbursements import net_debit
+from mesh.payments.views.wristbands.reimbursements import reimbursable_minor
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_closure, draft_decision
@@ -95,7 +95,8 @@ def _reimburse_purchases(source: CaseSource, case: DoubleSpendCase, config: Venu
     left_out = (payouts - case.account.disputed) | _known_own_taps(case.account)
 
     def bought_minor(branch: Branch) -> int:
-        return net_debit(tap.transaction for tap in branch.taps if tap.transaction.written not in left_out)
+        taps = [tap.transaction for tap in branch.taps if tap.transaction.written not in left_out]
+        return reimbursable_minor(case.account, taps)
 
     kept = case.guest_branch or min((branch for branch in case.branches if not branch.is_reissue), key=bought_minor)
     records = frozenset(record for branch in case.branches for record in branch.records)
