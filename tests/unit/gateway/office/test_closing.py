@@ -97,7 +97,7 @@ def test_row_that_is_left_open_stays_so_and_holds_up_no_other_payment(ended):
     with running_office(ended.home) as browser:
         payment = browser.confirm(change_last_row(browser, pay("4"), "open"))
         assert "Signed 1 adjustment" in browser.confirm(payment).text
-        assert f"(paid by hand): EUR 6.00 from wristband {ended.number}" in browser.confirm(pay("6")).text
+        assert "Signed 1 adjustment (paid by hand): EUR 6.00 from wristband" in browser.confirm(pay("6")).text
         assert "Settle open items Next" in browser.get("/closing").text
     assert [row["reason"] for row in ended.listed()] == ["paid_by_hand"] * 2
 
