@@ -51,8 +51,10 @@ class FloatNeeded(RegisterError):
     """Cash cannot move until the shift has a float. A page asks for it, and repeats the command."""
 
     def __init__(self) -> None:
-        text = _("open the drawer first: enter the float, like 'float 100'. Nothing was changed")
-        super().__init__(text.vary(on_page="The drawer is not open yet."))
+        text = _("open the drawer first: enter the float, like 'float 100'. Nothing was changed").vary(
+            on_page="The drawer is not open yet."
+        )
+        super().__init__(text)
 
 
 class Drawer:
