@@ -3,11 +3,15 @@
 import os
 import select
 import termios
+from functools import partial
 
 import pytest
 
 from reader.board import nfc
 from reader.board.pi_uart import PiBoot
+from reader.chips.profile import NoReaderDevice
+from reader.chips.radio import LazyRadio
+from reader.program import detection
 from tests.support.hardware.board import FakeBoard
 from tests.support.hardware.serial_board import PtyBoard
 
@@ -105,3 +109,16 @@ def test_port_that_the_user_may_not_open_names_the_group(board, monkeypatch):
     (problem,) = nfc.detect(board, None).problems
     assert "ttyUSB0" in problem
     assert "dialout" in problem
+
+
+def test_register_finds_a_reader_that_is_plugged_in_later(board, monkeypatch):
+    monkeypatch.setattr(detection.OwnComputer, "has_program", lambda self, name: False)
+    monkeypatch.setattr(detection, "OwnComputer", partial(detection.OwnComputer, root=board.root))
+    with pytest.raises(NoReaderDevice, match="plug it in"):
+        LazyRadio(partial(detection.detect_reader, None)).poll()
+    pn532 = PtyBoard(board.path("/dev/ttyUSB0"))
+    pn532.plug_in()
+    try:
+        assert detection.detect_reader(None) == f"tty:{pn532.path}:pn532"
+    finally:
+        pn532.unplug()
