@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Final
@@ -23,6 +23,8 @@ from tests.simulators.people.money.table import (
     HURRIED,
     HURRIED_AFTER,
     HURRIED_WORDS,
+    MIXED,
+    MIXED_REMAINDERS,
     RARE,
     RARE_PERIOD,
     WORDS,
@@ -66,7 +68,10 @@ def draw_history(seed: int, themes: Sequence[str] = (), *, is_hurried: bool = Fa
     if is_hurried:
         layout = replace(layout, commission=rng.choice((0, 10)))
     if not themes and seed % RARE_PERIOD in CREW_REMAINDERS:
-        return History(tuple(_draw_crew_steps(rng, layout)), layout, is_hurried)
+        return History(tuple(_draw_crew_steps(rng, layout, _crew_episodes(rng))), layout, is_hurried)
+    if not themes and seed % RARE_PERIOD in MIXED_REMAINDERS:
+        mixed = map(rng.choice, rng.sample(MIXED, len(MIXED)))
+        return History(tuple(_draw_crew_steps(rng, layout, mixed)), layout, is_hurried)
     rare = "" if themes else RARE.get(seed % RARE_PERIOD, "")
     themes = themes or [name for name in during if rng.random() < 0.5] or ["guests"]
     draw = partial(_draw_steps, rng, layout, rng.choice((0.0, 0.1, 0.3)))
@@ -98,13 +103,18 @@ def draw_history(seed: int, themes: Sequence[str] = (), *, is_hurried: bool = Fa
     return History(tuple(steps), layout, is_hurried)
 
 
-def _draw_crew_steps(rng: random.Random, layout: Layout) -> Iterator[Step]:
+def _crew_episodes(rng: random.Random) -> Iterator[str]:
+    for _ in range(rng.randint(3, 8)):
+        yield rng.choice(CREW + CREW_WORDS)
+
+
+def _draw_crew_steps(rng: random.Random, layout: Layout, episodes: Iterable[str]) -> Iterator[Step]:
     """The organiser runs the tills, and both guests are volunteers."""
     yield from (Step("place_register", device=till, choice=3) for till in range(layout.tills))
     yield from map(parse_step, ("give_allowance=30", "Bob.top_up=10", "Bob.give_allowance=30"))
     mishaps = rng.choice((0.0, 0.1, 0.3))
-    for _ in range(rng.randint(3, 8)):
-        yield from _draw_steps(rng, layout, mishaps, rng.choice(CREW + CREW_WORDS))
+    for episode in episodes:
+        yield from _draw_steps(rng, layout, mishaps, episode)
 
 
 def _draw_steps(rng: random.Random, layout: Layout, mishaps: float, episode: str) -> Iterator[Step]:

@@ -147,7 +147,7 @@ HURRIED: Final = {
     ),
     "refunds": (
         "buy_cups refund_purchase refund_purchase ask_at_till buy",
-        "buy@A partition@A refund_purchase void_sale@A",
+        "buy_cups@A partition@A refund_purchase void_sale@A",
         "buy@A partition@A void_sale@A refund_purchase pay_out@B",
         "buy@A lose_wristband ask_at_till refund_purchase void_sale@A",
         "split_order@A move_register@A next_night refund_purchase",
@@ -186,7 +186,7 @@ RARE: Final = {
     76: "top_up@A lose_wristband claim_as_finder report_loss try_every_way@A ask_at_till@B buy",
     77: "top_up@A partition@B lose_wristband report_loss thief.buy@B connect_all claim_as_finder report_loss",
     78: "top_up@A lose_wristband report_loss claim_as_finder hand_in buy",
-    87: "top_up=50 buy@A partition@A refund_purchase void_sale@A buy_cups@B refund_purchase",
+    87: "top_up=50 buy_cups@A partition@A refund_purchase void_sale@A buy_cups@B refund_purchase",
 }
 """Episodes that seeds hardly reach by chance, mostly because they need a new wristband and devices in sync.
 
@@ -212,6 +212,27 @@ CREW: Final = (
 CREW_WORDS: Final = ("give_allowance", "top_up", "buy_cups", "split_order", "pay_by_hand", "never_claim", "next_night")
 CREW_REMAINDERS: Final = range(61, 68)
 """The seeds that draw only from those two. They lose no till, whose allowances nobody can tell from top-ups."""
+
+MIXED: Final = (
+    CREW,
+    HURRIED["refunds"],
+    (
+        "enter_float@A top_up@A count_drawer@A#1 enter_float@A return_cups@A=2",
+        "top_up@A count_drawer@A enter_float@A give_allowance@A pay_out@A count_drawer@A",
+    ),
+    (
+        "buy_cups return_cups=2 return_cups=5 return_cups=10 return_cups=30",
+        "buy_cups@A void_sale@A return_cups",
+    ),
+    (
+        "buy_cups lose_wristband report_loss refund_purchase try_every_way ask_at_till",
+        "partition@A lose_wristband report_loss thief.buy@A connect_all ask_at_till",
+        "lose_wristband report_loss try_every_way hand_in buy",
+    ),
+)
+"""Allowances, refunds, changes of shift, cups and blocks."""
+MIXED_REMAINDERS: Final = range(93, 99)
+"""The seeds that draw one episode of each, in any order, with either manager."""
 
 
 def _words(*themes: tuple[str, ...]) -> set[str]:
