@@ -21,6 +21,11 @@ STORIES = {
         "top_up=300 partition@C copy thief.pay_out return_cups@C buy@C=2 lose@C check_balance@B"
     ),
     # Taps
+    "torn_void_costs_the_trader_no_deposit": "top_up=50 buy_cups void_sale!dc",
+    "torn_void_of_a_sale_with_returned_cups": "top_up=50 return_cups@C#8 void_sale@C!dc",
+    "accepted_void_with_deposits_is_completed": (
+        "top_up=50 buy_cups void_sale!ac end_event confirm_outcomes check_balance"
+    ),
     "lost_top_up_is_accepted": "partition@B top_up@B=50 lose@B check_balance",
     "tap_of_a_device_in_service_waits": "top_up partition@B top_up@B=30 buy=5 confirm_outcomes",
     "forged_top_up_is_rejected": "top_up steal@B top_up_for_free=30 revoke",

@@ -15,7 +15,7 @@ from mesh.office.payouts.planning import event_config
 from mesh.office.sign_off import check_reason
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import find_registers
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.remedies import Caution, SettleMissingTaps, ShowCase, option
 from mesh.payments.views.night.holdings import Holdings, entry_reader
@@ -228,8 +228,8 @@ def plan_cancellation(holdings: Holdings, wanted_id: str) -> AdjustmentPlan:
     if found.reason is Reason.OWN_PURCHASES:
         raise CannotAdjust("this charge belongs to a case. To change it, ", ShowCase())
     parts = [found]
-    if found.reason is Reason.CORRECTION:  # One between two wristbands has two adjustments.
-        parts = [body for body in bodies if body.subject == found.subject]
+    if found.reason is Reason.CORRECTION or found.gap == UNFINISHED_TOP_UP:  # These may have two adjustments.
+        parts = [body for body in bodies if body.shared_subject == found.shared_subject]
     # Like a verdict, rejecting a gap or a duplicate may overdraw the wristband: what was spent is the venue's loss.
     may_overdraw = found.posts_taps or is_stale_correction(holdings.views, found)
     notes = []

@@ -11,6 +11,7 @@ from mesh.office.closing.outcome import OPEN, Answers, Outcome, as_entries
 from mesh.office.payouts.planning import closing_obstacles, event_config
 from mesh.office.traders.gap_nights import assign_nights
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
+from mesh.payments.formats.tap_labels import VOIDED_DEPOSITS
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
 from mesh.payments.views.night.holdings import Holdings, entry_reader
@@ -93,8 +94,8 @@ def interrupted_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[O
 
 
 def _row_key(draft: ManagerAdjustment) -> object:
-    """A gap may take two adjustments, and so does an untrusted replacement. Each pair is decided together."""
-    return draft.subject if draft.gap in {None, UNFINISHED_TOP_UP} else (draft.card, draft.gap)
+    """A gap may take two adjustments, like an untrusted replacement or a torn void. Each pair is decided together."""
+    return draft.shared_subject if draft.gap in {None, UNFINISHED_TOP_UP} else (draft.card, draft.gap)
 
 
 class _Rows:
@@ -193,6 +194,8 @@ def _risk_minor(taps: UnpostedTaps, verdict: Verdict | None, *, is_guess: bool) 
 
 
 def _label_amounts(draft: ManagerAdjustment) -> dict[str, int]:
+    if draft.subject.startswith(VOIDED_DEPOSITS):
+        return {"deposits charged": draft.sales_minor, "deposits returned": -draft.sales_minor}
     if draft.gap is None:
         return {"debit": -draft.wristband_minor, "credit": draft.wristband_minor}
     return {

@@ -30,6 +30,7 @@ from mesh.payments.entries.night import REASON_CHARS_MAX
 from mesh.payments.entries.sale import RATE_MAX
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
+from mesh.payments.formats.tap_labels import VOIDED_DEPOSITS, with_prefix
 
 NO_WRISTBAND: Final = b""
 ADJUSTMENT_KINDS: Final = (Kind.MANAGER_ADJUSTMENT, Kind.MANAGER_REFUND)
@@ -131,6 +132,11 @@ class ManagerAdjustment:
     def is_unverified(self) -> bool:
         """True if this has top-ups or payouts that only wristbands show. Their till may have handled no money."""
         return self.gap not in {None, UNFINISHED_TOP_UP} and self.top_ups_minor != 0
+
+    @property
+    def shared_subject(self) -> bytes:
+        """The subject, except that both parts of an unfinished void have that of its deposits."""
+        return with_prefix(self.subject, VOIDED_DEPOSITS) if self.gap == UNFINISHED_TOP_UP else self.subject
 
     def cancelled(self) -> ManagerAdjustment:
         return replace(self, wristband_minor=0, sales_minor=0, top_ups_minor=0, trader_minor=0)

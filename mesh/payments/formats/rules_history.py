@@ -70,6 +70,7 @@ class Rules:
     declines_lost_wristbands: bool = _since(7)
     has_manager_refunds: bool = _since(7)
     caps_all_returns: bool = _since(7)
+    splits_unfinished_voids: bool = _since(7)
 
     @property
     def is_initial(self) -> bool:

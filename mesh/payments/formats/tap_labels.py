@@ -1,4 +1,4 @@
-"""What a tap id says about crew allowances (spec/allowances.md, "Labels").
+"""What a tap id says about its tap (spec/allowances.md, "Labels").
 
 A label travels with its tap, so devices and the ledger need no other entry to read it. Earlier releases ignore it.
 """
@@ -11,6 +11,8 @@ ALLOWANCE: Final = b"\xffcrew"
 """Begins the id of a credit that gives an allowance."""
 PURCHASE_REFUND: Final = b"\xffback"
 """Begins the id of a credit that refunds goods without their receipt."""
+VOIDED_DEPOSITS: Final = b"\xffcups"
+"""Turns the id of an interrupted void into the subject of a second adjustment, which posts its deposits."""
 _GOODS: Final = b"\xffgd"
 _GOODS_AT: Final = 10
 _AMOUNT_BYTES: Final = 3

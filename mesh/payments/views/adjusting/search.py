@@ -19,6 +19,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.adjusting.gap_drafts import GapDrafter
 from mesh.payments.views.adjusting.nights import TapNights
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps
+from mesh.payments.views.adjusting.voided_deposits import split_void
 from mesh.payments.views.adjusting.writers import GapWriters
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.missing_taps import ReadEntry, wristband_source
@@ -55,6 +56,7 @@ class TapSearch:
         count_as: CountAs | None = None,
     ) -> None:
         self._views = views
+        self._read_entry = read_entry
         self._count_as = count_as
         self._source = wristband_source(views, read_entry)
         self._devices = {device.serial: device for device in views.devices.all()}
@@ -75,7 +77,10 @@ class TapSearch:
             cards |= {top_up.tap.card for top_up in unfinished}
         wanted = set(cards)
         found = [taps for card in sorted(wanted) for taps in self._search(card, with_posted=with_posted)]
-        return found + [self._draft_unfinished(top_up) for top_up in unfinished if top_up.tap.card in wanted]
+        for top_up in unfinished:
+            if top_up.tap.card in wanted:
+                found += self._draft_unfinished(top_up)
+        return found
 
     def _search(self, card: bytes, *, with_posted: bool) -> Iterator[UnpostedTaps]:
         cards = self._views.cards
@@ -110,7 +115,7 @@ class TapSearch:
         aborted = set(filter(self._views.cards.is_aborted, account.uncounted))
         return suspense_transactions(account, aborted)
 
-    def _draft_unfinished(self, top_up: UnfinishedTopUp) -> UnpostedTaps:
+    def _draft_unfinished(self, top_up: UnfinishedTopUp) -> Iterator[UnpostedTaps]:
         tap = top_up.tap
         draft = ManagerAdjustment(
             reason=Reason.MISSING_TAPS,
@@ -138,13 +143,17 @@ class TapSearch:
             genesis = self._views.closes.geneses.get(top_up.money.log_id)
             if genesis is not None:
                 draft = with_bar(self._views, top_up.till, draft, self._views.venue.bars().stated(genesis))
-        return UnpostedTaps(
-            draft=superseding(self._views.cards.account(tap.card), draft),
-            device=top_up.till,
-            doubt=Doubt.UNFINISHED,
-            purchases_minor=tap.amount_minor if tap.operation is Operation.VOID else 0,
-            is_split_guessed=may_be_deposit and self._count_as is None,
-        )
+        cards = self._views.cards
+        is_void = tap.operation is Operation.VOID
+        is_split = is_void and self._deposits_minor and rules_of(cards.rules()).splits_unfinished_voids
+        for part in split_void(cards, self._read_entry, draft) if is_split else [draft]:
+            yield UnpostedTaps(
+                draft=superseding(cards.account(tap.card), part),
+                device=top_up.till,
+                doubt=Doubt.UNFINISHED,
+                purchases_minor=part.wristband_minor if is_void else 0,
+                is_split_guessed=may_be_deposit and self._count_as is None,
+            )
 
     def _draft_untrusted(self, card: bytes, account: WristbandAccount, txn: Transaction) -> UnpostedTaps:
         serial = self._views.trust.author(self._views.cards.log_id(txn))

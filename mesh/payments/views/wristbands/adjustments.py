@@ -18,6 +18,7 @@ from dataclasses import replace
 
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
+from mesh.payments.formats.tap_labels import VOIDED_DEPOSITS
 from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAccount
 from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.history import ReadRecords
@@ -61,9 +62,16 @@ def apply_adjustments(
 
     current = [signed for signed in latest_adjustments(adjustments) if not has_lapsed(signed.body)]
     effective = tuple(inner for inner in current if not any(_contains(outer.body, inner.body) for outer in current))
-    effective = limit_refunds(account, effective)
+    effective = limit_refunds(account, _without_lapsed_deposits(effective))
     balance_minor = account.balance_minor + _net_minor(effective)
     return replace(account, balance_minor=balance_minor, adjustments=effective)
+
+
+def _without_lapsed_deposits(effective: Collection[SignedAdjustment]) -> list[SignedAdjustment]:
+    """The deposits of an unfinished void count only with its goods, whose adjustment names the tap."""
+    unfinished = [signed.body for signed in effective if signed.body.gap == UNFINISHED_TOP_UP]
+    named = {body.shared_subject for body in unfinished if not body.subject.startswith(VOIDED_DEPOSITS)}
+    return [signed for signed in effective if signed.body not in unfinished or signed.body.shared_subject in named]
 
 
 def _contains(outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
@@ -71,7 +79,7 @@ def _contains(outer: ManagerAdjustment, inner: ManagerAdjustment) -> bool:
     if inner.gap is None:
         return False
     if inner.gap == UNFINISHED_TOP_UP:
-        is_deposit = inner.serial is None and inner.sales_minor < 0
+        is_deposit = inner.serial is None and inner.sales_minor != 0
         return not is_deposit and posts_top_up_of(outer, inner.serial)
     return outer.subject != inner.subject and outer.covers(inner.subject, inner.gap.last_seq)
 

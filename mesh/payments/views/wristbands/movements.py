@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import Enum, auto
@@ -10,6 +10,7 @@ from itertools import chain
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Operation
 from mesh.errors import PeerError
 from mesh.limits import SALE_TENDERS_MAX
@@ -156,7 +157,11 @@ def _find_sale(source: CaseSource, tap: Transaction) -> SaleBody | None:
     """Find the order that a tap paid for. Its SALE entry follows the last of its payments."""
     ranges = ((1, NEARBY_ENTRIES), (NEARBY_ENTRIES + 1, 2 * SALE_TENDERS_MAX))
     pages = (source.entries_at(tap.log, tap.seq + first, tap.seq + last) for first, last in ranges)
-    for entry in chain.from_iterable(pages):
+    return find_receipt(tap, chain.from_iterable(pages))
+
+
+def find_receipt(tap: Transaction, later_entries: Iterable[Entry]) -> SaleBody | None:
+    for entry in later_entries:
         if entry.kind == Kind.SALE and tap.tap_id in entry.body:
             with suppress(PeerError):  # A quarantined entry is stored too.
                 return decode_sale(entry.body)

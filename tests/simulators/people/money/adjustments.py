@@ -239,7 +239,8 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
     for adjustment in signed.adjustments if signed else ():
         writes = _writes_of(adjustment, taps)
         if adjustment.gap == UNFINISHED_TOP_UP:
-            festival.counters.credited.add(festival.counters.deals[adjustment.subject])
+            if torn := festival.counters.deals.get(adjustment.subject):  # A void's deposits have another subject.
+                festival.counters.credited.add(torn)
         elif writes and all(deal.is_cancelled for deal in writes):
             _cancel(festival, adjustment)
         else:
