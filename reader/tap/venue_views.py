@@ -30,7 +30,7 @@ from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.stale_adjustments import has_stale_correction
-from mesh.payments.views.payable import has_excess_return
+from mesh.payments.views.payable import excess_return_minor
 from mesh.payments.views.register.vouchers import Redemption
 from mesh.payments.views.ticket_tills import may_have_unseen_duplicate
 from mesh.payments.views.tickets.credit import TicketCredit
@@ -172,7 +172,7 @@ class VenueViews:
             shares_credit=partial(shares_credit, self._views.tickets, card),
             may_have_duplicate=partial(may_have_unseen_duplicate, self._views, card),
             has_stale_correction=partial(has_stale_correction, self._views, card),
-            has_excess_return=partial(has_excess_return, self._views, card),
+            has_excess_return=lambda: excess_return_minor(self._views, card) > 0,
         )
         if self._views.has_allowances():
             status = replace(

@@ -163,7 +163,7 @@ class HoldFinder:
         overcharged_minor = sum(account.overcharged_minor for account in previous)
         # A credit that arrives after a charge makes the same money both overcharged and netted. List it once.
         netted_minor = sum(max(0, account.undecided_netted_minor - account.overcharged_minor) for account in previous)
-        amounts = {
+        amounts: dict[Reason, int] = {
             ClaimHold.UNDECIDED_CHARGE: payable.held_back_minor,
             ClaimHold.OVERCHARGED: overcharged_minor,
             ClaimHold.NETTED_PURCHASES: netted_minor,
@@ -172,6 +172,7 @@ class HoldFinder:
             ClaimHold.CHARGED_CASH: sum(charged_cash_minor(self._cards, account.card) for account in previous),
             ClaimHold.REJECTED_CREDIT: self._unspent_rejected_minor(wristband),
             ClaimHold.EXPIRED: self._unspent_expiry_minor(wristband),
+            Hold.EXCESS_RETURN: payable.excess_return_minor,
         }
         return [HeldBack(wristband, amount_minor, (hold,)) for hold, amount_minor in amounts.items() if amount_minor]
 

@@ -79,7 +79,7 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     held: list[HeldBack] = []
     nothing_due = 0
     for wristband, (stored, status) in claimed.items():
-        payable = assess_payable(views, wristband, read_entry)
+        payable = assess_payable(views, wristband, read_entry).without_excess_return()
         holds = finder.find(stored, status, payable, allow_missing_taps=wristband in may_lack_taps)
         has_payout = any(payout.debit_minor for payout in payable.payouts)
         is_paid_in_full = has_payout and not payable.amount_minor

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
@@ -33,6 +33,7 @@ class Hold(StrEnum):
     RESERVED = "reserved"
     DUPLICATE_CREDIT = "duplicate_credit"
     EXCESS_RETURN = "excess_return"
+    """A run holds back only those deposits."""
     RIVAL_PAYOUT = "rival_payout"
     PAYOUT_IN_DOUBT = "payout_in_doubt"
     OVERDRAWN = "overdrawn"
@@ -64,6 +65,12 @@ class Payable:
     """A further amount, which waits for a decision about a previous wristband."""
     crew_allowance_minor: int = 0
     """The rest of the balance, which is never paid out."""
+    excess_return_minor: int = 0
+    """The deposits that `Hold.EXCESS_RETURN` is about, as far as the balance has them."""
+
+    def without_excess_return(self) -> Payable:
+        holds = tuple(hold for hold in self.holds if hold is not Hold.EXCESS_RETURN)
+        return replace(self, amount_minor=self.amount_minor - self.excess_return_minor, holds=holds)
 
     def draft(self, run: bytes, claim: bytes, method: PayoutMethod, payee: bytes) -> BankPayout:
         """Return the body that pays `amount_minor`, which must not be 0."""
@@ -92,13 +99,14 @@ def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Pay
     account = cards.account(card)
     guest_accounts = [account, *cards.predecessors(card)]
     awaits_charge = statement.owed_minor > 0 and _has_undecided_charge(views, card)
+    excess_minor = excess_return_minor(views, card)
     reasons = {
         Hold.BLOCKED: _has_open_case(account) or awaits_charge,
         Hold.DOUBLE_REISSUE: bool(cards.duplicate_reissues(card)),
         Hold.MISSING_TAPS: statement.has_gaps,
         Hold.RESERVED: bool(views.approvals.open(card)),
         Hold.DUPLICATE_CREDIT: bool(held_duplicates(views.tickets, card)),
-        Hold.EXCESS_RETURN: has_excess_return(views, card),
+        Hold.EXCESS_RETURN: excess_minor > 0,
         Hold.RIVAL_PAYOUT: has_rivals(account.payouts),
         Hold.PAYOUT_IN_DOUBT: any(in_doubt_minor(member.payouts) for member in guest_accounts),
     }
@@ -112,6 +120,7 @@ def _assess(views: DeviceViews, card: bytes, statement: AccountStatement) -> Pay
         is_replaced=bool(outgoing_reissues(account)),
         held_back_minor=held_back_minor,
         crew_allowance_minor=statement.crew_allowance_minor,
+        excess_return_minor=min(amount_minor, excess_minor),
     )
 
 
@@ -125,6 +134,8 @@ def release_holds(views: DeviceViews, payout: SignedPayout, read_entry: ReadEntr
     # The pending payout is debited already. What remains must cover previous wristbands' debts, and any allowance.
     available_minor = statement.available_minor - _passed_on_minor(account)
     deductions_minor = statement.paid_before_minor + statement.undecided_minor + crew_allowance_minor(views.cards, card)
+    if available_minor - deductions_minor >= excess_return_minor(views, card):
+        holds.discard(Hold.EXCESS_RETURN)
     if rivals_of(payout, account.payouts):
         holds.add(Hold.RIVAL_PAYOUT)
     elif available_minor < deductions_minor:
@@ -153,21 +164,23 @@ def _has_undecided_charge(views: DeviceViews, card: bytes) -> bool:
     return replaced is not None and replaced.needs_decision
 
 
-def has_excess_return(views: DeviceViews, card: bytes) -> bool:
-    """Return True if a reader above its cap on deposit returns has credited this wristband, or one that it replaced.
+def excess_return_minor(views: DeviceViews, card: bytes) -> int:
+    """Sum the deposits that readers above their cap have returned to this wristband, and to those that it replaced.
 
     Such returns stay valid, because a lowered cap must not take money from guests. But they are not paid out, in cash
     or by bank, until a manager has raised the cap, or has revoked the reader and so chosen which of its taps count.
     """
     config = views.venue.document()
     if config is None:
-        return False
+        return 0
     cards = views.cards
     taps = (txn for member in with_predecessors(cards, card) for txn in cards.account(member).counted)
-    logs = {cards.ref(card, txn).log_id for txn in taps if txn.operation == Operation.DEPOSIT_RETURN}
-    return any(
-        TillCap.BAR_RETURNS in totals.over(config.caps)
-        for log_id in logs
+    returns = [txn for txn in taps if txn.operation == Operation.DEPOSIT_RETURN]
+    above_cap = {
+        log_id
+        for log_id in set(map(cards.log_id, returns))
         if not views.trust.is_revoked(log_id)
         for totals in views.cash.signed([log_id], config.limits.period).values()
-    )
+        if TillCap.BAR_RETURNS in totals.over(config.caps)
+    }
+    return sum(txn.amount_minor for txn in returns if cards.log_id(txn) in above_cap)

@@ -135,7 +135,7 @@ def describe_cap_violation(beyond: CapViolation, currency: Currency) -> str:
     """Describe the violation to an operator, with the recommended action."""
     advice = "Count its cash drawer. If the till is missing or stolen"
     if beyond.cap is TillCap.BAR_RETURNS:
-        advice = "Count its cups. Those wristbands are not paid out until you raise the cap, or revoke the reader"
+        advice = "Count its cups. Those deposits are not paid out until you raise the cap, or revoke the reader"
     return f"{beyond.describe(currency)} {advice}: tapmesh venue revoke '{beyond.device.name}'"
 
 
