@@ -106,7 +106,7 @@ class GuestLedger(VenueLedger):
         return tickets.is_used and any(one.cancelled_minor for one in held_duplicates(tickets, wristband))
 
     def _is_blocked(self, wristband: bytes, account: WristbandAccount) -> bool:
-        if self._holdings.views.blocks.in_force(wristband):
+        if self._holdings.views.blocks.in_force(wristband, self._accounts.wristbands()):
             return True
         if any(find_resolution(account, conflict)[0] is None for conflict in blocking_conflicts(account)):
             return True

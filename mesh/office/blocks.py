@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from mesh.core.kinds import Kind, Lane
 from mesh.errors import LocalError
@@ -14,7 +14,7 @@ from mesh.payments.running.device import Device
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.undelivered import ignores_blocks, open_bars
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
-from mesh.payments.views.wristbands.replacements import current_replacements
+from mesh.payments.views.wristbands.replacements import current_replacements, with_predecessors
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ async def block_wristband(manager: Device, number: str) -> str:
     """Block a wristband, and return a sentence that says so. Raises `LocalError`."""
     wristband = _select_wristband(manager, number)
     number = wristband_number(wristband)
-    if manager.views.blocks.in_force(wristband):
+    if manager.views.blocks.in_force(wristband, manager.cards):
         return _("Wristband {number} was already blocked.").format(number=number)
     if replacements := current_replacements(manager.cards, wristband):
         raise LocalError(
@@ -39,7 +39,8 @@ async def block_wristband(manager: Device, number: str) -> str:
                 "If the guest does not have that one, block it instead. Nothing was changed"
             ).format(number=number, replacement=wristband_number(replacements[0]))
         )
-    taken_ms = {block.blocked_ms for block in manager.views.blocks.history(wristband)}
+    chain = with_predecessors(manager.cards, wristband)
+    taken_ms = {block.blocked_ms for card in chain for block in manager.views.blocks.history(card)}
     blocked_ms = manager.surroundings.unix_ms()
     while blocked_ms in taken_ms:  # Otherwise it would count as lifted.
         blocked_ms += 1
@@ -53,7 +54,8 @@ async def unblock_wristband(manager: Device, number: str) -> str:
     """Lift all known blocks of a wristband, and return a sentence that says so. Raises `LocalError`."""
     wristband = _select_wristband(manager, number)
     number = wristband_number(wristband)
-    lifted = [replace(block, is_lifted=True) for block in manager.views.blocks.in_force(wristband)]
+    in_force = manager.views.blocks.in_force(wristband, manager.cards)
+    lifted = [WristbandBlock(wristband, block.blocked_ms, is_lifted=True) for block in in_force]
     if not lifted:
         raise LocalError(f"wristband {number} is not blocked as lost. Nothing was changed")
     if current_replacements(manager.cards, wristband):
@@ -72,7 +74,8 @@ def _select_wristband(manager: Device, number: str) -> bytes:
 def find_delivery(views: DeviceViews, wristband: bytes) -> BlockDelivery:
     """Closed registers count too, because they may open again before they sync."""
     registers = open_bars(views, reopening={device.serial for device in views.devices.all()})
-    update_ids = {update.id for update in views.urgent_updates.of_lost_wristband(wristband)}
+    blocked = {wristband, *(block.wristband for block in views.blocks.in_force(wristband, views.cards))}
+    update_ids = {update.id for card in blocked for update in views.urgent_updates.of_lost_wristband(card)}
     lacking = views.confirmations.unconfirmed(update_ids, [key_id(register.log_key) for register in registers])
     delivery = BlockDelivery([], [], [])
     for register in registers:

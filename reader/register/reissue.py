@@ -87,7 +87,8 @@ async def parse_account_command(
             request = _parse_reissue(words)
             card = _select_wristband(request.number, device, last)
             _refuse_if_moved_twice(device, card)
-            cashier = signer() if await _check_request(device, card, request) else None
+            is_lost = bool(device.views.blocks.in_force(card, device.cards))
+            cashier = signer() if await _check_request(device, card, request, is_lost=is_lost) else None
             is_recorded = request.side is not None and await reimburse_side(device, card, request.side, authorise)
             if sync := await _sync_replacement(device, card, sighted):
                 return sync
@@ -95,7 +96,7 @@ async def parse_account_command(
             if cashier is not None:
                 override = ReissueOverride(card, order.amount_minor, cashier)
                 await device.append(Lane.MONEY, Kind.REISSUE_OVERRIDE, override.encode())
-            return replace(order, is_overridden=cashier is not None)
+            return replace(order, is_overridden=cashier is not None, is_owner_confirmed=is_lost)
         case ["payout", "override", *pin] | ["pay", "out", "override", *pin]:
             await check_manager_pin(device, "".join(pin))
             return NewOrder(Operation.PAYOUT, 0, is_overridden=True)
@@ -126,9 +127,9 @@ def _parse_reissue(words: list[str]) -> _ReissueRequest:
     return _ReissueRequest(words, side, proof)
 
 
-async def _check_request(device: Device, card: bytes, request: _ReissueRequest) -> bool:
+async def _check_request(device: Device, card: bytes, request: _ReissueRequest, *, is_lost: bool) -> bool:
     """Raise `RegisterError` unless the wristband may be replaced. Return True if a manager's PIN allows it."""
-    if not device.views.blocks.in_force(card):
+    if not is_lost:
         return await check_proof(device, card, request.proof)
     dispute = () if request.side is None else ("not", request.side)
     command = " ".join(("reissue", *request.number, *dispute, "override"))

@@ -11,7 +11,7 @@ import trio
 from mesh.core.kinds import Operation
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.ticket import CreditPart
-from mesh.payments.formats.tap_labels import ALLOWANCE, PURCHASE_REFUND, with_prefix
+from mesh.payments.formats.tap_labels import ALLOWANCE, CONFIRMED_OWNER, PURCHASE_REFUND, with_prefix
 from reader.orders.intent import Basket, next_basket
 from reader.orders.order import CheckoutOrder, order_for_amount
 from reader.orders.pricing import PricedOrder
@@ -53,10 +53,11 @@ class NewOrder:
     asks_method: bool = False
     is_queue: bool = False
     """True for a crew allowance that each presented wristband gets, until staff cancel."""
+    is_owner_confirmed: bool = False
 
     def to_basket(self, nonce: bytes, begun_ms: int) -> Basket:
         """`nonce` is 16 fresh random bytes, and `begun_ms` is Unix time."""
-        tap_id = with_prefix(nonce, _LABELS.get(self.reason, b""))
+        tap_id = with_prefix(nonce, CONFIRMED_OWNER if self.is_owner_confirmed else _LABELS.get(self.reason, b""))
         basket = Basket(self.operation, self.amount_minor, tap_id, self.about, self.card)
         if self.products is not None:
             order = CheckoutOrder(nonce, self.products.to_order(begun_ms, self.cashier), summary=self.products.summary)

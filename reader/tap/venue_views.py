@@ -102,7 +102,7 @@ class VenueViews:
         self, card: bytes, record_hash: bytes, parent: bytes, tap_id: bytes, writer: bytes | None
     ) -> WristbandStanding:
         standing = self._views.cards.standing(card, record_hash, parent, tap_id)
-        if self._views.blocks.in_force(card):
+        if self._views.blocks.in_force(card, self._views.cards):
             standing = replace(standing, is_lost=True)
         signer = None if writer is None else missing_signer(self._views, card, record_hash, writer)
         return standing if signer is None else replace(standing, unvouched=signer)

@@ -15,11 +15,13 @@ from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.membership.rules_version import RulesView
 from mesh.payments.views.night.undelivered import find_undelivered
 from reader.tap.events import Balance
+from reader.wristbands.authorisation import DeclineReason
 from tests.simulators.people.money.scenes import after, play
 from tests.simulators.people.station import complete
 
 pytestmark = pytest.mark.full
 BLOCKED = "top_up=50 lose_wristband report_loss"
+REPLACED_WITHOUT_PIN = "top_up=50 partition@B lose_wristband report_loss ask_at_till@B"
 
 
 def first_card(festival):
@@ -31,7 +33,7 @@ def sign(festival, office, change):
 
 
 def is_blocked(festival, station):
-    return bool(station.views.blocks.in_force(first_card(festival)))
+    return bool(station.views.blocks.in_force(first_card(festival), station.cards))
 
 
 @pytest.mark.parametrize("remedy", ["ask_at_till", "hand_in"])
@@ -59,7 +61,7 @@ def test_neither_a_till_nor_a_revoked_manager_can_unblock():
     with after(f"{BLOCKED} toggle_desk@A") as festival:
         till = festival.devices[0]
         stolen = festival.desks[0].station
-        (block,) = till.views.blocks.in_force(first_card(festival))
+        (block,) = till.views.blocks.in_force(first_card(festival), till.cards)
         till.publish(Kind.WRISTBAND_BLOCK, WristbandBlock(block.wristband, block.blocked_ms, is_lifted=True).encode())
         sign(festival, stolen, unblock_wristband)
         play(festival, "revoke_manager@B")
@@ -98,6 +100,26 @@ def test_finders_claim_is_held_back(story):
         assert not festival.bank.transfers
         (held,) = plan_run(festival.office, festival.claims).held
         assert (held.amount_minor, held.reasons) == (50_00, (ClaimHold.LOST_WRISTBAND,))
+
+
+@pytest.mark.parametrize("again", ["", "lose_wristband ask_at_till@B"], ids=["once", "twice"])
+def test_replacement_without_the_pin_inherits_the_block(again):
+    with after(f"{REPLACED_WITHOUT_PIN} {again} connect_all") as festival:
+        chip = festival.people[0, ""].chips[-1]
+        assert festival.devices[0].preview(chip).refusal.reason is DeclineReason.LOST
+        ledger = GuestLedger(festival.venue.ledger._rows, festival.venue.office.process.root)
+        assert ledger.statement(festival.counters.cards[chip.wristband]).is_blocked
+        play(festival, "pay_out ask_at_till end_event claim sign export")
+        assert not festival.bank.transfers
+        (held,) = plan_run(festival.office, festival.claims).held
+        assert (held.amount_minor, held.reasons) == (50_00, (ClaimHold.LOST_WRISTBAND,))
+
+
+@pytest.mark.parametrize("remedy", ["ask_at_till", "hand_in"])
+def test_owner_can_spend_again_after_an_inherited_block(remedy):
+    with after(f"{REPLACED_WITHOUT_PIN} connect_all lose_wristband report_loss {remedy}") as festival:
+        assert "was already blocked" in " ".join(festival.story)
+        assert festival.devices[-1].preview(festival.people[0, ""].chips[-1]).balance_minor == 50_00
 
 
 def test_guest_page_shows_the_block():

@@ -17,10 +17,11 @@ routes = Routes()
 
 def describe_block(views: DeviceViews, wristband: bytes) -> dict[str, object] | None:
     """Return what `wristband_block.html` shows, or None if the wristband was never reported lost."""
-    if not views.blocks.history(wristband):
+    if not views.blocks.was_reported(wristband, views.cards):
         return None
+    in_force = views.blocks.in_force(wristband, views.cards)
     return {
-        "blocked_ms": min((block.blocked_ms for block in views.blocks.in_force(wristband)), default=None),
+        "blocked_ms": min((block.blocked_ms for block in in_force), default=None),
         "delivery": find_delivery(views, wristband),
         "pin": replacement_pin(event_config(views).card_id_key, wristband),
     }

@@ -199,7 +199,7 @@ def check_balance(holdings: Holdings, card: bytes, change_minor: int, sales_mino
     remarks = [HOLD_TEXTS[hold] for hold in payable.holds]
     if (posted_minor := holdings.views.cards.account(card).balance_minor) < 0:
         remarks.append(f"its account is overdrawn by {money(-posted_minor)}, which a credit pays first")
-    if holdings.views.blocks.in_force(card) and not payable.is_replaced:
+    if holdings.views.blocks.in_force(card, holdings.views.cards) and not payable.is_replaced:
         remarks.append("the wristband was reported lost, so confirm its owner before you pay anything")
     if payable.is_replaced:
         remarks.append(f"the wristband was replaced by {newest}")

@@ -13,6 +13,7 @@ from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.payee import find_fault
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim
 from mesh.payments.views.adjusting.search import find_decided
+from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.missing_taps import ReadEntry
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.stale_adjustments import stale_adjustments
@@ -20,7 +21,6 @@ from mesh.payments.views.payable import HOLD_TEXTS, Hold, Payable, assess_payabl
 from mesh.payments.views.tickets.duplicates import all_duplicates, holders_of
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import expired_minor
-from mesh.payments.views.wristbands.blocks import BlocksView
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
@@ -104,7 +104,7 @@ class HoldFinder:
     def __init__(self, holdings: Holdings, read_entry: ReadEntry, claimed: Container[bytes]) -> None:
         views = holdings.views
         self._cards = views.cards
-        self._blocks = views.blocks
+        self._views = views
         self._assess = partial(assess_payable, views, read_entry=read_entry)
         self._claimed = claimed
         self._known = views.cards.known_cards()
@@ -145,7 +145,7 @@ class HoldFinder:
             is_vouched_for = stored.decision is Decision.CHOSEN
             if not is_vouched_for or (moved_minor and not payable.amount_minor):
                 reasons.append(ClaimHold.REPLACED_WRISTBAND)
-        elif payable.amount_minor and awaits_owner(self._blocks, stored):
+        elif payable.amount_minor and awaits_owner(self._views, stored):
             reasons.append(ClaimHold.LOST_WRISTBAND)
         if any(card in self._with_stale_adjustment for card in (wristband, *previous)):
             reasons.append(ClaimHold.STALE_ADJUSTMENT)
@@ -190,9 +190,9 @@ class HoldFinder:
         return max(0, expiry_minor - overdraft_minor)
 
 
-def awaits_owner(blocks: BlocksView, stored: StoredClaim) -> bool:
+def awaits_owner(views: DeviceViews, stored: StoredClaim) -> bool:
     """A finder keeps the code after handing a wristband in, so lifting its block confirms no claim."""
-    return bool(blocks.history(stored.claim.wristband)) and stored.decision is not Decision.CHOSEN
+    return views.blocks.was_reported(stored.claim.wristband, views.cards) and stored.decision is not Decision.CHOSEN
 
 
 def payee_holds(claim: Claim) -> tuple[ClaimHold, ...]:

@@ -138,7 +138,7 @@ class Exporter:
             yield ClaimHold.COMPETING
         if stored := self._claims.get(payout.body.claim):
             yield from payee_holds(stored.claim)
-            if awaits_owner(views.blocks, stored):
+            if awaits_owner(views, stored):
                 yield ClaimHold.LOST_WRISTBAND
 
     def _has_competing_claims(self, views: DeviceViews, card: bytes) -> bool:

@@ -12,6 +12,10 @@ from dataclasses import replace
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
 from mesh.payments.entries.wristband_block import WristbandBlock, decode_wristband_block
+from mesh.payments.formats.tap_labels import CONFIRMED_OWNER
+from mesh.payments.views.wristbands.reissues import outgoing_reissues
+from mesh.payments.views.wristbands.replacements import replacements
+from mesh.payments.views.wristbands.witnesses import Wristbands
 from mesh.replication.trust import TrustView
 
 
@@ -38,5 +42,22 @@ class BlocksView:
         lifted = {replace(block, is_lifted=False) for block in trusted if block.is_lifted}
         return {block: position for block, position in trusted.items() if block not in lifted}
 
-    def in_force(self, wristband: bytes) -> list[WristbandBlock]:
-        return [block for block in self.history(wristband) if not block.is_lifted]
+    def in_force(self, wristband: bytes, cards: Wristbands) -> list[WristbandBlock]:
+        """Return a wristband's own blocks, and those that it inherits through replacements without the PIN."""
+        blocks = [block for member in _unconfirmed_chain(cards, wristband) for block in self.history(member)]
+        lifted_ms = {block.blocked_ms for block in blocks if block.is_lifted}
+        return [block for block in blocks if block.blocked_ms not in lifted_ms]
+
+    def was_reported(self, wristband: bytes, cards: Wristbands) -> bool:
+        return bool(self.history(wristband) or self.in_force(wristband, cards))
+
+
+def _unconfirmed_chain(cards: Wristbands, wristband: bytes) -> list[bytes]:
+    """Return a wristband and its predecessors, back to the last replacement whose owner was confirmed."""
+    chain = [wristband]
+    for new in chain:
+        for old in sorted(cards.replaced_by_reissue(new).difference(chain)):
+            reissues = outgoing_reissues(cards.account(old))
+            if new in replacements(cards, old, [tap for tap in reissues if not tap.tap_id.startswith(CONFIRMED_OWNER)]):
+                chain.append(old)
+    return chain

@@ -39,7 +39,7 @@ def hand_in(festival: Festival, step: Step) -> None:
             number = festival.number(chip.wristband)
             festival.story.append(complete(unblock_wristband(festival.venue.office.as_device(), number)))
             festival.person(step).chips.append(finder.chips.pop())
-            del festival.replacement_pins[chip.wristband]
+            festival.replacement_pins.pop(chip.wristband, None)
 
 
 @action

@@ -227,6 +227,7 @@ MIXED: Final = (
     (
         "buy_cups lose_wristband report_loss refund_purchase try_every_way ask_at_till",
         "partition@A lose_wristband report_loss thief.buy@A connect_all ask_at_till",
+        "partition@A lose_wristband report_loss ask_at_till@A connect_all buy",
         "lose_wristband report_loss try_every_way hand_in buy",
     ),
 )
