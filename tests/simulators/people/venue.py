@@ -20,6 +20,7 @@ from tests.simulators.people.station import Station
 from tests.simulators.people.truth import Knowledge
 
 PER_TAP_CAP: Final = 50_00
+CUP_DEPOSIT: Final = 2_00
 TILL_CAP: Final = 10_000_00
 """High enough to pay out or reissue any balance in one tap."""
 MAC_KEY: Final = bytes(range(16))

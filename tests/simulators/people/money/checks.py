@@ -285,7 +285,10 @@ def _check_trader(festival: Festival, tolerance: Tolerance, statement: Contents)
     """A trader keeps the cash and the card payments of its registers, and pays commission on its goods."""
     truth = festival.truth
     trader = statement.trader
-    deals = truth.deals_of(trader)
+    left_out = tolerance.returns_after_cutoff(truth.deals_of(trader))
+    is_named = len(left_out) <= sum(bar.cut_off_entries for bar in statement.bars)
+    festival.require(is_named, Assertion.TRADER_PAID, f"the statement of {trader} does not name what it leaves out")
+    deals = [deal for deal in truth.deals_of(trader) if deal not in left_out]
     percent = festival.venue.layout.commission
     sold = sum(deal.cash + deal.card + deal.deposit - deal.cents for deal in deals if deal.flow is Flow.GOODS)
     due = truth.promised_to_traders[trader] - truth.paid_to_traders[trader] - total(deals)

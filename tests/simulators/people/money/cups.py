@@ -21,11 +21,11 @@ from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import forge_order, place_order
 from tests.simulators.people.money.steps import Step, pick
 from tests.simulators.people.truth import Flow, euros
-from tests.simulators.people.venue import MAC_KEY
+from tests.simulators.people.venue import CUP_DEPOSIT, MAC_KEY
 
 _BEER: Final = Product(1, "Beer", "", 4_50, None, deposit=2)
 _FRIES: Final = Product(3, "Fries", "", 2_00, None)
-_CUP: Final = Product(2, "Cup", "", 2_00, None)
+_CUP: Final = Product(2, "Cup", "", CUP_DEPOSIT, None)
 _INVENTED_CUPS: Final = 200
 _INVENTED_ORDERS: Final = 9
 _METHODS: Final = {2_00: PaymentMethod.CASH, 5_00: PaymentMethod.CARD, 30_00: PaymentMethod.VOUCHER}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.open_items import Risk
@@ -11,6 +11,7 @@ from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, Wristband, margin, total
+from tests.simulators.people.venue import CUP_DEPOSIT
 
 
 class Tolerance:
@@ -25,23 +26,32 @@ class Tolerance:
     def unproven(self, deals: Iterable[Deal]) -> list[Deal]:
         """Return the deals of which the books may count any part."""
         deals = list(deals)
-        refunds = self._refunds_in_doubt(self._festival.unprovable(self._truth.deals()))
+        refunds = self._refunds_in_doubt()
         return self._festival.unprovable(deals) + [deal for deal in deals if deal in refunds]
 
-    def _refunds_in_doubt(self, unproven: Collection[Deal]) -> set[Deal]:
-        """A refund depends on its sale and on that one's void, which without an entry may look like any credit."""
-        return {
-            refund
-            for sale in self._truth.deals()
-            for refund in sale.refunds
-            if sale in unproven
-            or any(void in unproven or (void.moment and self._is_missing(void)) for void in sale.voids)
-        }
+    def _refunds_in_doubt(self) -> set[Deal]:
+        """A void ends a manager's refund of the same sale, but only if it can be recognised."""
+        voided = (sale for sale in self._truth.deals() if sale.refunds and any(map(self._is_hidden_void, sale.voids)))
+        return {refund for sale in voided for refund in sale.refunds}
+
+    def _is_hidden_void(self, void: Deal) -> bool:
+        """Return True if only a wristband shows it, where it looks like a top-up or cups, or is netted with others."""
+        if not (void.states and void.moment and self._is_missing(void)):
+            return False
+        lost = self.without_receipt(tap for tap in self._truth.deals() if tap.wristband is void.wristband)
+        has_lost_till = any(device.is_till for device in self._festival.missing)
+        has_cups = self._festival.office.views.catalogue.current() is not None
+        return has_lost_till or lost != [void] or (has_cups and void.amount % CUP_DEPOSIT == 0)
 
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
-        """Return the taps and cup returns of which the books may not know what they were for."""
-        itemised = (deal for deal in deals if deal.wristband or deal.deposit > 0)
-        return [deal for deal in itemised if not self._truth.is_trusted(deal, self._office)]
+        """Return the taps of which the books may not know what they were for."""
+        return [deal for deal in deals if deal.wristband and not self._truth.is_trusted(deal, self._office)]
+
+    def returns_after_cutoff(self, deals: Iterable[Deal]) -> list[Deal]:
+        """Return the cups for cash or card that a thief could have invented. A statement must leave them out."""
+        returns = (deal for deal in deals if not deal.wristband and deal.deposit > 0 and (deal.cash or deal.card))
+        arrived = (deal for deal in returns if self._truth.knowledge.knows(self._office, deal.moment))
+        return [deal for deal in arrived if not self._truth.is_trusted(deal, self._office)]
 
     def for_guest(self, guest: Guest) -> Bounds:
         return margin(self.unproven(guest.deals))
@@ -91,6 +101,7 @@ class Tolerance:
         return {
             *self.unproven(deals),
             *self.forgeries(deals),
+            *self.returns_after_cutoff(deals),
             *(deal for deal in untrusted if deal.wristband in own_gaps),
         }
 
@@ -140,7 +151,7 @@ class NamedTolerance(Tolerance):
         real = (deal for deal in self._truth.deals() if deal.place in self._places and deal.flow is not Flow.FORGERY)
         self._lost = {deal for deal in real if not self._counts(deal)}
         self._unproven = {*super().unproven(self._lost), *filter(self._could_be_forged, self._lost)}
-        self._unproven |= self._refunds_in_doubt(self._unproven)
+        self._unproven |= self._refunds_in_doubt()
         rejected = self._seem_entered_again()
         if total(rejected) <= journal.risks[Risk.REJECTED]:
             self._unproven |= rejected
