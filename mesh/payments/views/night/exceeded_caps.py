@@ -22,7 +22,7 @@ def exceeded_cap_problems(views: DeviceViews) -> Iterator[Problem]:
     for excess in views.cash.beyond(config.caps, config.limits.period):
         if excess.cap is TillCap.BAR_RETURNS and excess.device.serial not in views.trust.revocations:
             held.add(excess.device.serial)
-            text = f"{excess.describe(config.currency)} The wristbands that it credited are not paid out."
+            text = f"{excess.describe(config.currency)} The deposits that it credited are not paid out."
             yield _cap_problem(excess.device, text)
     for excess in receipts_above_cap(views):
         if excess.device.serial not in held:
