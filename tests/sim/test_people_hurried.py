@@ -21,6 +21,7 @@ STORIES = {
         "top_up=300 partition@C copy thief.pay_out return_cups@C buy@C=2 lose@C check_balance@B"
     ),
     # Taps
+    "repaid_debit_is_not_taken_for_a_torn_void": "top_up=50 debit_wrong_guest#1 buy@C void_sale@C!dc",
     "torn_void_costs_the_trader_no_deposit": "top_up=50 buy_cups void_sale!dc",
     "torn_void_of_a_sale_with_returned_cups": "top_up=50 return_cups@C#8 void_sale@C!dc",
     "accepted_void_with_deposits_is_completed": (

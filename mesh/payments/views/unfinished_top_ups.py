@@ -19,7 +19,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.tickets.view import TicketsView
-from mesh.payments.views.wristbands.adjustments import posts_top_up_of
+from mesh.payments.views.wristbands.adjustments import is_offset, posts_top_up_of
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 
 _REFUNDS: Final = frozenset({Operation.VOID, Operation.REFUND})
@@ -85,7 +85,8 @@ def is_entered_again(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
     for card in holders_of(cards, top_up.tap.card):
         for body, *_ in cards.account(card).adjustments:
             is_other_attempt = body.gap == UNFINISHED_TOP_UP and body.top_ups_minor > 0 and not top_up.is_refund
-            may_repeat = body.reason is Reason.CORRECTION or (is_other_attempt and body.subject != top_up.tap.tap_id)
+            is_correction = body.reason is Reason.CORRECTION and not is_offset(cards.account(card), body)
+            may_repeat = is_correction or (is_other_attempt and body.subject != top_up.tap.tap_id)
             if may_repeat and body.wristband_minor == top_up.tap.amount_minor:
                 return True
     if top_up.is_refund or top_up.is_ticket:

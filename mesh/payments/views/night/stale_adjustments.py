@@ -21,7 +21,7 @@ from mesh.payments.views.night.closes_only import BatchReader
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.account import WristbandAccount
-from mesh.payments.views.wristbands.adjustments import adjustment_id, latest_adjustments
+from mesh.payments.views.wristbands.adjustments import adjustment_id, is_offset, latest_adjustments
 from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.replacements import with_predecessors
@@ -99,7 +99,7 @@ def repeats_recovered_tap(views: DeviceViews, cards: Wristbands, body: ManagerAd
     ever_signed = (signed.body for signed in signed_adjustments(cards.account(body.card).claims))
     if replace(body, number=body.number - 1) in ever_signed:
         return False  # A manager has confirmed it, by signing it twice in a row.
-    if not body.wristband_minor:
+    if not body.wristband_minor or is_offset(cards.account(body.card), body):
         return False
     recovered_minor = [tap.delta_minor for tap in _recovered_taps(views, cards, body)]
     return body.wristband_minor in recovered_minor or body.wristband_minor == sum(recovered_minor)

@@ -123,6 +123,14 @@ def superseding(account: WristbandAccount, draft: ManagerAdjustment) -> ManagerA
     return replace(draft, number=max(numbers, default=0) + 1)
 
 
+def is_offset(account: WristbandAccount, correction: ManagerAdjustment) -> bool:
+    """Return True if a manager has undone this correction with the opposite one, so that neither stands for a tap."""
+    bodies = (signed.body for signed in account.adjustments if signed.body.reason is Reason.CORRECTION)
+    in_effect = [body.amounts for body in bodies if body.serial == correction.serial]
+    opposite = tuple(-amount_minor for amount_minor in correction.amounts)
+    return 0 < in_effect.count(correction.amounts) <= sum(amounts == opposite for amounts in in_effect)
+
+
 def expired_minor(account: WristbandAccount) -> int:
     return -sum(signed.body.wristband_minor for signed in account.adjustments if signed.body.reason is Reason.EXPIRY)
 
