@@ -12,7 +12,7 @@ from reader.tap.commands import NewOrder
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
 from tests.simulators.people.money.steps import Step
-from tests.simulators.people.truth import Flow, Guest, euros, total
+from tests.simulators.people.truth import Flow, Guest, Wristband, euros, total
 
 
 @action
@@ -40,7 +40,13 @@ def check_allowances(festival: Festival) -> None:
     for guest in festival.truth.guests:
         if guest.allowances:
             _check_payments(festival, guest)
-            _check_spent_first(festival, guest)
+            for current in dict.fromkeys(map(_current, guest.wristbands)):
+                _check_spent_first(festival, guest, [band for band in guest.wristbands if _current(band) is current])
+
+
+def _current(band: Wristband) -> Wristband:
+    """An allowance follows replacements, but cannot pay for what the guest buys with an unrelated wristband."""
+    return band if band.replaced_by is None else _current(band.replaced_by)
 
 
 def _check_payments(festival: Festival, guest: Guest) -> None:
@@ -61,11 +67,11 @@ def _returned(guest: Guest) -> int:
     return sum(max(0, deal.deposit) for deal in guest.deals)
 
 
-def _check_spent_first(festival: Festival, guest: Guest) -> None:
+def _check_spent_first(festival: Festival, guest: Guest, bands: list[Wristband]) -> None:
     """What is left is at most the allowances less the goods, counted from some moment to the end."""
-    deals = [deal for deal in reversed(guest.of(Flow.GOODS)) if deal.by_owner]
+    deals = [deal for deal in reversed(guest.of(Flow.GOODS)) if deal.by_owner and deal.wristband in {None, *bands}]
     most = max(accumulate((deal.cents - deal.deposit for deal in deals), initial=0))
     most += _returned(guest)  # Returned cups pay for the goods of their own order.
-    left = unspent(festival, guest)
+    left = sum(festival.payable(band).crew_allowance_minor for band in bands)
     message = f"{guest.name} has at most {euros(most)} of an allowance left, and the office keeps {euros(left)}"
     festival.require(left <= most, Assertion.ALLOWANCE_KEPT, message)
