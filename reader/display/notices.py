@@ -178,7 +178,7 @@ TAP_NOTICES: Final[Mapping[AnyNotice, NoticeStyle]] = {
     ),
     TapNotice.HAS_ALLOWANCE: NoticeStyle(
         _("Tap the next wristband: this one already has its allowance."),
-        _("ALREADY DONE"),
+        _("ALREADY GIVEN"),
         _("You already have your allowance."),
     ),
     TapNotice.QUEUE_ENDED: NoticeStyle(_("The allowances that were added remain valid."), _("QUEUE ENDED")),

@@ -83,6 +83,7 @@ SETTING_SPECS: Final = (
     SettingSpec("json", "as_json", SettingType.YES_NO, "print events as JSON lines"),
     SettingSpec("metrics", "metrics", SettingType.ADDRESS, "address on which to serve health checks and metrics"),
     SettingSpec("device", "device_path", SettingType.TEXT, "NFC reader, such as pcsc or tty:USB0:pn532"),
+    SettingSpec("detect_device", "detect_device", SettingType.YES_NO, "use whichever NFC reader is plugged in"),
     SettingSpec("wait_for_device", "wait_for_device", SettingType.YES_NO, "start even if the NFC reader is missing"),
     SettingSpec("keep_field", "keep_field", SettingType.YES_NO, "keep a PN532's field on while an order waits"),
     SettingSpec("screen", "screen_port", SettingType.TEXT, "port of the reader's web page for a local browser"),
