@@ -8,6 +8,7 @@ from typing import Any
 import trio
 
 from gateway.office.child import run_child
+from gateway.office.progress import describe_failure
 
 
 class Rehearsal:
@@ -43,7 +44,10 @@ class Rehearsal:
         if bar:
             arguments.append(f"--bar={bar}")
         with scope:
-            reason = await run_child(arguments, self._on_event)
+            try:
+                reason = await run_child(arguments, self._on_event)
+            except* OSError as errors:  # The office must go on, because it may keep the ledger.
+                reason = describe_failure(errors)
             self.stop()
             self.problem = reason
 

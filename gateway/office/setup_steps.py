@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from gateway.office.payout_steps import Status, Step
@@ -15,13 +16,19 @@ _REMOVED: Final = frozenset({DeviceState.RETIRED, DeviceState.REVOKED})
 
 
 def setup_steps(
-    report: NightReport, prices: Catalogue | None, staff: StaffList | None, *, has_backup: bool, has_sold: bool
+    report: NightReport,
+    prices: Catalogue | None,
+    staff: StaffList | None,
+    unjoined: Sequence[str],
+    *,
+    has_backup: bool,
+    has_sold: bool,
 ) -> dict[str, Step]:
-    """Return the steps by name, in their order."""
+    """Return the steps by name, in their order. `unjoined` names the devices with an unused join code."""
     steps = {
         "prices": _prices_step(prices),
         "staff": _staff_step(staff),
-        "devices": _devices_step(report),
+        "devices": _devices_step(report, unjoined),
         "backup": _backup_step(has_backup=has_backup),
         "sale": _sale_step(report, has_sold=has_sold),
     }
@@ -43,7 +50,9 @@ def _staff_step(staff: StaffList | None) -> Step:
     return Step(Status.DONE, f"{format_count(len(staff.cashiers), 'cashier')} can sign in with a PIN.")
 
 
-def _devices_step(report: NightReport) -> Step:
+def _devices_step(report: NightReport, unjoined: Sequence[str]) -> Step:
+    if unjoined:
+        return Step(Status.CHECK, f"Waiting to join: {format_list(unjoined, _NAMES_MAX)}.")
     registers = [device for device in report.devices if device.state not in _REMOVED]
     if not registers:
         return Step(Status.AVAILABLE, "No register has joined yet. Each bar and top-up desk needs one.")
@@ -55,7 +64,7 @@ def _devices_step(report: NightReport) -> Step:
 def _backup_step(*, has_backup: bool) -> Step:
     if has_backup:
         return Step(Status.DONE, "Make another after each night.")
-    return Step(Status.AVAILABLE, "Without one, losing this computer means losing the event's keys.")
+    return Step(Status.AVAILABLE, "None is on record here. Without one, losing this computer loses the event's keys.")
 
 
 def _sale_step(report: NightReport, *, has_sold: bool) -> Step:

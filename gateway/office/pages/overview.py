@@ -16,6 +16,8 @@ from gateway.office.setup_steps import setup_steps
 from mesh.dashboard.page import render_page
 from mesh.errors import LocalError
 from mesh.messages import sentences
+from mesh.office.join_server import unused_codes
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.web.markup import Markup
 
 routes = Routes()
@@ -61,8 +63,9 @@ def _find_setup_steps(visit: Visit) -> dict[str, Step] | None:
         return None
     _, takings = replica.sales.select("")
     has_sold = any(hour.sales for hour in takings.hours.values())
+    unjoined = [device.name for device in unused_codes(open_authority(visit.venue / AUTHORITY_DIRECTORY))]
     return setup_steps(
-        replica.report, replica.prices, replica.staff, has_backup=visit.office.has_backup, has_sold=has_sold
+        replica.report, replica.prices, replica.staff, unjoined, has_backup=visit.office.has_backup, has_sold=has_sold
     )
 
 

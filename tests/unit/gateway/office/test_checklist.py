@@ -31,7 +31,7 @@ def test_new_event_has_no_alarm_and_ticks_its_steps(tmp_path):
         browser.get("/backup/download")
         page = browser.get("/")
         assert "Staff Done 1 cashier" in page.text
-        assert "Bars and devices Next No register has joined yet" in page.text
+        assert "Bars and devices Check Waiting to join: Bar A." in page.text
         assert "Backup Done" in page.text
         assert "Test sale Not yet" in page.text
 
@@ -43,3 +43,10 @@ def test_unsettled_sale_is_not_ticked_and_hides_no_problem(tmp_path):
         assert event.cloned_number in page.text
         with browser.paired("Manager", "manager") as phone:
             assert "Test sale" not in phone.get("/").text
+
+
+def test_rehearsal_that_cannot_start_leaves_the_office_running(tmp_path, monkeypatch):
+    with TeamEvent(tmp_path) as event, running_office(event.office) as browser:
+        monkeypatch.setattr("sys.executable", str(tmp_path / "removed-python"))
+        browser.submit(browser.get("/rehearsal"), "/rehearsal/start")
+        assert "removed-python" in browser.wait_for("/rehearsal", "The rehearsal stopped").text
