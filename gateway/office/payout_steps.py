@@ -14,6 +14,7 @@ class Status(StrEnum):
     DONE = "Done"
     NEXT = "Next"
     AVAILABLE = "Available"
+    TO_DO = "To do"
     OPTIONAL = "Optional"
     CHECK = "Check"
     """The step was taken, but may have left something to do."""

@@ -33,14 +33,14 @@ def setup_steps(
         "sale": _sale_step(report, has_sold=has_sold),
     }
     for name, step in steps.items():
-        if step.status is Status.AVAILABLE:
+        if step.status is Status.TO_DO:
             return steps | {name: step._replace(status=Status.NEXT)}
     return steps
 
 
 def _prices_step(prices: Catalogue | None) -> Step:
     if prices is None:
-        return Step(Status.AVAILABLE, "Enter what you sell, or upload a spreadsheet.")
+        return Step(Status.TO_DO, "Enter what you sell, or upload a spreadsheet.")
     return Step(Status.DONE, f"The price list has {format_count(len(prices.products), 'product')}.")
 
 
@@ -55,7 +55,7 @@ def _devices_step(report: NightReport, unjoined: Sequence[str]) -> Step:
         return Step(Status.CHECK, f"Waiting to join: {format_list(unjoined, _NAMES_MAX)}.")
     registers = [device for device in report.devices if device.state not in _REMOVED]
     if not registers:
-        return Step(Status.AVAILABLE, "No register has joined yet. Each bar and top-up desk needs one.")
+        return Step(Status.TO_DO, "No register has joined yet. Each bar and top-up desk needs one.")
     if unheard := [register.name for register in registers if register.presence.heard_ms is None]:
         return Step(Status.CHECK, f"Not heard from yet: {format_list(unheard, _NAMES_MAX)}.")
     return Step(Status.DONE, f"The office has heard from {format_count(len(registers), 'register')}.")
@@ -64,14 +64,14 @@ def _devices_step(report: NightReport, unjoined: Sequence[str]) -> Step:
 def _backup_step(*, has_backup: bool) -> Step:
     if has_backup:
         return Step(Status.DONE, "Make another after each night.")
-    return Step(Status.AVAILABLE, "None is on record here. Without one, losing this computer loses the event's keys.")
+    return Step(Status.TO_DO, "None is on record here. Without one, losing this computer loses the event's keys.")
 
 
 def _sale_step(report: NightReport, *, has_sold: bool) -> Step:
     if not report.devices:
         return Step(Status.WAITING, "Add a register first.")
     if not has_sold:
-        return Step(Status.AVAILABLE, "Top up a wristband, and buy something. This is a real sale, which you can void.")
+        return Step(Status.TO_DO, "Top up a wristband, and buy something. This is a real sale, which you can void.")
     # A sale that was voided leaves no amount in the ledger.
     is_all_settled = not any(register.money.unsettled_minor for register in report.devices)
     if report.money.in_ledger_minor > 0 or is_all_settled:

@@ -6,6 +6,7 @@ from io import BytesIO
 from PIL import Image
 
 from tests.support.browser.festival_pictures import visit
+from tests.support.office import running_office
 
 BYTES_MAX = 60_000
 OFFICE_SIZE = 1024, 640
@@ -27,6 +28,18 @@ def picture_element(page, selector, width, path):
     box = page.run(f"document.querySelector({selector!r}).getBoundingClientRect().toJSON()")
     clip = {key: box[key] for key in ("x", "y", "width", "height")} | {"scale": width / box["width"]}
     save(page.call("Page.captureScreenshot", clip=clip)["data"], path)
+
+
+def picture_checklist(browser, directory, output):
+    with running_office(directory / "new-event") as office:
+        office.submit(office.get("/"), "/create", name="Riverside Festival")
+        office.confirm(
+            office.submit(office.get("/lists"), "/lists/prices", list=b"product,price\nLager,5.50\nCola,4\n")
+        )
+        office.wait_for("/", "The ledger is running")
+        page = browser.open(f"{office.origin}/#{office.token}", 1280, 600)
+        page.until("document.querySelector('#setup') && document.querySelector('#sync[data-age]')")
+        save(page.call("Page.captureScreenshot")["data"], output / "office-checklist.png")
 
 
 def picture_tasks(browser, output):

@@ -48,7 +48,7 @@ def test_new_event_asks_for_a_backup_that_restores(tmp_path):
         page = browser.get("/backup")
         assert "Download the backup first" in browser.submit(page, "/backup/confirm", stored="on").text
         backup = browser.get("/backup/download").body
-        assert "Backup Available" in browser.get("/").text
+        assert "Backup To do" in browser.get("/").text
         assert "Backup Done" in browser.submit(browser.get("/backup"), "/backup/confirm", stored="on").text
         assert "<Lake>" not in browser.get("/").html
     with tarfile.open(fileobj=io.BytesIO(backup)) as archive:
