@@ -45,17 +45,15 @@ _ROUNDED_NOTICES: Final = frozenset(
 
 def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_ABILITIES) -> str:
     match screen:
-        case Green(intent=intent, balance_minor=balance) if result := correction_result(
-            screen, currency, abilities.cash_increment
-        ):
+        case Green(intent=intent) if result := correction_result(screen, currency, abilities.cash_increment):
             done = f"{'ALREADY DONE: ' * screen.already_paid}{_tap_result(intent, currency)}"
-            return f"GREEN  {done}; {_balance_text(intent, balance, currency)}. {result}"
-        case Green(intent=intent, balance_minor=balance, already_paid=True):
+            return f"GREEN  {done}; {_balance_text(screen, currency)}. {result}"
+        case Green(intent=intent, already_paid=True):
             before = "ALREADY PAID, serve" if is_served(intent) else "ALREADY DONE"
-            return f"GREEN  {before}: {_tap_result(intent, currency)}; {_balance_text(intent, balance, currency)}"
-        case Green(intent=intent, balance_minor=balance, ms=milliseconds):
+            return f"GREEN  {before}: {_tap_result(intent, currency)}; {_balance_text(screen, currency)}"
+        case Green(intent=intent, ms=milliseconds):
             done = _tap_result(intent, currency, _GREEN_INSTRUCTIONS.get(intent.operation, ""))
-            return f"GREEN  {done}; {_balance_text(intent, balance, currency)}  [{milliseconds:.0f} ms]"
+            return f"GREEN  {done}; {_balance_text(screen, currency)}  [{milliseconds:.0f} ms]"
         case events.OrderSettled():
             return payment_text.settled_line(screen, currency)
         case Red(card=card, account=account, refusal=refusal):
@@ -68,9 +66,19 @@ def format_line(screen: Screen, currency: Currency, abilities: Abilities = ALL_A
             return f"       balance {currency.format(balance)}{statement}"
 
 
-def _balance_text(intent: Intent, balance_minor: int, currency: Currency) -> str:
+def _balance_text(screen: Green, currency: Currency) -> str:
+    intent = screen.intent
     number = f"  (wristband {wristband_number(intent.card)})" if intent.operation in SHOWS_NUMBER else ""
-    return f"balance {currency.format(balance_minor)}{number}"
+    return "  ".join([f"balance {currency.format(screen.balance_minor)}{number}", *remainder_notes(screen, currency)])
+
+
+def remainder_notes(screen: Green, currency: Currency) -> list[str]:
+    """Say why a payout has left a balance."""
+    notes = (
+        (_("{amount} stays as a crew allowance."), screen.remainder.allowance_minor),
+        (_("Up to {amount} more can be paid out after a sync."), screen.remainder.unsynced_minor),
+    )
+    return [note.format(amount=currency.format(minor)) for note, minor in notes if minor]
 
 
 def is_served(intent: Intent) -> bool:

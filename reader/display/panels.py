@@ -21,7 +21,15 @@ from mesh.payments.views.wristbands.number import wristband_number
 from mesh.replication.backlog import Backlog
 from reader.display import assistance, balance_text, payment_panels, payment_text, prompts
 from reader.display.correction_text import correction_prompt, correction_result
-from reader.display.lines import decline_text, is_served, notice_text, order_text, previous_order_text, products_of
+from reader.display.lines import (
+    decline_text,
+    is_served,
+    notice_text,
+    order_text,
+    previous_order_text,
+    products_of,
+    remainder_notes,
+)
 from reader.display.notices import CONFIRM_SERVED, in_context, notice_style, operation_variant
 from reader.display.panel_parts import Choice, Light, Panel, Sound, order_choices
 from reader.messages import NOT_CHARGED, Situation
@@ -302,6 +310,8 @@ def _green(screen: Green, currency: Currency, cash_increment: int) -> Panel:
         staff = sentences(staff, payment_text.cash_text(intent.cash_minor, currency))
     if intent.order is not None and intent.order.payments and is_served(intent):
         staff = sentences(staff, _("Total paid: {amount}.").format(amount=currency.format(intent.order.total_minor)))
+    if notes := remainder_notes(screen, currency):
+        staff = sentences(staff, *notes)
     if intent.operation in SHOWS_NUMBER or operation is CREW_ALLOWANCE:
         staff = sentences(staff, _("Wristband {number}").format(number=wristband_number(intent.card)))
     attendee = _("Your balance: {amount}").format(amount=currency.format(screen.balance_minor))

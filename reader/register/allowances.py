@@ -10,6 +10,7 @@ from typing import Final
 
 import trio
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.messages import _
 from mesh.payments.entries.allowance_notice import NOTICE_BODY
@@ -30,20 +31,27 @@ async def prepare_allowance(device: Device) -> None:
         raise RegisterError(_("ask the office to upgrade the accounting rules: allowances need version 7"))
     if own_trader(device):
         raise RegisterError(_("use one of the organiser's tills: a trader's till gives no allowances"))
+    # A notice restricts every payout for good, so publish none that is known to stay unanswered.
+    if outdated := device.views.rules.behind(uninformed_tills(device.views), device.views.money_rules()):
+        raise _waiting_for(outdated)
     await _publish_notice(device)
     deadline = trio.current_time() + ANSWER_TIMEOUT_S
-    while names := uninformed_tills(device.views):
+    while tills := uninformed_tills(device.views):
         if trio.current_time() >= deadline:
-            text = _("first connect these tills, and update any that are older: {tills}. They would pay allowances out")
-            raise RegisterError(text.format(tills=", ".join(names)))
+            raise _waiting_for(tills)
         await trio.sleep(POLL_S)
 
 
-def uninformed_tills(views: DeviceViews) -> list[str]:
-    """Return the names of the tills that have not answered. One that lacks rules 7 never does."""
+def _waiting_for(tills: list[DeviceCertificate]) -> RegisterError:
+    text = _("first connect these tills, and update any that are older: {tills}. They would pay allowances out")
+    return RegisterError(text.format(tills=", ".join(till.name for till in tills)))
+
+
+def uninformed_tills(views: DeviceViews) -> list[DeviceCertificate]:
+    """Return the tills that have not answered. One that lacks rules 7 never does."""
     with views.changing:
         silent = [till for till in tills_in_service(views) if till.serial not in views.allowance_tills]
-        return [till.name for till in silent if till not in lost_tills(views)]
+        return [till for till in silent if till not in lost_tills(views)]
 
 
 async def answer_notices(device: Device) -> None:

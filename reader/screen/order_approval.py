@@ -75,7 +75,7 @@ def refuse_second_refund(command: Command, state: TapState, cards: WristbandsVie
             if not (body.wristband_minor and body.purchase and records.intersection(body.purchase.taps)):
                 continue
             left_minor = refundable_minor(account, body.purchase, body.serial)
-            if sum(voids.values()) > left_minor:
+            if min(sum(voids.values()), -refund.goods_minor) > left_minor:
                 amount_minor = refunded_minor(
                     account, (tap for tap in account.counted if tap.written in body.purchase.taps)
                 )

@@ -37,6 +37,7 @@ from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.card import ValidWristband, record_of, seal
 from reader.orders.giveaways import giveaway_drafts, giveaway_of
 from reader.orders.intent import NO_SALES, Intent, IntentDraft, OpenIntent, SalesState
+from reader.orders.operations import TOP_UP_VOID
 from reader.orders.order import CheckoutOrder, OrderPayment
 from reader.orders.saved_order import SAVED_ORDER_KEY, SavedOrder
 from reader.payments.handler import Pay
@@ -237,11 +238,21 @@ class Checkout:
         venue, device = self._venue, AuthorisingDevice(self._identity.roles, self._key_id)
         lookups = (venue.name_of, venue.account_of, self._storage_obstacle, venue.voucher_uses)
         of_intents = self._standing_after, self._usable_after
-        return TapContext(self._now_us(), venue.terms(), device, *lookups, *of_intents, venue.ticket_credit)
+        return TapContext(
+            self._now_us(), venue.terms(), device, *lookups, *of_intents, venue.ticket_credit, self._remainder_after
+        )
 
     def _usable_after(self, intent: Intent) -> int:
         read = record_of(intent.witness) if intent.witness else None
         return self._venue.usable_after(read, record_of(intent.written))
+
+    def _remainder_after(self, intent: Intent) -> events.Remainder:
+        is_payout = intent.operation is Operation.PAYOUT and intent.info is not TOP_UP_VOID
+        if not is_payout or not (left_minor := self._usable_after(intent)):
+            return events.Remainder()
+        status = self._venue.settlement_status(intent.card, record_of(intent.witness))
+        allowance_minor = min(left_minor, status.likely_allowance_minor())
+        return events.Remainder(allowance_minor, min(left_minor, status.possible_allowance_minor()) - allowance_minor)
 
     def _standing_after(self, intent: Intent) -> WristbandStanding:
         return self._venue.standing(
@@ -395,7 +406,9 @@ class Checkout:
 
     def expected_result(self, intent: Intent) -> events.Green | None:
         """Return the green light that a tap will end in if nothing fails, unless it has none."""
-        return events.Green(intent, self._usable_after(intent), 0.0, False) if _has_green_light(intent) else None
+        if not _has_green_light(intent):
+            return None
+        return events.Green(intent, self._usable_after(intent), 0.0, False, self._remainder_after(intent))
 
     def _between_taps(
         self, effect: events.PostCredit | events.UpdateIntent | events.LogSightings

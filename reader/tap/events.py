@@ -161,6 +161,14 @@ Event: TypeAlias = StaffEvent | Pay | TerminalResult | WristbandRead | Wristband
 
 
 @dataclass(frozen=True, slots=True)
+class Remainder:
+    """What a payout leaves on the wristband because it is, or may be, a crew allowance."""
+
+    allowance_minor: int = 0
+    unsynced_minor: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class Green:
     """A successful tap. Shown only after its TAP entry is durable."""
 
@@ -170,6 +178,7 @@ class Green:
     """Time from detecting the wristband to the durable entry."""
     already_paid: bool
     """True if the tap was committed before this presentation, so nothing was charged now."""
+    remainder: Remainder = Remainder()
 
 
 @dataclass(frozen=True, slots=True)

@@ -301,7 +301,9 @@ def _resolve_earlier_tap(
 
 
 def _show_paid(state: TapState, intent: Intent, armed: Basket | None, context: TapContext) -> Transition:
-    green = Green(intent, context.usable_after(intent), 0.0, already_paid=True)
+    green = Green(
+        intent, context.usable_after(intent), 0.0, already_paid=True, remainder=context.remainder_after(intent)
+    )
     return replace(state, phase=phases.Acknowledging(intent, armed)), (Show(green),)
 
 
@@ -476,7 +478,8 @@ def _on_committed(state: TapState, phase: phases.Committing, context: TapContext
     if state.queue is not None and state.queue.tap_id == intent.tap_id:
         armed = next_in_queue(state.queue, intent)
     elapsed_ms = (context.now_us - phase.began_us) / 1000
-    green = Green(intent, context.usable_after(intent), elapsed_ms, already_paid=False)
+    remainder = context.remainder_after(intent)
+    green = Green(intent, context.usable_after(intent), elapsed_ms, already_paid=False, remainder=remainder)
     open_intents = tuple(
         replace(opened, committed=True) if opened.intent.tap_id == intent.tap_id else opened
         for opened in state.open_intents

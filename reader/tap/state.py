@@ -98,6 +98,7 @@ class TapContext:
     """Looks up the evidence about the record that a torn tap may have written."""
     usable_after: Callable[[Intent], int] = lambda intent: record_of(intent.written).balance
     ticket_credit: Callable[[bytes], TicketCredit] = TicketCredit
+    remainder_after: Callable[[Intent], events.Remainder] = lambda intent: events.Remainder()
 
     @property
     def cash_increment(self) -> int:

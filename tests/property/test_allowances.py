@@ -1,10 +1,13 @@
 """Crew allowances at registers that run the production program on virtual time."""
 
+from functools import partial
+
 import pytest
 
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.reading import read_journal
 from gateway.settlement.reports.takings_report import stored_takings
+from mesh.payments.running.rules_version import announce_rules_version
 from mesh.payments.service.night import open_holdings, read_night
 from mesh.payments.views.night.scope import WHOLE_EVENT
 from reader.chips.image import blank_image
@@ -27,7 +30,9 @@ def test_queue_needs_one_pin_and_serves_each_wristband_once(tmp_path):
             await till.host.present(band)
         await till.do("cancel")
         await till.host.present(crew[3])
-        await till.do("sale 5", "tap", "payout", "tap")
+        await till.do("sale 5", "tap", "payout")
+        screens = await till.host.present(till.band)
+        assert "EUR 25.00 stays as a crew allowance" in screens[-1].text
 
     office = play(tmp_path, scene)
     report = read_night(office)
@@ -43,10 +48,19 @@ def test_queue_needs_one_pin_and_serves_each_wristband_once(tmp_path):
 
 def test_till_that_never_answers_is_named(tmp_path, monkeypatch):
     async def ignore_notices(device):
-        """As a release without rules 7 does."""
+        """As a till that is offline does."""
 
     async def scene(till):
         await till.refuses("refund 30 crew", "first connect these tills")
 
     monkeypatch.setattr("reader.program.app.answer_notices", ignore_notices)
+    play(tmp_path, scene, supervisors=())
+
+
+def test_refusal_because_of_an_older_till_changes_no_payout(tmp_path, monkeypatch):
+    async def scene(till):
+        await till.refuses("refund 30 crew", "update any that are older")
+        assert not till.host.device.views.has_allowances()
+
+    monkeypatch.setattr("reader.program.app.announce_rules_version", partial(announce_rules_version, newest=6))
     play(tmp_path, scene, supervisors=())

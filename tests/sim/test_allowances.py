@@ -10,7 +10,7 @@ from reader.orders.intent import next_basket
 from reader.payments.handler import Pay
 from reader.payments.refunds import plan_refund
 from reader.tap.commands import NewOrder
-from reader.tap.events import Arm, Green
+from reader.tap.events import Arm, Green, Remainder
 from tests.simulators.people.money.scenes import after
 from tests.simulators.people.truth import Flow
 from tests.support.register.orders import BEER, CASH, CUP, TIP, WRISTBAND, sale_of
@@ -88,3 +88,19 @@ def test_credit_for_an_order_that_never_came_restores_the_allowance():
         credit = NewOrder(Operation.REFUND, 5_00, reason=CreditReason.UNDELIVERED)
         festival.counters.order(festival.devices[0], person, person.chips[0], credit)
         assert own_and_allowance(festival) == (10_00, 30_00)
+
+
+@pytest.mark.parametrize(
+    ("story", "remainder"),
+    [
+        (CREW, Remainder(allowance_minor=30_00)),
+        (f"{CREW} partition@C buy@C=4", Remainder(allowance_minor=26_00, unsynced_minor=4_00)),
+        ("Bob.give_allowance top_up=10 partition@B top_up@B=50", Remainder(unsynced_minor=50_00)),
+        ("top_up=10", Remainder()),
+    ],
+)
+def test_partial_payout_explains_the_rest(story, remainder):
+    with after(story) as festival:
+        till = festival.devices[0]
+        till.enter(Arm(NewOrder(Operation.PAYOUT, 0).to_basket(b"p" * 16, 0)))
+        assert till.present(festival.people[0, ""].chips[0])[-1].remainder == remainder

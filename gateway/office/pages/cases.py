@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -81,10 +82,16 @@ def wristbands(visit: Visit) -> Page:
         except LocalError as error:
             found["problem"] = message_of(error)
     if found["history"]:
+        found["rows"] = _history_rows(found["history"])
         with suppress(TapmeshError):  # The page then says that the claims are unreadable.
             found["claims"] = _read_claims(visit, bytes.fromhex(found["history"]["card"]))
     context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES}
     return Page("wristbands.html", **context, **found, **_WORDING)
+
+
+def _history_rows(history: Fields) -> list[Fields]:
+    """Insert the adjustments by time. Taps keep the wristband's order, whatever their registers' clocks say."""
+    return list(heapq.merge(history["taps"], history["adjustments"], key=lambda row: row["time_ms"] or 0))
 
 
 def _read_state(replica: Replica, card: bytes) -> Fields:

@@ -31,6 +31,7 @@ from mesh.payments.views.sales.postings import LINE_KINDS, Posting, Postings, Sa
 from mesh.payments.views.sales.takings import Takings, sum_takings
 from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, merge_postings, tally
 from mesh.payments.views.workplaces import adjusted_bar
+from mesh.payments.views.wristbands.allowance import adjusts_allowance
 
 _WITHOUT_LINES: Final = {
     SalesAccount.UNITEMISED: OPEN_AMOUNT_LABEL,
@@ -87,6 +88,8 @@ def place_adjustments(adjustments: Iterable[ManagerAdjustment], views: DeviceVie
 
 def _adjustment_takings(adjustment: ManagerAdjustment) -> Takings:
     """Divide an adjustment's two signed amounts into sales, refunds, top-ups and payouts."""
+    if adjusts_allowance(adjustment):
+        return Takings(refunded_minor=-adjustment.sales_minor, credits_minor=-adjustment.sales_minor)
     takings = Takings()
     takings.sold_minor = max(0, adjustment.sales_minor)
     takings.refunded_minor = max(0, -adjustment.sales_minor)
@@ -163,8 +166,9 @@ class TakingsReport:
             self.adjusted[serial] = sum_takings([self.adjusted[serial], takings])
             self.bar_hours[key] = sum_takings([self.bar_hours[key], takings])
             if adjustment.sales_minor:
+                label = CREDITS_LABEL if adjusts_allowance(adjustment) else ADJUSTED_LABEL
                 for posting in adjusted_sales(adjustment):
-                    self.products.by_name[_REFUNDED_LABEL if adjustment.purchase else ADJUSTED_LABEL].credit(posting)
+                    self.products.by_name[_REFUNDED_LABEL if adjustment.purchase else label].credit(posting)
                     self.products.by_rate[posting.rate].credit(posting)
 
     def total(self) -> Takings:

@@ -24,7 +24,6 @@ from mesh.messages import capitalise
 from mesh.office.closing.plan import has_unsigned_outcomes
 from mesh.office.payouts.planning import event_config
 from mesh.office.traders.lost_tills import find_lost_tills
-from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.fields import SEQ, TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
@@ -38,9 +37,8 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import LostDevice, lost_devices
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.report import NightReport
-from mesh.payments.views.sales.postings import Posting, SalesAccount
+from mesh.payments.views.sales.postings import Posting
 from mesh.payments.views.sales.totals import merge_postings
-from mesh.payments.views.wristbands.allowance import is_interrupted_allowance
 from mesh.payments.views.wristbands.losses import LossAccount, LossReason, WristbandLoss
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
@@ -199,10 +197,7 @@ class _Builder:
         body = placed.body
         heading = self._draft.at_end(f"Adjustment: {body.reason.name.lower().replace('_', ' ')}", placed.night)
         holder = self._sellers.holder(body.serial, placed.night, placed.bar)
-        items = adjusted_sales(body)
-        if is_interrupted_allowance(body):
-            items = tuple(item._replace(account=SalesAccount.CREDITS, reason=CreditReason.CREW) for item in items)
-        for item in items:
+        for item in adjusted_sales(body):
             self._draft.post_item(heading, item, holder)
         self._draft.post(heading, body.top_ups_minor, debit=self._top_up_account(body, holder), credit=Account.GUESTS)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 
@@ -24,6 +25,7 @@ from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 class Risk(StrEnum):
     CLONES = "clones"
     REPLACEMENTS = "replacements"
+    ALLOWANCES = "allowances"
     CASH_PAYOUTS = "cash_payouts"
     REJECTED = "rejected"
     GUESSED = "guessed"
@@ -42,9 +44,11 @@ def find_risks(
     released = holdings.views.approvals.released_unused({key_id(device.log_key) for device, _ in lost})
     decided = list(find_decided(holdings.views, entry_reader(holdings)))
     cards = holdings.views.cards
+    unpaid = _possibly_unpaid_credits(holdings, placed, sellers, at_traders)
     return {
         Risk.CLONES: sum(unreimbursed_clones(HeldCases(holdings)).values()),
-        Risk.REPLACEMENTS: _possible_replacements_minor(holdings, placed, sellers, at_traders),
+        Risk.REPLACEMENTS: unpaid[Risk.REPLACEMENTS],
+        Risk.ALLOWANCES: unpaid[Risk.ALLOWANCES],
         Risk.CASH_PAYOUTS: sum(charged_cash_minor(cards, card) for card in cards.case_candidates()),
         Risk.REJECTED: sum(taps.rejected_minor(posted) for taps, posted in decided) + withheld_sales_minor(holdings),
         Risk.GUESSED: sum(abs(posted.sales_minor) for taps, posted in decided if taps.is_party_guessed),
@@ -53,20 +57,23 @@ def find_risks(
     }
 
 
-def _possible_replacements_minor(
+def _possibly_unpaid_credits(
     holdings: Holdings, placed: Iterable[PlacedAdjustment], sellers: Sellers, at_traders: Mapping[TillNight, LostTill]
-) -> int:
-    """Once the treasurer has stated what arrived, a replacement is a shortage instead."""
-    total_minor = 0
+) -> Counter[Risk]:
+    """Once the treasurer has stated what arrived, a replacement or an allowance is a shortage instead."""
+    unpaid = Counter[Risk]()
     for adjustment in placed:
         body = adjustment.body
-        if not body.may_be_replacement:
+        if not body.is_unverified or body.top_ups_minor < 0:
             continue
+        risk = Risk.REPLACEMENTS if body.may_be_replacement else None
         if body.serial and sellers.holder(body.serial, adjustment.night, adjustment.bar) != ORGANISER:
             till = at_traders.get(TillNight(body.serial, adjustment.night))
             is_open = till is not None and till.credits.awaits_takings
         else:
             is_open = holdings.views.takings.latest() is None
-        if is_open:
-            total_minor += body.top_ups_minor
-    return total_minor
+            if holdings.views.has_allowances():
+                risk = Risk.ALLOWANCES
+        if is_open and risk is not None:
+            unpaid[risk] += body.top_ups_minor
+    return unpaid

@@ -35,6 +35,7 @@ _LOST: Final = SECTIONS[Account.LOSSES][0]
 _RISK_LABELS: Final = {
     Risk.CLONES: "Cloned wristbands, not reimbursed",
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
+    Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
     Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
     Risk.REJECTED: "Rejected taps, such as a stolen device's, if they were real",
     Risk.GUESSED: "Sales and refunds whose seller is a guess",

@@ -47,7 +47,7 @@ from mesh.payments.views.sales.sale_reader import read_sale
 from mesh.payments.views.sales.takings import SUMMED_FIELDS, Takings, sum_takings
 from mesh.payments.views.sales.totals import SalesTotal, group_by_hour
 
-_FORMAT: Final = 8
+_FORMAT: Final = 9
 """Raise this whenever the sales model or the layout of the files changes."""
 _FINGERPRINT_BYTES: Final = 8
 _MINUTE_MS: Final = 60_000
@@ -92,6 +92,7 @@ _CASHIER_ROW: Final = RowFormat(
         "paid_out_minor",
         "cups_sold",
         "cups_returned",
+        "allowances_minor",
     ),
 )
 _SHIFT_ROW: Final = RowFormat(ShiftSummary, ("nights", "receipts", "sold_minor", "z", "closed_ms", "counted_minor"))

@@ -17,6 +17,7 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import find_registers
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.formats.tap_labels import ALLOWANCE, with_prefix
 from mesh.payments.remedies import Caution, SettleMissingTaps, ShowCase, option
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import current_night, find_nights
@@ -26,8 +27,10 @@ from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.workplaces import adjusted_bar, bars_in_night, bars_with_sales, with_bar
 from mesh.payments.views.wristbands.adjustments import adjustment_id
+from mesh.payments.views.wristbands.allowance import is_allowance
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, paid_out_minor
+from mesh.payments.views.wristbands.replacements import with_predecessors
 
 REPEATED: Final = "This is already recorded. For a further adjustment of the same amount, give another note."
 _NO_BAR: Final = "no bar"
@@ -167,6 +170,8 @@ def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None
     nights = find_nights(holdings.views)
     request = b"".join(replace(draft, night=night or 0).encode() for draft in drafts)
     subject = hashlib.sha256(request).digest()[:HASH_PREFIX_BYTES]
+    if is_void := _voids_allowance(holdings, drafts[0]):
+        subject = with_prefix(subject, ALLOWANCE)
     chosen_night = current_night(nights) if night is None else select_night(nights, night)
     drafts = [replace(draft, subject=subject, night=chosen_night.number) for draft in drafts]
     if register:
@@ -184,7 +189,22 @@ def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None
         for body in plan.adjustments
         for note in check_balance(holdings, body.card, body.wristband_minor, body.sales_minor)
     ]
+    if is_void:
+        notes.append("This voids a crew allowance that this till gave, and is no sale.")
     return replace(plan, notes=notes if plan.adjustments else [REPEATED])
+
+
+def _voids_allowance(holdings: Holdings, draft: ManagerAdjustment) -> bool:
+    """Return True if this returns to a register at most what it gave that guest as allowances."""
+    if not draft.card or draft.sales_minor <= 0:
+        return False
+    cards = holdings.views.cards
+    given_minor = 0
+    for account in map(cards.account, with_predecessors(cards, draft.card)):
+        for tap in filter(is_allowance, account.counted):
+            if holdings.geneses[cards.log_id(tap)].certificate.serial == draft.serial:
+                given_minor += tap.amount_minor
+    return draft.sales_minor <= given_minor
 
 
 def check_balance(holdings: Holdings, card: bytes, change_minor: int, sales_minor: int = 0) -> list[str]:

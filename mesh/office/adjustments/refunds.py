@@ -29,7 +29,7 @@ from mesh.payments.views.workplaces import with_bar
 from mesh.payments.views.wristbands.cases import branch_name
 from mesh.payments.views.wristbands.movements import Activity, Movement, account_history
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
-from mesh.payments.views.wristbands.refunds import refundable_minor
+from mesh.payments.views.wristbands.refunds import deposits_and_tips_minor, refundable_minor
 from mesh.payments.views.wristbands.resolution import require_decision_rules
 
 
@@ -128,6 +128,8 @@ def _describe_purchase(sale: Movement, voids: Sequence[Movement]) -> Purchase:
     for movement in (sale, *voids):
         goods.update(_goods_by_rate(movement))
         paid_minor -= movement.delta_minor
+    # `refundable_minor` deducts these, whether or not the office knew of the void.
+    paid_minor += deposits_and_tips_minor(tap for void in voids for tap in void.taps)
     kept = tuple((rate, gross_minor) for rate, gross_minor in goods.items() if gross_minor > 0)
     return Purchase(tuple(tap.written for tap in sale.taps), max(0, paid_minor - goods.total()), kept)
 

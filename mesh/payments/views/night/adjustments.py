@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.views.device_views import DeviceViews
@@ -15,6 +16,7 @@ from mesh.payments.views.night.report import AdjustedTotals
 from mesh.payments.views.register.vat import apportion, net_amount
 from mesh.payments.views.sales.postings import Posting, Postings, SalesAccount
 from mesh.payments.views.sales.running_totals import Totals
+from mesh.payments.views.wristbands.allowance import adjusts_allowance
 
 
 class NightAdjustment(NamedTuple):
@@ -38,7 +40,8 @@ def night_adjustments(views: DeviceViews, nights: Sequence[Night], *reasons: Rea
 def adjusted_takings(logs: LogExtents, adjustments: Iterable[NightAdjustment]) -> Iterator[LogTotals]:
     """Yield what each adjustment adds to a register's night. The organiser's have the serial 0."""
     for night, log_id, seq, _, body in adjustments:
-        totals = Totals(body.sales_minor, body.top_ups_minor)
+        credits_minor = -body.sales_minor if adjusts_allowance(body) else 0
+        totals = Totals(body.sales_minor, body.top_ups_minor, credits_minor=credits_minor)
         is_settled = seq <= logs.settled_seq(log_id)
         settled = totals if is_settled else Totals()
         unsettled = Totals() if is_settled else totals
@@ -47,6 +50,8 @@ def adjusted_takings(logs: LogExtents, adjustments: Iterable[NightAdjustment]) -
 
 def adjusted_sales(body: ManagerAdjustment) -> Postings:
     """Return the credits for an adjustment's sales. The office posts returned deposits without a register."""
+    if adjusts_allowance(body):
+        return (Posting(SalesAccount.CREDITS, -body.sales_minor, PaymentMethod.WRISTBAND, reason=CreditReason.CREW),)
     if body.purchase is None:
         is_return = body.reason is Reason.MISSING_TAPS and body.serial is None and body.sales_minor < 0
         account = SalesAccount.DEPOSITS_RETURNED if is_return else SalesAccount.UNITEMISED

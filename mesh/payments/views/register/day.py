@@ -78,6 +78,8 @@ class CashierTotal:
     cups_sold: int = 0
     cups_returned: int = 0
     """The numbers of deposit items, less those on refund receipts."""
+    allowances_minor: int = 0
+    """Crew allowances, which `credits_minor` contains."""
 
     def __add__(self, other: CashierTotal) -> CashierTotal:
         return CashierTotal(*(getattr(self, one.name) + getattr(other, one.name) for one in fields(self)))
@@ -362,6 +364,8 @@ def _add_receipts_and_cashiers(day: BusinessDay, records: Iterable[JournalRecord
                 day.cashiers[cashier].paid_out_minor += posting.amount_minor
             elif posting.account is SalesAccount.CREDITS:
                 day.cashiers[cashier].credits_minor += posting.amount_minor
+                if posting.reason == CreditReason.CREW:
+                    day.cashiers[cashier].allowances_minor += posting.amount_minor
                 group = AdjustmentGroup(cashier, CreditReason(posting.reason))
                 day.adjustments[group].add(posting.quantity, posting.amount_minor, None)
 

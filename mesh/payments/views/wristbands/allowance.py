@@ -1,7 +1,7 @@
 """Split a balance into crew allowance and the guest's own money (spec/allowances.md).
 
 The allowance is what tills gave, less the goods bought since. All else, such as top-ups, payouts, deposits and tips,
-changes only the rest of the balance. A voided or disputed purchase counts as if it had never been made.
+changes only the rest of the balance. A voided or reimbursed purchase counts as if it had never been made.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ from mesh.payments.entries.wristband_record import decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formats.tap_labels import ALLOWANCE, PURCHASE_REFUND, goods_part
 from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.refunds import refunds_by_tap
+from mesh.payments.views.wristbands.reimbursements import reimbursable_minor
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
@@ -65,9 +67,21 @@ def is_interrupted_allowance(adjustment: ManagerAdjustment) -> bool:
     return adjustment.gap == UNFINISHED_TOP_UP and adjustment.subject.startswith(ALLOWANCE)
 
 
+def adjusts_allowance(adjustment: ManagerAdjustment) -> bool:
+    """Return True if its `sales_minor` gives or voids an allowance, and so is no sale."""
+    is_void = adjustment.reason is Reason.CORRECTION and adjustment.subject.startswith(ALLOWANCE)
+    return is_void or is_interrupted_allowance(adjustment)
+
+
 def _has_allowance(account: WristbandAccount) -> bool:
     has_tap = any(map(is_allowance, account.counted + account.uncounted))
     return has_tap or any(is_interrupted_allowance(signed.body) for signed in account.adjustments)
+
+
+def _unreimbursed_minor(account: WristbandAccount) -> int:
+    disputed = [tap for tap in account.counted if tap.written in account.disputed]
+    reimbursed_minor = sum(credit.amount_minor for credit in account.borne if not credit.is_top_up)
+    return reimbursable_minor(account, disputed) - reimbursed_minor
 
 
 def _changes(cards: Wristbands, card: bytes) -> Iterator[_Change]:
@@ -80,14 +94,19 @@ def _changes(cards: Wristbands, card: bytes) -> Iterator[_Change]:
     for void in (tap for tap in taps if tap.operation == Operation.VOID):
         voided_minor[void.voided] += goods_part(void.tap_id, void.amount_minor)
 
-    for tap in taps:
+    refunded_minor = refunds_by_tap(account)
+    unreimbursed_minor = _unreimbursed_minor(account)
+    for tap in sorted(taps, key=lambda tap: positions[tap.written]):
         position = positions[tap.written]
         if is_allowance(tap):
             yield _Change(position, given_minor=tap.amount_minor)
         elif tap.operation == Operation.REFUND and tap.tap_id.startswith(PURCHASE_REFUND):
             yield _Change(position, bought_minor=-tap.amount_minor)
-        elif tap.operation == Operation.SALE and tap.written not in account.disputed:
+        elif tap.operation == Operation.SALE:
             kept_minor = goods_part(tap.tap_id, tap.amount_minor) - voided_minor[tap.tap_id]
+            if tap.written in account.disputed:
+                kept_minor = max(0, min(kept_minor - refunded_minor[tap.written], unreimbursed_minor))
+                unreimbursed_minor -= kept_minor
             yield _Change(position, bought_minor=max(0, kept_minor))
     for body in adjustments:
         if is_interrupted_allowance(body):

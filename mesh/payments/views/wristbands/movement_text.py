@@ -38,6 +38,8 @@ _UNNAMED_ITEMS: Final = {
 
 
 def describe_movement(movement: Movement) -> str:
+    if movement.activity is Reason.REFUND and not movement.delta_minor:
+        return _("Refund no longer counts: it was cancelled, or the money was returned another way")
     activity, items = _ACTIVITIES[movement.activity], describe_items(movement)
     if not items:
         return activity

@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from mesh.payments.entries.manager_adjustment import Purchase, Reason
 from mesh.payments.entries.transaction import Transaction
+from mesh.payments.formats.tap_labels import goods_part
 from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAccount
 
 
@@ -41,7 +42,14 @@ def refundable_minor(account: WristbandAccount, purchase: Purchase, serial: int 
             charged_minor -= body.wristband_minor
         elif body.reason is Reason.MISSING_TAPS and body.serial == serial and body.sales_minor < 0:
             charged_minor += body.sales_minor  # A lost or torn void names no sale, so it may be this one's.
-    return max(0, charged_minor - purchase.excluded_minor)
+    voids = (tap for tap in account.counted if (tap.author, tap.voided) in sales)
+    excluded_minor = max(0, purchase.excluded_minor - deposits_and_tips_minor(voids))
+    return max(0, charged_minor - excluded_minor)
+
+
+def deposits_and_tips_minor(taps: Iterable[Transaction]) -> int:
+    """Return the part of these taps that their labels say is not for goods."""
+    return sum(tap.amount_minor - goods_part(tap.tap_id, tap.amount_minor) for tap in taps)
 
 
 def refunds_by_tap(account: WristbandAccount) -> Counter[bytes]:

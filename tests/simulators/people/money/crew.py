@@ -42,6 +42,10 @@ def check_allowances(festival: Festival) -> None:
             _check_payments(festival, guest)
             for current in dict.fromkeys(map(_current, guest.wristbands)):
                 _check_spent_first(festival, guest, [band for band in guest.wristbands if _current(band) is current])
+        else:
+            left = unspent(festival, guest)
+            message = f"{guest.name} got no allowance, and the office keeps {euros(left)} as one"
+            festival.require(left == 0, Assertion.ALLOWANCE_KEPT, message)
 
 
 def _current(band: Wristband) -> Wristband:

@@ -7,12 +7,13 @@ import pytest
 
 from gateway.settlement.journal.draft import due_to
 from gateway.settlement.journal.reading import read_journal
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Kind, Lane, Operation
 from mesh.office.adjustments.refunds import refundable_amounts
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_REFUNDS
 from mesh.payments.entries.sale import Order, SaleBody, Tender
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
+from mesh.payments.formats.tap_labels import with_goods
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.wristbands.cases import branch_name
@@ -102,6 +103,20 @@ def test_lines_that_the_register_has_refunded_are_left_out(event):
     event.bar.log.append(Kind.SALE, SaleBody(2, void.tap_id, order, (tender,), sale.tap_id).encode())
     assert "gets EUR 4.35" in event.refund(sale)
     assert event.journal() == before
+
+
+@pytest.mark.parametrize("is_refund_first", [True, False])
+def test_voided_deposit_does_not_lower_a_refund(event, is_refund_first):
+    (sale,) = event.buy(BEER, CUP, BEER, CUP)
+    if is_refund_first:
+        event.refund(sale)
+    void = event.guest.tap(event.bar.log, Operation.VOID, 8_50, tap_id=with_goods(b"v" * 16, 6_50), about=sale.tap_id)
+    order = Order(b"", 0, 0, 0, (negate_line(BEER), negate_line(CUP)))
+    tender = Tender(PaymentMethod.WRISTBAND, -8_50, void.tap_id)
+    event.bar.log.append(Kind.SALE, SaleBody(2, void.tap_id, order, (tender,), sale.tap_id).encode())
+    if not is_refund_first:
+        event.refund(sale)
+    assert event.books()[0] == 198_00
 
 
 @pytest.mark.full
@@ -219,3 +234,14 @@ def test_paired_manager_refunds_from_the_row_of_a_replaced_wristband(event):
             assert "EUR 198.00" in phone.get(f"/wristbands?number={new.card.hex()}").text
             assert sentence in phone.get("/changes").text
             assert "Refunds by a manager" in phone.get("/sales").text
+
+
+def test_history_has_refunds_in_time_order_and_explains_one_that_no_longer_counts(event):
+    (sale,) = event.buy(BEER)
+    event.refund(sale)
+    event.bar.log.time_ms = 4_000_000_000_000  # After the refund, which has the real time.
+    event.guest.void(event.bar.log, sale)
+    event.deliver()
+    with running_office(event.home) as office:
+        text = office.get(f"/wristbands?number={event.number}").text
+    assert text.index("Bar A Sale") < text.index("Refund no longer counts") < text.index("Bar A Void")
