@@ -431,6 +431,8 @@ def _time(time_ms: int | None, pattern: str) -> str:
 def describe_operation(tap: Fields) -> str:
     if tap.get("is_top_up_correction") and not tap["is_top_up_void"]:
         return _("top-up correction")
+    if tap.get("is_allowance"):
+        return _("crew allowance")
     if tap.get("is_credit"):
         return _("credit without receipt")
     return operation_label(Operation[tap["operation"].upper()], is_void=tap.get("is_top_up_void", False))

@@ -14,6 +14,7 @@ from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.reports.top_up_search import TopUpMatches
 from mesh.payments.views.wristbands.account import Basis, WristbandAccount
+from mesh.payments.views.wristbands.allowance import is_allowance
 from mesh.payments.views.wristbands.cases import (
     Branch,
     BranchTap,
@@ -231,6 +232,7 @@ def tap_fields(tap: BranchTap, account: WristbandAccount) -> Fields:
         "is_valid": transaction.is_posted,
         "is_top_up_void": tap.is_top_up_void,
         "is_credit": tap.is_credit,
+        **({"is_allowance": True} if is_allowance(transaction) else {}),
         "is_disputed": transaction.written in account.disputed,
     }
 
