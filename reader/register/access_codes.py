@@ -135,21 +135,22 @@ async def check_proof(device: Device, card: bytes, proof: Proof) -> bool:
 async def check_owner(device: Device, card: bytes, pin: str, command: str) -> bool:
     """Like :func:`check_proof`, for a lost wristband, whose finder may have its code. `command` takes the PIN."""
     config = device.venue.document()
-    owners_pin = None
+    owners_pins = None
     # The help desk must not be able to avoid a required access code by blocking the wristband.
     if config is not None and not config.reissue_needs_code:
-        owners_pin = replacement_pin(config.card_id_key, card)
+        blocks = device.views.blocks.in_force(card, device.cards)
+        owners_pins = [replacement_pin(config.card_id_key, card, block.blocked_ms) for block in blocks]
     if not pin:
-        title = _("Manager's PIN") if owners_pin is None else _("Replacement PIN from the help desk")
+        title = _("Manager's PIN") if owners_pins is None else _("Replacement PIN from the help desk")
         text = _(
             "this wristband was reported lost: the help desk must confirm its owner. Then type '{command}' and the "
             "PIN. Nothing was changed"
         ).vary(on_page="this wristband was reported lost: the help desk must confirm its owner. Nothing was changed")
         raise PinNeeded(text.format(command=command), command, title)
-    if owners_pin is None:
+    if owners_pins is None:
         await check_manager_pin(device, pin)
         return True
-    if not hmac.compare_digest(pin.encode(), owners_pin.encode()):
+    if not any(hmac.compare_digest(pin.encode(), expected.encode()) for expected in owners_pins):
         raise WrongPin(_("wrong replacement PIN: send the guest to the help desk. Nothing was changed"))
     return False
 

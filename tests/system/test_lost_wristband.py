@@ -3,9 +3,10 @@
 import re
 
 import pytest
+import trio
 
-from mesh.office.venue import read_config
-from mesh.payments.views.config.override_pin import replacement_pin
+from gateway.office.pages.blocks import describe_block
+from mesh.office.state import load_office
 from mesh.shell.net.network import Endpoint
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.inspected_screen import Gallery, InspectedScreen
@@ -55,6 +56,7 @@ def test_replacement_pin_does_not_avoid_a_required_access_code(tmp_path, stack):
     network = ("--no-mdns", "--interface=127.0.0.1", f"--peer=127.0.0.1:{till.program.first('ready')['port']}")
     run_ok(TAPMESH, "cases", "block", number, "--venue", office, *network)
     assert "was reported lost" in till.request(f"reissue {number}", "refused")["reason"]
-    pin = replacement_pin(read_config(office).card_id_key, bytes.fromhex(top_up["card"]))
+    views = trio.run(lambda: load_office(office, read_only=True)).views
+    pin = describe_block(views, bytes.fromhex(top_up["card"]))["pin"]
     assert "wrong manager's PIN" in till.request(f"reissue {number} override {pin}", "refused")["reason"]
     assert till.tap(f"reissue {number} override {manager_pin}", "replacement")["balance_minor"] == 2000

@@ -20,10 +20,11 @@ def describe_block(views: DeviceViews, wristband: bytes) -> dict[str, object] | 
     if not views.blocks.was_reported(wristband, views.cards):
         return None
     in_force = views.blocks.in_force(wristband, views.cards)
+    blocked_ms = min((block.blocked_ms for block in in_force), default=None)
     return {
-        "blocked_ms": min((block.blocked_ms for block in in_force), default=None),
+        "blocked_ms": blocked_ms,
         "delivery": find_delivery(views, wristband),
-        "pin": replacement_pin(event_config(views).card_id_key, wristband),
+        "pin": None if blocked_ms is None else replacement_pin(event_config(views).card_id_key, wristband, blocked_ms),
     }
 
 

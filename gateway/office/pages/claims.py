@@ -10,6 +10,7 @@ from gateway.office.text import claims as reports
 from mesh.limits import CLAIM_LIST_BYTES_MAX, CODE_LIST_BYTES_MAX
 from mesh.office.payouts.claim import Claim
 from mesh.office.payouts.claims import Imported, fetch_claims, list_contacts, open_claims, open_with_views
+from mesh.office.payouts.holds import awaits_owner
 from mesh.office.payouts.payee import format_iban
 from mesh.office.payouts.printed_codes import CodeImport, check_sample, import_codes, remove_codes
 from mesh.office.payouts.selection import ClaimStatus
@@ -17,6 +18,8 @@ from mesh.payments.remedies import ListClaims
 from mesh.payments.views.wristbands.number import wristband_number
 
 _ROWS_SHOWN_MAX: Final = 200
+_HELD_AS_LOST: Final = "held back: reported lost"
+_UNDECIDED: Final = (ClaimStatus.COMPETING, _HELD_AS_LOST)
 _DECISIONS: Final = {
     "choose": ("Choose", "Choose this claim?"),
     "retry": ("Pay again", "Pay this account again?"),
@@ -55,9 +58,13 @@ def list_claims(form: Submission) -> Page:
     with open_with_views(form.venue, use_page=False) as (claims, views):
         stored = [one for one in claims.store.load() if one.claim.wristband.hex().startswith(digits)]
         listed = list(reports.claim_documents(views, stored, show_accounts=form.flag("show_accounts")))
-    listed.sort(key=lambda claim: claim["status"] != ClaimStatus.COMPETING)
+        unconfirmed = {entry.claim.id.hex() for entry in stored if awaits_owner(views, entry)}
+    for claim in listed:
+        if claim["status"] == "open" and claim["claim"] in unconfirmed:
+            claim["status"] = _HELD_AS_LOST
+    listed.sort(key=lambda claim: claim["status"] not in _UNDECIDED)
     counts = Counter(claim["status"] for claim in listed)
-    return Page("claims.html", claims=listed[:_ROWS_SHOWN_MAX], counts=counts, search=form.data)
+    return Page("claims.html", claims=listed[:_ROWS_SHOWN_MAX], counts=counts, search=form.data, undecided=_UNDECIDED)
 
 
 @routes.action("/payouts/decide", "Recording the decision")

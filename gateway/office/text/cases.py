@@ -388,12 +388,12 @@ def _next_step(case: DoubleSpendCase, action: CaseAction, balance_minor: int, mo
     if balance_minor > 0:
         control = replace_at_till(number)
         return advise(
-            "The wristband stays blocked. At a till, ", control, f" moves its {money(balance_minor)} to a new one."
+            "The wristband is now blocked. At a till, ", control, f" moves its {money(balance_minor)} to a new one."
         )
     overdraft = f" It is overdrawn by {money(-balance_minor)}, which is the venue's loss." if balance_minor else ""
     if case.is_replaced:
         return f"The old wristband stays blocked.{overdraft}"
-    return f"The wristband stays blocked, and has no money left.{overdraft}"
+    return f"The wristband is now blocked, and has no money left.{overdraft}"
 
 
 def _money_format(document: Fields) -> _Money:

@@ -27,7 +27,7 @@ def is_override_pin(stored: bytes, typed: str) -> bool:
     return hmac.compare_digest(hash_pin(typed, stored[:SALT_BYTES]), stored[SALT_BYTES:])
 
 
-def replacement_pin(card_id_key: bytes, wristband: bytes) -> str:
+def replacement_pin(card_id_key: bytes, wristband: bytes, blocked_ms: int) -> str:
     """Return the PIN that the help desk gives to the owner of a blocked wristband (spec/blocks.md, "Replacement")."""
-    digest = hmac.digest(card_id_key, b"tapmesh/replacement-pin/1" + wristband, "sha256")
+    digest = hmac.digest(card_id_key, b"tapmesh/replacement-pin/1" + wristband + blocked_ms.to_bytes(8), "sha256")
     return f"{int.from_bytes(digest) % 10**PIN_DIGITS:0{PIN_DIGITS}}"

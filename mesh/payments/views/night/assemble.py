@@ -22,6 +22,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.inferred import inferred_nights
 from mesh.payments.views.night.list_conflicts import list_conflict_problems
 from mesh.payments.views.night.losses import outdated_till_problems
+from mesh.payments.views.night.lost_wristbands import used_after_block_problems
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.phase import NightTiming
@@ -84,6 +85,7 @@ class NightReporter:
         self.money = EventMoney(holdings, self._nights, self._cases, self._wording)
         self._backends = BackendsSection(holdings, self._presence, now_ms)
         self._ticket_problems = list(ticket_problems(holdings, self._wording))
+        self._block_problems = list(used_after_block_problems(holdings, self._wording))
         nights = self._nights
         self._giveaways_of = cache(lambda number: giveaways_section(holdings, nights[number - 1]))
         self._backlogs, self._backlog_problems = backlogs_section(holdings, self._presence.devices)
@@ -121,6 +123,7 @@ class NightReporter:
             *card_refund_problems(holdings.views, wording),
             *reissue_override_problems(holdings, nights, number, wording),
             *self._ticket_problems,
+            *self._block_problems,
             *backend_problems(self._backends.rows(()), wording, is_complete=is_complete),
             *outdated_till_problems(holdings.views),
             *large_giveaways,
