@@ -19,8 +19,8 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.database import BUSY_MS, DATABASE_FILE
 from mesh.core.kinds import Role
 from mesh.errors import StorageError, TapmeshError
-from mesh.office.backup import BACKUP_MADE_FILE, make_portable
-from mesh.office.hosted import LEDGER_DIRECTORY, keeps_ledger
+from mesh.office.backup import BACKUP_MADE_FILE, add_backup_time, make_portable
+from mesh.office.hosted import LEDGER_DIRECTORY, HostedState, keeps_ledger, read_hosted_state
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.office.tickets.orders import TICKETS_DIRECTORY
 from mesh.office.voucher_batches import VOUCHERS_DIRECTORY
@@ -37,8 +37,18 @@ _CACHES: Final = ("checkpoint.db*", "settlement-views.db*", "backends*.db*")
 _OMITTED: Final = (*_CACHES, f"{DATABASE_FILE}*", "*.db-*", "lock", "lock.*", ".*", f"{BACKUP_PREFIX}*")
 
 
+def require_no_move(venue: Path) -> None:
+    """During a move, neither computer has a ledger that a restored office could run."""
+    if read_hosted_state(venue / LEDGER_DIRECTORY) is HostedState.MOVING:
+        raise Refusal(
+            "the ledger is moving to a server, and would be missing, so no backup was written. Finish the server's "
+            "setup, and then back up the office here and the ledger there"
+        )
+
+
 def find_ledger_directory(venue: Path, given: Path | None) -> Path:
     """Check `given`, or else find the event's only settlement service on this computer. Raises `Refusal`."""
+    require_no_move(venue)
     if given is None and keeps_ledger(venue):
         return (venue / LEDGER_DIRECTORY).resolve()
     devices = open_authority(venue / AUTHORITY_DIRECTORY).active_devices()
@@ -71,6 +81,7 @@ def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> None:
     ):
         snapshot = Path(scratch, "snapshot")
         _add_member(archive, venue, "event")
+        add_backup_time(archive)
         for name in (AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, *_OFFICE_FILES):
             _add_tree(archive, venue / name, f"event/{name}", snapshot)
         if ledger is not None:

@@ -11,7 +11,9 @@ from typing import Final
 
 import trio
 
+from gateway.office.change_log import Change, record_change
 from gateway.office.child import wait_until_unlocked
+from gateway.office.roles import ORGANISER
 from gateway.settlement.file_store import FileStore
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
@@ -23,6 +25,8 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import replace_file
 from mesh.shell.system.lock import lock_directory
+from mesh.shell.system.output import log_to_stderr
+from mesh.shell.system.runtime import unix_ms
 
 FINAL_BACKUP_FILE: Final = "final-backup.db"
 
@@ -36,7 +40,9 @@ async def release_ledger(venue: Path, successor: str) -> Path:
         if Role.SETTLEMENT in device.roles and device.name not in {certificate.name, successor}:
             raise LocalError(f"the ledger has gone to {device.name}. Finish its setup, or replace it under Devices")
     _require_self_contained(directory)
-    replace_file(directory / DISABLED_FILE, b"")
+    if not (directory / DISABLED_FILE).exists():
+        replace_file(directory / DISABLED_FILE, b"")
+        _record_move(venue, successor)
     await wait_until_unlocked(directory)
     backup = directory / FINAL_BACKUP_FILE
     with lock_directory(directory):
@@ -47,6 +53,14 @@ async def release_ledger(venue: Path, successor: str) -> Path:
     is_revoked = any(statement.serial == certificate.serial for statement in authority.revocations())
     await revoke(venue, certificate.fingerprint, None if is_revoked else CutoffPreset.HELD)
     return backup
+
+
+def _record_move(venue: Path, successor: str) -> None:
+    title = f"The ledger stopped on this computer, to move to {successor}."
+    try:
+        record_change(venue, Change(unix_ms(), ORGANISER.name, ORGANISER.role.label, "/devices/add", title, details=[]))
+    except OSError as error:
+        log_to_stderr(f"The ledger's move is missing from the list of changes: {error}.")
 
 
 def _require_self_contained(directory: Path) -> None:

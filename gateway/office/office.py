@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from dataclasses import replace
@@ -23,6 +24,7 @@ from gateway.office.sharing import Sharing
 from gateway.office.sync import POLL_S, BackgroundSync
 from gateway.office.team import Team
 from mesh.office.backup import BACKUP_MADE_FILE
+from mesh.office.hosted import REGISTER_NAME
 from mesh.office.join_server import JoinServerOptions
 from mesh.office.location import is_venue
 from mesh.office.tickets.shop_list import ShopList
@@ -34,6 +36,8 @@ from mesh.shell.net.network import NetworkSettings
 from mesh.shell.system.lock import share_directory
 
 BACKUP_PENDING_FILE: Final = "backup-pending"
+START_S: Final = 30.0
+"""Time for the office's own ledger and register to start and sync, before their silence deserves a warning."""
 _STOP_S_MAX: Final = STOP_S_MAX + 1
 
 
@@ -60,6 +64,7 @@ class Office:
         self.shop_lists: dict[str, tuple[ShopList | None, bytes]] = {}
         """The ticket shop's list that was last uploaded, by a random token, and its file if columns can be chosen."""
         self.is_open = False
+        self._opened_at = 0.0
         self._opening, self._stopping = threading.Lock(), threading.Event()
         self._resources = ExitStack()
 
@@ -77,10 +82,17 @@ class Office:
         return detect_origin(self.venue / AUTHORITY_DIRECTORY / ROOT_KEY_FILE) is AuthorityOrigin.COPY
 
     @property
+    def is_starting(self) -> bool:
+        return time.monotonic() - self._opened_at < START_S
+
+    @property
     def silent_bars(self) -> int:
         """The number of open bars with an overdue update, whose latest sales may be missing from every page."""
         replica = self.loader.latest
-        return 0 if replica is None else sum(bar.shown_state == DeviceState.SILENT for bar in replica.report.devices)
+        if replica is None:
+            return 0
+        expected = (bar for bar in replica.report.devices if not (self.is_starting and bar.name == REGISTER_NAME))
+        return sum(bar.shown_state == DeviceState.SILENT for bar in expected)
 
     @property
     def config(self) -> VenueConfig | None:
@@ -99,6 +111,7 @@ class Office:
             self._start_thread(trio.run, self._run_until_stopped, self.hosting.run)
             self._start_thread(self.loader.run)
             self._resources.callback(self.loader.stop)
+            self._opened_at = time.monotonic()
             self.is_open = True
 
     def close(self) -> None:

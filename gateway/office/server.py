@@ -225,6 +225,7 @@ class OfficeServer:
             "hosting": office.hosting,
             "sync_state": office.sync.state,
             "refresh_s": office.loader.refresh_s,
+            "is_starting": office.is_starting,
             "silent_bars": office.silent_bars,
             "is_restored": office.is_open and office.is_restored,
             "age_s": None if synced_at is None else max(0, int(time.time() - synced_at)),

@@ -13,9 +13,12 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY
 from mesh.shell.storage.store import OWN_FILE
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.process import user_id
+from mesh.shell.system.runtime import unix_ms
 
 BACKUP_MADE_FILE: Final = "backup-made"
 """An empty file in the event's directory, for the checklist."""
+BACKUP_TIME_FILE: Final = "backup-time"
+"""Unix milliseconds. It exists only in a backup, and in a restored event until that counts as up to date."""
 
 
 def pack_backup(venue: Path) -> bytes:
@@ -24,6 +27,7 @@ def pack_backup(venue: Path) -> bytes:
     with lock_directory(venue / MANAGER_DIRECTORY), tarfile.open(fileobj=buffer, mode="w:gz") as archive:
         add = partial(archive.add, filter=make_portable)
         add(venue, "event", recursive=False)
+        add_backup_time(archive)
         add(venue / AUTHORITY_DIRECTORY, f"event/{AUTHORITY_DIRECTORY}")
         add(venue / MANAGER_DIRECTORY, f"event/{MANAGER_DIRECTORY}", recursive=False)
         for path in sorted((venue / MANAGER_DIRECTORY).iterdir()):
@@ -33,6 +37,24 @@ def pack_backup(venue: Path) -> bytes:
             add(venue / TICKETS_DIRECTORY, f"event/{TICKETS_DIRECTORY}")
     (venue / BACKUP_MADE_FILE).touch(mode=0o600)
     return buffer.getvalue()
+
+
+def add_backup_time(archive: tarfile.TarFile) -> None:
+    now_ms = unix_ms()
+    content = str(now_ms).encode()
+    member = tarfile.TarInfo(f"event/{BACKUP_TIME_FILE}")
+    member.size = len(content)
+    member.mode = 0o600
+    member.mtime = now_ms // 1000
+    archive.addfile(member, io.BytesIO(content))
+
+
+def read_backup_time_ms(venue: Path) -> int | None:
+    """Return None for a plain copy, or for a backup by an earlier release."""
+    try:
+        return int((venue / BACKUP_TIME_FILE).read_bytes())
+    except (OSError, ValueError):
+        return None
 
 
 def make_portable(member: tarfile.TarInfo) -> tarfile.TarInfo:

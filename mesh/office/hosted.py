@@ -20,6 +20,7 @@ from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 
 LEDGER_DIRECTORY: Final = "ledger"
 REGISTER_DIRECTORY: Final = "register"
+REGISTER_NAME: Final = "Office register"
 DISABLED_FILE: Final = "disabled"
 MOVED_FILE: Final = "moved"
 

@@ -141,8 +141,14 @@ class JoinServer:
         """Return the office's own ledger if this device takes it over. Raises `LocalError` to refuse."""
         if Role.SETTLEMENT not in assignment.roles:
             return None
-        if read_hosted_state(self.venue / LEDGER_DIRECTORY) in {HostedState.ABSENT, HostedState.MOVED}:
+        state = read_hosted_state(self.venue / LEDGER_DIRECTORY)
+        if state in {HostedState.ABSENT, HostedState.MOVED, HostedState.REMOVED}:
             return None
+        if state is HostedState.COPIED:
+            raise LocalError(
+                "the office's ledger was restored or copied, and its original may still be running. "
+                "In the office, choose 'Resume on this computer', and try again"
+            )
         if self.release_ledger is None:
             raise LocalError("only 'tapmesh office' can hand over the ledger that it keeps. Start it, and try again")
         if not connection.carries_ledger:

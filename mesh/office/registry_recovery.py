@@ -21,6 +21,7 @@ from pathlib import Path
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
 from mesh.core.revocation import RevocationStatement
+from mesh.office.backup import BACKUP_TIME_FILE
 from mesh.office.join_codes import open_office
 from mesh.office.manager import open_manager
 from mesh.payments.running.device import Device
@@ -76,13 +77,24 @@ def recover_registry(venue: Path, device: Device, *, has_synced: bool = False) -
         return recovery
     if origin is AuthorityOrigin.COPY or _has_forgotten_logs(device):
         recovery = replace(recovery, voided_codes=open_office(venue).void_unused(), was_restored=True)
-    record_location(key_file)
+    _mark_up_to_date(venue)
     return recovery
 
 
 def confirm_moved(venue: Path) -> None:
     """Mark the authority as up to date, on the operator's assurance that the original was not used after copying."""
+    _mark_up_to_date(venue)
+
+
+def continue_from_backup(venue: Path) -> None:
+    """Stop waiting for a device, because the operator accepts the loss of everything after the backup."""
+    open_office(venue).void_unused()
+    _mark_up_to_date(venue)
+
+
+def _mark_up_to_date(venue: Path) -> None:
     record_location(open_authority(venue / AUTHORITY_DIRECTORY).directory / ROOT_KEY_FILE)
+    (venue / BACKUP_TIME_FILE).unlink(missing_ok=True)
 
 
 def _recover_revocations(venue: Path, authority: Authority, device: Device) -> tuple[RevocationStatement, ...]:

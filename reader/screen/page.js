@@ -47,7 +47,7 @@ class App {
     this.isSignInDue = false; // True from a sign-out until the desk is free to ask for a PIN.
     this.signIns = 0; // How often the reader has accepted a PIN from this page.
     this.repeat = () => {}; // Sends the latest command again, after a supervisor's approval or the float.
-    this.look = { theme: "dark", stands: "across", ...load("look") };
+    this.look = { theme: "dark", stands: location.search === "?upright" ? "beside" : "across", ...load("look") };
     this.preview = new Preview();
     this.wire = new Wire(screen.id, {
       onOpen: () => this.orders.askAgain(),

@@ -12,13 +12,16 @@ import pytest
 import trio
 
 from gateway.office import ledger_move
+from gateway.office.pages.exports import export_backup
 from gateway.office.pages.this_computer import host_ledger
 from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.file_store import FileStore
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import LocalError
 from mesh.office import join_server
+from mesh.office.cutoff.plan import CutoffPreset
 from mesh.office.hosted import HostedState
+from mesh.office.revoke import revoke
 from mesh.office.state import load_office
 from mesh.office.venue import enrol_locally
 from mesh.payments.formats.approval import Approval, tap_digest
@@ -67,7 +70,7 @@ def join(browser, code, directory):
 
 
 def resume(browser):
-    return browser.submit(browser.get("/devices"), "/computer/resume", original_is_off="on").text
+    return browser.submit(browser.get("/devices"), "/computer/resume", original_is_off="on")
 
 
 def restore(backup, directory):
@@ -104,13 +107,39 @@ def test_failed_ledger_restarts_and_its_copies_wait_to_be_resumed(venue, tmp_pat
         restored = restore(original.get("/backup/download").body, tmp_path / "restored")
         assert (restored / "ledger/settlement.db").exists()
         with running_office(restored, original.office.hosting.peers()) as browser:
-            assert "Office ledger is still running elsewhere" in resume(browser)
+            assert "Office ledger is still running elsewhere" in resume(browser).text
             assert not is_locked(restored / "ledger")
     assert not is_locked(venue / "ledger")
     with running_office(restored) as browser:
         assert "tick the box" in browser.submit(browser.get("/"), "/computer/resume").text
-        assert "This computer now runs Office ledger." in resume(browser)
+        assert "This computer now runs Office ledger." in resume(browser).text
         browser.wait_for("/", "The ledger is running")
+
+
+def test_resuming_without_any_device_warns_of_the_loss(venue, tmp_path):
+    backup = export_backup(venue, venue / "ledger").read_bytes()
+    with running_office(restore(backup, tmp_path / "restored")) as browser:
+        preview = resume(browser)
+        assert re.search(r"after the backup of .*\d:\d\d.* is lost.* already spent or paid out", preview.text)
+        assert browser.office.hosting.ledger.state is HostedState.COPIED
+        assert "This computer now runs Office ledger." in browser.confirm(preview).text
+        assert not browser.office.is_restored
+
+
+def test_server_gets_neither_a_copied_nor_a_revoked_ledger(venue, tmp_path):
+    copy = shutil.copytree(venue, tmp_path / "copy")
+    server = tmp_path / "server"
+    with running_office(copy) as browser:
+        preview = browser.submit(browser.get("/devices"), "/computer/continue")
+        assert "after this copy was made is lost" in preview.text
+        browser.confirm(preview)
+        code = add_server(browser)
+        with pytest.raises(JoinRefused, match="Resume on this computer"):
+            join(browser, code, server)
+        trio.run(revoke, copy, "Office ledger", CutoffPreset.HELD)
+        join(browser, code, server)
+    assert ledgers(copy) == ["Server"]
+    assert not (server / "settlement.db").exists()
 
 
 def test_paired_manager_sees_nothing_of_this_computer(venue, tmp_path):
@@ -173,6 +202,8 @@ def test_move_resumes_after_each_step_and_keeps_open_approvals(venue, tmp_path, 
     address = Endpoint(HOST, *free_tcp_ports(1))
     with running_office(venue, [address]) as browser:
         assert "The ledger is moving" in browser.get("/").text
+        assert "no backup was written" in browser.get("/backup/download").text
+        assert browser.get("/changes").text.count("to move to Server") == 1
         join(browser, code, server)
         assert ledgers(venue) == ["Server"]
         with FileStore(server, open_authority(venue / "authority").root).read_rows() as rows:

@@ -9,13 +9,13 @@ from functools import partial
 from gateway.office.acknowledged import warning_keys
 from gateway.office.buttons import page_text, with_buttons
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
-from gateway.office.pages.this_computer import REGISTER_NAME
 from gateway.office.payout_steps import Status, Step
 from gateway.office.progress import Progress
 from gateway.office.setup_steps import setup_steps
 from mesh.dashboard.page import render_page
 from mesh.errors import LocalError
 from mesh.messages import sentences
+from mesh.office.hosted import REGISTER_NAME
 from mesh.office.join_server import unused_codes
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.web.markup import Markup

@@ -9,6 +9,7 @@ from typing import Final
 
 import trio
 
+from gateway.office.backup import require_no_move
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.office import BACKUP_PENDING_FILE
 from gateway.office.pages.exports import export_backup
@@ -59,6 +60,7 @@ def backup_page(visit: Visit) -> Page:
 @routes.page("/backup/download")
 def download_backup(visit: Visit) -> Download:
     venue = visit.venue
+    require_no_move(venue)
     archive = export_backup(venue, venue / LEDGER_DIRECTORY) if keeps_ledger(venue) else pack_backup(venue)
     return Download(BACKUP_NAME, "application/gzip", archive)
 

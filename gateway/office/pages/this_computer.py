@@ -13,8 +13,10 @@ from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.store import wait_briefly
 from mesh.core.device_name import folded_name
 from mesh.errors import LocalError
+from mesh.office.backup import read_backup_time_ms
 from mesh.office.devices import DEVICE_KINDS
-from mesh.office.hosted import LEDGER_DIRECTORY, REGISTER_DIRECTORY, HostedState
+from mesh.office.hosted import LEDGER_DIRECTORY, REGISTER_DIRECTORY, REGISTER_NAME, HostedState
+from mesh.office.registry_recovery import continue_from_backup
 from mesh.office.venue import enrol_locally, read_config
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.keys import LINK_KEY_FILE, read_device_certificates
@@ -22,7 +24,6 @@ from mesh.shell.identity.restore_detection import record_location
 from mesh.shell.system.lock import lock_directory
 
 LEDGER_NAME: Final = "Office ledger"
-REGISTER_NAME: Final = "Office register"
 
 routes = Routes()
 
@@ -49,7 +50,7 @@ def add_register(form: Submission) -> Done:
 def resume(form: Submission) -> Done:
     if not form.flag("original_is_off"):
         raise LocalError("make sure that the original is never started again, then tick the box")
-    form.sync()  # This also brings the revocation of a ledger that has moved since.
+    reached = form.sync()  # This also brings the revocation of a ledger that has moved since.
     hosting = form.office.hosting
     copies = [
         program.directory for program in (hosting.ledger, hosting.register) if program.state is HostedState.COPIED
@@ -60,9 +61,25 @@ def resume(form: Submission) -> Done:
     for device in devices:
         if device.serial in form.office.sync.reached_serials:
             raise LocalError(f"{device.name} is still running elsewhere. Nothing was started: stop that office first")
+    if form.office.is_restored and not any(reached):  # A sync with its own ledger would end the warnings unnoticed.
+        _accept_loss(form)
     for directory in copies:
         _enable(directory)
     return Done(f"This computer now runs {' and '.join(device.name for device in devices)}.")
+
+
+@routes.action("/computer/continue", "Looking for devices")
+def continue_alone(form: Submission) -> Done:
+    form.sync()
+    if not form.office.is_restored:
+        return Done("The office no longer waits for a device, so nothing was given up.")
+    _accept_loss(form)
+    return Done("The event continues from the backup, without what happened after it.")
+
+
+def _accept_loss(form: Submission) -> None:
+    form.confirm("restore_preview.html", button="Continue from the backup", backup_ms=read_backup_time_ms(form.venue))
+    continue_from_backup(form.venue)
 
 
 def _host(directory: Path, name: str, kind: str) -> None:
