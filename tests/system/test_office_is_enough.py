@@ -70,6 +70,7 @@ class Laptop:
             self.register.choose(label)
 
     def tap(self, verdict):
+        assert self.user.tab.run("!document.querySelector('.faces.across')"), "the guest's half is upside down"
         antenna = self.pn532.board
         polls = antenna.commands[IN_LIST_PASSIVE_TARGET] + POLLS_TO_NOTICE_REMOVAL
         eventually(lambda: antenna.commands[IN_LIST_PASSIVE_TARGET] >= polls)
