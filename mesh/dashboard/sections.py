@@ -227,9 +227,10 @@ def drawers(report: NightReport, amounts: PartialAmounts) -> Markup | None:
     def row(drawer: Drawer) -> Sequence[Content]:
         name = labels.get(drawer.serial) or drawer.device
         if drawer.counted_minor is None:
-            return name, amounts.of_bar(drawer.serial, drawer.expected_minor), "Not yet", "–"
+            expected = "Unknown" if drawer.lacks_float else amounts.of_bar(drawer.serial, drawer.expected_minor)
+            return name, expected, "Not yet", "–"
         if drawer.difference_minor is None:
-            return f"{name}, Z report {drawer.z}", "No float", amount(report, drawer.counted_minor), "–"
+            return f"{name}, Z report {drawer.z}", "Unknown", amount(report, drawer.counted_minor), "–"
         return (
             f"{name}, Z report {drawer.z}",
             amount(report, drawer.expected_minor),

@@ -51,7 +51,8 @@ from mesh.payments.views.config.automerge_document import (
     make_initial_change,
 )
 from mesh.payments.views.config.document import VenueConfig
-from mesh.payments.views.night.nights import night_for_new_device
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.night.nights import current_night, find_nights, night_for_new_device
 from mesh.shell.identity.authority import (
     AUTHORITY_DIRECTORY,
     MANAGER_DIRECTORY,
@@ -299,6 +300,7 @@ async def upgrade_rules(venue: Path) -> None:
         behind = {
             rules: device.views.rules.behind(active, rules) for rules in range(document.rules + 1, RULES_LATEST + 1)
         }
+        last_night = _last_night_with_returns(device.views)
     supported = [rules for rules, outdated in behind.items() if not outdated]
     if not supported:
         names = ", ".join(certificate.name for certificate in behind[RULES_LATEST])
@@ -309,7 +311,15 @@ async def upgrade_rules(venue: Path) -> None:
             ", then try again. For a device that is permanently gone, ",
             Retire(),
         )
-    await edit_document(venue, ConfigEdit(rules=max(supported)))
+    adopted = max(supported)
+    starts_checks = rules_of(adopted).caps_all_returns and not rules_of(document.rules).caps_all_returns
+    await edit_document(venue, ConfigEdit(rules=adopted, unchecked_return_nights=last_night if starts_checks else None))
+
+
+def _last_night_with_returns(views: DeviceViews) -> int | None:
+    """A register that claims a future night counts as being in the current one."""
+    nights = [totals.night for totals in views.deposits.totals() if totals.returned_minor]
+    return min(max(nights), current_night(find_nights(views)).number) if nights else None
 
 
 def accept_response(directory: Path, data: bytes) -> tuple[EnrolmentResponse, int]:

@@ -21,6 +21,8 @@ class Cashiers:
     def __init__(self, device: Device, drawer: Drawer) -> None:
         self._device, self._drawer = device, drawer
         self._checking_pin = trio.Lock()
+        self._return_approvals: dict[int, int] = {}
+        """Supervisors by cashier. Not stored, because earlier releases could not read that after a downgrade."""
         self.on_signed_out: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
 
     def name_at(self, screen: str) -> str:
@@ -53,13 +55,11 @@ class Cashiers:
     def returns_supervisor(self, cashier: int) -> int:
         """Return the supervisor who has approved a cashier's deposit returns for this shift, or `NO_CASHIER`."""
         staff = self._device.views.staff.current()
-        supervisor = self._drawer.state.return_approvals.get(cashier, NO_CASHIER)
+        supervisor = self._return_approvals.get(cashier, NO_CASHIER)
         return supervisor if staff is not None and staff.is_supervisor(supervisor) else NO_CASHIER
 
-    async def approve_returns(self, cashier: int, supervisor: int) -> None:
-        await self._drawer.update(
-            lambda state: replace(state, return_approvals={**state.return_approvals, cashier: supervisor})
-        )
+    def approve_returns(self, cashier: int, supervisor: int) -> None:
+        self._return_approvals[cashier] = supervisor
 
     def has_released_rules(self, screen: str) -> bool:
         """Return True for typed commands until the staff list has the column `supervisor`: scripts must still work."""
@@ -125,7 +125,8 @@ class Cashiers:
         after = SignIns()
         if self.has_released_rules(screen) and before.console:
             after = SignIns(before.console, dict.fromkeys(before.screens, NO_CASHIER))
-        await self._drawer.update(lambda state: replace(state, sign_ins=after, return_approvals={}))
+        await self._drawer.update(lambda state: replace(state, sign_ins=after))
+        self._return_approvals.clear()
         await self.on_signed_out()
 
     async def forget_screens(self, is_gone: Callable[[str], bool]) -> None:

@@ -205,11 +205,11 @@ class Permissions:
         text = _("{action} is above your limit for tonight: {how}. Nothing was changed")
         raise _ask_supervisor(text.format(action=self._describe(amounts), how=_HOW), request.action)
 
-    async def save_shift_approval(self, screen: str) -> None:
+    def save_shift_approval(self, screen: str) -> None:
         """Call this once :meth:`authorise` has accepted an order, so that a return desk needs only one approval."""
         request = self._requests[screen]
         if request.covers_shift and request.supervisor:
-            await self._cashiers.approve_returns(request.cashier, request.supervisor)
+            self._cashiers.approve_returns(request.cashier, request.supervisor)
 
     def require_supervisor(self, screen: str, action: str) -> int:
         """Return the supervisor behind the screen's command, if the venue has any, or raise :class:`PinNeeded`."""

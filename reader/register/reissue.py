@@ -90,13 +90,12 @@ async def parse_account_command(
             is_lost = bool(device.views.blocks.in_force(card, device.cards))
             cashier = signer() if await _check_request(device, card, request, is_lost=is_lost) else None
             is_recorded = request.side is not None and await reimburse_side(device, card, request.side, authorise)
-            if sync := await _sync_replacement(device, card, sighted):
-                return sync
-            order = await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
+            sync = await _sync_replacement(device, card, sighted)
+            order = sync or await _reissue(device, card, sighted(card), is_dispute_recorded=is_recorded)
             if cashier is not None:
                 override = ReissueOverride(card, order.amount_minor, cashier)
                 await device.append(Lane.MONEY, Kind.REISSUE_OVERRIDE, override.encode())
-            return replace(order, is_overridden=cashier is not None, is_owner_confirmed=is_lost)
+            return sync or replace(order, is_overridden=cashier is not None, is_owner_confirmed=is_lost)
         case ["payout", "override", *pin] | ["pay", "out", "override", *pin]:
             await check_manager_pin(device, "".join(pin))
             return NewOrder(Operation.PAYOUT, 0, is_overridden=True)

@@ -7,8 +7,7 @@ from collections.abc import Iterable
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Operation
 from mesh.payments.device.closing import reader_night
-from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.views.deposit_returns import returns_by_period
+from mesh.payments.views.deposit_returns import checked_nights, returns_by_period
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.giveaways.deposits import net_deposits_minor
 from mesh.payments.views.wristbands.caps import TillCap, TillTotals
@@ -22,9 +21,9 @@ def require_within_cap(
 ) -> None:
     """Raise `RegisterError` if the order would exceed the cap, which no supervisor can lift."""
     config = views.venue.document()
-    if config is None or not rules_of(config.rules).caps_all_returns:
-        return
     night = reader_night(views, device).number
+    if config is None or night not in checked_nights(views):
+        return
 
     def returns_minor(order: CheckoutOrder) -> int:
         net_minor = net_deposits_minor(order.content.lines)

@@ -77,16 +77,14 @@ class RegisterState:
     wrong_pins: WrongPins = field(default_factory=WrongPins)
     pin_hashes: Mapping[int, bytes] = field(default_factory=dict)
     """By cashier, the hash of the PIN that signed them in."""
-    return_approvals: Mapping[int, int] = field(default_factory=dict)
-    """By cashier, the supervisor who has approved their deposit returns for this shift."""
 
     def encode(self) -> bytes:
         fields: list[Value] = [self.sign_ins.console, self.is_open]
         screens: list[Value] = [[name, number] for name, number in self.sign_ins.screens.items()]
-        if self.wrong_pins.number or self.pin_hashes or self.return_approvals:
+        if self.wrong_pins.number or self.pin_hashes:
             hashes: list[Value] = [[cashier, hashed] for cashier, hashed in self.pin_hashes.items()]
             wrong_pins = self.wrong_pins.number, self.wrong_pins.latest_ms
-            return encode([*fields, screens, self.sign_ins.latest, wrong_pins, hashes, *self.return_approvals.items()])
+            return encode([*fields, screens, self.sign_ins.latest, wrong_pins, hashes])
         return encode([*fields, screens, self.sign_ins.latest] if screens else fields)
 
 
@@ -100,20 +98,10 @@ def read_register_state(rows: Iterable[tuple[bytes, bytes]]) -> RegisterState:
             return RegisterState(SignIns(console), is_open)
         case [int(console), bool(is_open), list(screens), str(latest)]:
             return RegisterState(SignIns(console, dict(map(_decode_screen, screens)), latest), is_open)
-        case [
-            int(console),
-            bool(is_open),
-            list(screens),
-            str(latest),
-            [int(number), int(latest_ms)],
-            list(hashes),
-            *rest,
-        ]:
+        case [int(console), bool(is_open), list(screens), str(latest), [int(number), int(latest_ms)], list(hashes)]:
             sign_ins = SignIns(console, dict(map(_decode_screen, screens)), latest)
             wrong_pins = WrongPins(number=number, latest_ms=latest_ms)
-            return RegisterState(
-                sign_ins, is_open, wrong_pins, dict(map(_decode_hash, hashes)), dict(map(_decode_approval, rest))
-            )
+            return RegisterState(sign_ins, is_open, wrong_pins, dict(map(_decode_hash, hashes)))
         case _:
             raise StorageError(_UNREADABLE)
 
@@ -130,13 +118,5 @@ def _decode_hash(value: Value) -> tuple[int, bytes]:
     match value:
         case [int(cashier), bytes(hashed)]:
             return cashier, hashed
-        case _:
-            raise StorageError(_UNREADABLE)
-
-
-def _decode_approval(value: Value) -> tuple[int, int]:
-    match value:
-        case [int(cashier), int(supervisor)]:
-            return cashier, supervisor
         case _:
             raise StorageError(_UNREADABLE)

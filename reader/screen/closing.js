@@ -14,9 +14,10 @@ export class Closing {
   count() {
     const { desk } = this.app, { confirm } = TEXTS.drawer;
     desk.ask(TEXTS.ask.count, "amount", TEXTS.ok, async (counted) => {
-      const expected = (await fetchJson("/drawer"))?.expected_minor ?? null, difference = toMinor(counted) - expected;
+      const drawer = await fetchJson("/drawer"), expected = drawer?.expected_minor ?? null, difference = toMinor(counted) - expected;
       const verdict = expected === null ? "" : !difference ? confirm.matches : (difference < 0 ? confirm.short : confirm.over)(money(Math.abs(difference)));
-      desk.menu([confirm.counted(counted), verdict, confirm.ask].join(" "), () => [
+      const float = expected !== null && difference ? confirm.float(money(drawer.float_minor)) : ""; // It may be mistyped.
+      desk.menu([float, confirm.counted(counted), verdict, confirm.ask].filter(Boolean).join(" "), () => [
         { name: confirm.again, act: () => { desk.close(); this.count(); } },
         { name: confirm.close, act: () => this.endShift(counted) },
       ], { wide: true });

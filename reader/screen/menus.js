@@ -3,7 +3,7 @@ import { unpaidActions } from "./actions.js";
 import { orderLines } from "./faces.js";
 import { likelyTopUps, localise, money, roundMoney } from "./money.js";
 import { Order } from "./order.js";
-import { confirmTopUp, submitOrder, voidTopUp } from "./order_prompts.js";
+import { confirmTopUp, enterFloat, submitOrder, voidTopUp } from "./order_prompts.js";
 import { TEXTS } from "./texts.js";
 import { fetchJson } from "./wire.js";
 
@@ -80,7 +80,7 @@ export function more(app) {
     entry(TEXTS.drawer.takeOut, amount(TEXTS.ask.takeOut, TEXTS.ok, "take out")),
   ];
   const drawer = () => (app.about.has_open_drawer ? [...moveCash(), count] : [
-    entry(TEXTS.drawer.float, amount(TEXTS.ask.float, TEXTS.ok, "float")),
+    entry(TEXTS.drawer.float, () => enterFloat(app, TEXTS.ask.float, (value) => app.do(`float ${value}`))),
     night(commandAction(app, "close")),
     ...(can("topup") ? [count] : []), // Typed top-ups need no float. This keeps its position.
     ...printZ(),
@@ -198,14 +198,15 @@ async function tablets(app, payload) {
 // List recent sales to show, print or refund.
 async function receipts(app) {
   const { desk } = app, sold = await fetchJson("/receipts") ?? [], labels = TEXTS.receipts;
-  const nameOf = (line) => `${Math.abs(line.quantity)} ${line.name || labels.amount}`;
+  const productOf = (line) => (line.is_return ? TEXTS.back(line.name || labels.amount) : line.name || labels.amount);
+  const nameOf = (line) => `${Math.abs(line.quantity)} ${productOf(line)}`;
   const open = (sale) => () => desk.menu(`${TEXTS.receipt} ${sale.receipt_id}, ${sale.clock}, ${money(sale.total_minor)}`, () => [
     { name: labels.show, act: commandAction(app, `receipt ${sale.receipt_id}`) },
     ...(app.about.prints ? [{ name: labels.print, act: commandAction(app, `print ${sale.receipt_id}`) }] : []),
     ...(sale.gives_back ? [] : [
       { name: labels.all, data: money(-sale.total_minor), act: () => submitOrder(app, labels.all, `back ${sale.receipt_id}`) },
       ...(sale.lines.length > 1 || sale.lines[0]?.quantity > 1 ? sale.lines : []).filter(({ item, quantity }) => item && quantity > 0).map((line) => ({
-        name: labels.one(`1 ${line.name || labels.amount}`), data: money(-Math.round(line.gross_minor / line.quantity)), act: () => submitOrder(app, labels.one(`1 ${line.name || labels.amount}`), `back ${sale.receipt_id} 1 ${line.item}`),
+        name: labels.one(`1 ${productOf(line)}`), data: money(-Math.round(line.gross_minor / line.quantity)), act: () => submitOrder(app, labels.one(`1 ${productOf(line)}`), `back ${sale.receipt_id} 1 ${line.item}`),
       })),
     ]),
   ], { wide: true });

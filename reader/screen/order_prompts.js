@@ -2,6 +2,8 @@
 import { localise, toMinor } from "./money.js";
 import { TEXTS } from "./texts.js";
 
+const LARGE_FLOAT_IN_TOP_UPS = 5; // 500.00 with the default settings.
+
 // Send a new order. If the previous guest is still paying, offer a retry instead, since sending would end their order.
 export function submitOrder(app, name, command) {
   const { desk } = app,
@@ -16,20 +18,23 @@ export function submitOrder(app, name, command) {
 
 // Call `proceed`, but ask first if the amount is large enough to be a typing mistake. `retype` asks for another.
 export function confirmTopUp(app, amount, proceed, retype = () => {}) {
-  const { desk } = app;
   if (toMinor(amount) <= (app.about.large_top_up_minor ?? Infinity)) return proceed();
+  confirmAmount(app.desk, TEXTS.largeTopUp, amount, proceed, retype);
+}
+
+function confirmAmount(desk, labels, amount, proceed, retype) {
   desk.menu(
-    TEXTS.largeTopUp.ask(amount),
+    labels.ask(amount),
     () => [
       {
-        name: TEXTS.largeTopUp.change,
+        name: labels.change,
         act: () => {
           desk.close();
           retype();
         },
       },
       {
-        name: TEXTS.largeTopUp.confirm(amount),
+        name: labels.confirm(amount),
         act: () => {
           desk.close();
           proceed();
@@ -57,11 +62,21 @@ export function voidTopUp(app) {
   );
 }
 
+// Pass a float to `done`. An extra digit would leave the cashier short, so a large one needs a confirmation.
+export function enterFloat(app, title, done) {
+  const retype = () => enterFloat(app, title, done);
+  app.desk.ask(title, "amount", TEXTS.ok, (amount) => {
+    const largeMinor = LARGE_FLOAT_IN_TOP_UPS * (app.about.large_top_up_minor || Infinity);
+    if (toMinor(amount) <= largeMinor) done(amount);
+    else confirmAmount(app.desk, TEXTS.largeFloat, amount, () => done(amount), retype);
+  });
+}
+
 // Ask for the shift's float. `repeat` sends the command that needed it again, unless another order has begun meanwhile.
 export function askFloat(app, repeat) {
   const before = app.state.open_order;
   app.desk.close();
-  app.desk.ask(TEXTS.ask.floatFirst, "amount", TEXTS.ok, (amount) => {
+  enterFloat(app, TEXTS.ask.floatFirst, (amount) => {
     const float = `float ${amount} then`;
     if (repeat && (!app.state.open_order || app.state.open_order === before)) repeat(`${float} `);
     else app.do(float);

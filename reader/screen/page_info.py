@@ -152,10 +152,10 @@ class PageInfo:
         """Return who is signed in at a screen that may pair tablets, or None if it may not."""
         return self._register.cashiers.name_at(screen) if self._register.permissions.may_pair_tablets(screen) else None
 
-    async def expected_cash(self) -> int | None:
-        """Return None for a shift without a float."""
+    async def expected_cash(self) -> tuple[int | None, int | None]:
+        """Return it with the float. Both are None for a shift without a float."""
         day = await self._register.drawer.day()
-        return day.expected_minor if day.drawer.has_float else None
+        return (day.expected_minor, day.drawer.float_minor) if day.drawer.has_float else (None, None)
 
     async def receipts(self) -> list[ReceiptSummary]:
         """The last sales of this register, newest first."""
@@ -168,7 +168,8 @@ class PageInfo:
             item = f"#{line.product}" if line.product else ""
             if line.kind is LineKind.GOODS and (not line.product or goods[line.product] > 1):
                 item = f"{AMOUNT} {format_plain_amount(line.unit_minor, self._register.currency())}"
-            lines.append(ReceiptSummaryLine(line.product, line.quantity, name, line.gross_minor, item))
+            is_return = line.kind is LineKind.CUP_BACK
+            lines.append(ReceiptSummaryLine(line.product, line.quantity, name, line.gross_minor, item, is_return))
         total = sum(line.gross_minor for line in sale.order.lines)
         clock, receipt_id = format_local_time(entry.time_ms)[11:16], self._device.certificate.receipt_id(sale.number)
         return ReceiptSummary(sale.number, clock, total, bool(sale.about), tuple(lines), receipt_id)

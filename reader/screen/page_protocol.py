@@ -182,8 +182,8 @@ def encode_outcomes(outcomes: Mapping[bytes, str]) -> str:
     return json.dumps({"outcomes": {order_id.hex(): outcome for order_id, outcome in outcomes.items()}})
 
 
-def encode_drawer(expected_minor: int | None) -> str:
-    return json.dumps({"expected_minor": expected_minor})
+def encode_drawer(expected_minor: int | None, float_minor: int | None = None) -> str:
+    return json.dumps({"expected_minor": expected_minor, "float_minor": float_minor})
 
 
 @dataclass(frozen=True, slots=True)
@@ -275,6 +275,7 @@ class ReceiptSummaryLine:
     gross_minor: int
     item: str = ""
     """The line's name in a `back` command; empty if it cannot be refunded alone."""
+    is_return: bool = False
 
     def fields(self) -> dict[str, object]:
         return {
@@ -283,6 +284,7 @@ class ReceiptSummaryLine:
             "name": self.name,
             "gross_minor": self.gross_minor,
             "item": self.item,
+            "is_return": self.is_return,
         }
 
 

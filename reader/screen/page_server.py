@@ -179,7 +179,7 @@ class PageServer:
             about = info.about(_screen_of(request, tablet))
             text = page_protocol.encode_about(replace(about, tablets=self._tablets is not None))
         elif request.path == page_protocol.DRAWER_PATH:
-            text = page_protocol.encode_drawer(await info.expected_cash())
+            text = page_protocol.encode_drawer(*await info.expected_cash())
         else:
             text = page_protocol.encode_receipts(await info.receipts())
         return Response(HTTPStatus.OK, JSON, text.encode("utf-8"), headers=PAGE_HEADERS)

@@ -167,7 +167,7 @@ class StaffInput:
         permissions = self._register.permissions
         if permissions.has_supervisors:
             command = authorise_order(command, origin, permissions, self._live.machine)
-            await permissions.save_shift_approval(origin.screen)
+            permissions.save_shift_approval(origin.screen)
         return command
 
     async def _authorise_allowance(self, order: NewOrder, screen: str) -> NewOrder:
@@ -261,6 +261,8 @@ class StaffInput:
             if isinstance(command, NewOrder) and command.operation is not Operation.SALE:
                 self._require_tap(command.operation)
                 self._require_within_limits(command)
+            if isinstance(command, VoidLastSale):
+                await self._until_processed()  # A program may have only just typed the last sale.
             if isinstance(command, VoidLastSale) and await self._is_about_top_up():
                 return await self._correct_top_up(0)
             if isinstance(command, VoidLastSale) and (sale := self._live.machine.last_sale):
@@ -296,7 +298,6 @@ class StaffInput:
         """Return True if a bare `void` means the last top-up. At a reader, a sale that can be voided comes first."""
         if not (abilities := self._abilities()).can_tap(Operation.PAYOUT):
             return False
-        await self._until_processed()
         state = self._live.machine
         if state.phase != Idle() or state.partial or (state.last_sale and Role.READER in abilities.roles):
             return False

@@ -70,6 +70,11 @@ export const TEXTS = {
     change: _("Change amount"),
     confirm: (amount) => _("Yes, top up {amount}", { amount: localise(amount) }),
   },
+  largeFloat: {
+    ask: (amount) => _("{amount} is a large float. Is the amount correct?", { amount: localise(amount) }),
+    change: _("Change amount"),
+    confirm: (amount) => _("Yes, the float is {amount}", { amount: localise(amount) }),
+  },
   proof: {
     title: _("Ask the guest for the wristband's access code"),
     enter: _("Enter access code"),
@@ -122,6 +127,7 @@ export const TEXTS = {
     count: _("Count and close"),
     printZ: _("Print the last Z report"),
     confirm: {
+      float: (amount) => _("Opening float: {amount}.", { amount }),
       counted: (amount) => _("You counted {amount}.", { amount: localise(amount) }),
       matches: _("That is as expected."),
       short: (amount) => _("That is {amount} less than expected.", { amount }),
@@ -159,7 +165,7 @@ export const TEXTS = {
   },
   receipts: {
     none: _("No sales yet"),
-    show: _("Show QR code"),
+    show: _("Show receipt"),
     print: _("Print"),
     all: _("Refund all"),
     one: (name) => _("Refund {name}", { name }),

@@ -79,7 +79,6 @@ def _card(device: Device, card: bytes) -> dict[str, Json]:
 def _register(rows):
     state = asdict(read_register_state(rows))
     assert state.pop("wrong_pins") == (0, 0) and state.pop("pin_hashes") == {}
-    assert state.pop("return_approvals") == {}
     return state
 
 

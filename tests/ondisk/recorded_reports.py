@@ -42,6 +42,7 @@ def with_current_wording(recorded):
         "To settle it, run at the office: tapmesh tickets charge",
     ):
         recorded = re.sub(earlier, "Once the event has ended, run at the office: tapmesh night finish", recorded)
+    recorded = re.sub(r"Reimbursed by the venue(?=[^\\]*a manager made a correction)", "Correction", recorded)
     return recorded.replace("less payouts, as cash", "less payouts")
 
 

@@ -212,6 +212,7 @@ def test_typed_top_up_is_judged_only_against_a_stated_float(tmp_path, steps, dif
         z_report, *_ = await till.host.type(steps[-1])
         assert z_report.fields["drawer"]["difference_minor"] == difference
         assert ("DIFFERENCE" in z_report.text) == (difference is not None)
+        assert ("no opening float" in z_report.text) == (steps == ["count 130"])
 
     report = read_night(play(tmp_path, scene))
     assert [drawer.difference_minor for drawer in report.drawers] == [0, difference]
@@ -252,6 +253,8 @@ def test_a_return_desk_needs_one_approval_for_each_cashiers_shift(tmp_path):
         await till.refuses("order 30 cup back")
         await till.do(BERT, "cash")
         await till.host.cut_power()
+        await till.refuses("order 30 cup back")
+        await till.do(BERT, "cash")
         await till.do("order 40 cup back", "cash", "order 20 cup back", "tap")
         await till.refuses("order soup, 1 cup back, gift")
         await till.do(f"sign in {CLEO}")
@@ -298,6 +301,17 @@ def test_more_cups_than_were_sold_are_reported_once_all_sales_are_known(
 
     report = read_night(play(tmp_path, scene, rules=RULES_LATEST, extra_returns_minor=accepted_minor))
     assert [problem.amount_minor for problem in report.problems if problem.code == "unsold_returns"] == expected
+
+
+def test_a_large_excess_of_cups_is_reported_without_blame_while_sales_may_be_missing(tmp_path):
+    async def scene(till):
+        await Till(till.venue, 1).do(f"sign in {CLEO}", "float 1", "order beer", "cash")
+        await till.do(f"approve {BERT} order 90 cup back", "cash", *["order 90 cup back", "cash"] * 5)
+        await till.do("count 1", "close")
+
+    report = read_night(play(tmp_path, scene, rules=RULES_LATEST))
+    (problem,) = (problem for problem in report.problems if problem.code == "unsold_returns")
+    assert "Sales may be missing from Bar B" in problem.text and "Bar A" not in problem.text
 
 
 def test_unfinished_giveaways_count_and_keep_their_approval_across_a_power_cut(tmp_path):

@@ -145,7 +145,7 @@ def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> Non
 
 
 def refund_one_line(staff: Fingers) -> None:
-    staff.touch("More", "Receipts", "2 Drink 2, 2 Cup, 1 Cup", "Refund 1 Drink 2")
+    staff.touch("More", "Receipts", "2 Drink 2, 2 Cup, 1 Cup back", "Refund 1 Drink 2")
     staff.reads("It was paid in cash.")
     expire_panels()
     staff.sees("plain", "REFUND")

@@ -136,7 +136,9 @@ def paid(wristband: str, amount: str, note: str, **options: Any) -> None:
 @adjust_command.command()
 @click.argument("amount")
 @click.option("--from", "source", metavar="PARTY", default="venue", help=f"Who pays: {_PARTIES}")
-@click.option("--to", "target", metavar="PARTY", default="venue", help=f"Who receives: {_PARTIES}")
+@click.option(
+    "--to", "target", metavar="PARTY", default="venue", help=f"Who receives: deposits (from a trader), {_PARTIES}"
+)
 @click.option("--night", type=click.IntRange(1), help="The night that it belongs to [default: the current one].")
 @_NOTE
 @signing_options

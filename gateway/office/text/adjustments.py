@@ -111,6 +111,8 @@ def manual_adjustments(plan: AdjustmentPlan) -> dict[str, tuple[str, ...]]:
     for one in plan.adjustments:
         if one.reason in {Reason.PAID_BY_HAND, Reason.CORRECTION, Reason.REFUND}:
             bar, rest = plan.labels.get(one.serial or 0, ""), "Venue" if one.reason is Reason.CORRECTION else "Guest"
+            if one.repaid_deposits_minor:
+                rest = "Deposits"
             parties = (f"Wristband {wristband_number(one.card)}", bar, bar, one.trader, rest)
             gains = one.wristband_minor, one.sales_minor, -one.top_ups_minor, one.trader_minor, -one.venue_cost_minor
             (_, source), *_, (amount, target) = sorted(zip(gains, parties, strict=True))

@@ -25,6 +25,7 @@ FIELD_OPTIONS: Final = {
     "override_pin": "--reissue-code",
     "keyed_only": "'venue keys on --keyed-only'",
     "keyed_in_bulk": "'venue keys on --personalise office'",
+    "unchecked_return_nights": "the night from which deposit returns are checked",
     "chip_key_ids": "the set of wristband keys",
     "key_generation_sent": "the newest key generation sent",
     "key_generation": "the active key generation",

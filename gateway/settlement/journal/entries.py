@@ -19,6 +19,7 @@ from gateway.settlement.journal.totals import TotalsCheck, cash_and_card, post_t
 from gateway.settlement.journal.traders import TraderEntries
 from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.summary import ClosingSummary, is_plain_load, replica_summary
+from mesh.core.device_name import same_device_name
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.messages import capitalise
 from mesh.office.closing.plan import has_unsigned_outcomes
@@ -27,6 +28,7 @@ from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.fields import SEQ, TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.takings import CashAndCard
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.formats.rules_history import rules_of
@@ -37,7 +39,8 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import LostDevice, lost_devices
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.report import NightReport
-from mesh.payments.views.sales.postings import Posting
+from mesh.payments.views.register.vat import apportion, net_amount
+from mesh.payments.views.sales.postings import Posting, SalesAccount
 from mesh.payments.views.sales.totals import merge_postings
 from mesh.payments.views.wristbands.losses import LossAccount, LossReason, WristbandLoss
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
@@ -215,7 +218,9 @@ class _Builder:
         """Post what each one costs or earns. One between two wristbands has two entries, which cancel out."""
         costs = Counter[bytes]()
         for adjustment in self._money.adjustments:
-            if adjustment.body.reason is Reason.CORRECTION:
+            if adjustment.body.repaid_deposits_minor > 0:
+                self._post_repaid_deposits(adjustment.body, adjustment.night)
+            elif adjustment.body.reason is Reason.CORRECTION:
                 costs[adjustment.body.subject] += adjustment.body.venue_cost_minor
         heading = self._draft.at_end("A manager made a correction")
         for cost_minor in costs.values():
@@ -223,6 +228,28 @@ class _Builder:
                 self._draft.post(heading, cost_minor, debit=Account.LOSSES, credit=Account.GUESTS)
             else:
                 self._draft.post(heading, -cost_minor, debit=Account.GUESTS, credit=Account.GAINS)
+
+    def _post_repaid_deposits(self, correction: ManagerAdjustment, night: int) -> None:
+        """Reverse a trader's returns, with their VAT."""
+        heading = self._draft.at_end("Deposit returns repaid by a trader", night)
+        returns = self._returns_by_rate(correction.trader) or {None: 1}
+        shares = apportion(correction.repaid_deposits_minor, list(returns.values()))
+        for rate, minor in zip(returns, shares, strict=True):
+            net_minor = None if rate is None else -net_amount(minor, rate)
+            item = Posting(
+                SalesAccount.DEPOSITS_RETURNED, -minor, PaymentMethod.WRISTBAND, net_minor=net_minor, rate=rate
+            )
+            self._draft.post_item(heading, item, ORGANISER)
+
+    def _returns_by_rate(self, trader: str) -> dict[int | None, int]:
+        returns = Counter[int | None]()
+        for serial, days in self._takings.days.items():
+            for day, postings in days.items():
+                if same_device_name(self._sellers.holder(serial, day.night, day.bar), trader):
+                    for posting in postings:
+                        if posting.account is SalesAccount.DEPOSITS_RETURNED:
+                            returns[posting.rate] += posting.amount_minor
+        return +returns
 
     def post_payouts(self) -> None:
         """Post donations and transfers, except those cancelled or in doubt (spec/money.md, "Bank payouts")."""

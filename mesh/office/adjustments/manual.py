@@ -17,7 +17,7 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import find_registers
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
-from mesh.payments.formats.tap_labels import ALLOWANCE, with_prefix
+from mesh.payments.formats.tap_labels import ALLOWANCE, REPAID_DEPOSITS, with_prefix
 from mesh.payments.remedies import Caution, SettleMissingTaps, ShowCase, option
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import current_night, find_nights
@@ -43,6 +43,7 @@ class PartyType(StrEnum):
     BAR = "bar"
     TILL = "till"
     TRADER = "trader"
+    DEPOSITS = "deposits"
 
 
 class Party(NamedTuple):
@@ -51,11 +52,13 @@ class Party(NamedTuple):
 
 
 def parse_party(text: str) -> Party:
-    """Parse `venue`, `wristband:NUMBER`, `bar:NAME`, `till:NAME` or `trader:NAME`."""
+    """Parse `venue`, `deposits`, `wristband:NUMBER`, `bar:NAME`, `till:NAME` or `trader:NAME`."""
     prefix, _, name = (part.strip() for part in text.partition(":"))
     if prefix.lower() not in set(PartyType):
-        raise CannotAdjust(f"{text!r} must be venue, wristband:NUMBER, bar:NAME, till:NAME or trader:NAME")
+        raise CannotAdjust(f"{text!r} must be venue, wristband:NUMBER, bar:NAME, till:NAME or trader:NAME, or deposits")
     party = Party(PartyType(prefix.lower()), name)
+    if party.type is PartyType.DEPOSITS:
+        return Party(party.type)
     if party.type is PartyType.VENUE and name:
         raise CannotAdjust(f"the venue has no name. Is {name!r} a wristband, a bar or a trader?")
     if party.type is not PartyType.VENUE and not name:
@@ -85,6 +88,8 @@ def plan_correction(
             "choose two different kinds of party. Between two devices or two traders, make two corrections through "
             "the venue"
         )
+    if PartyType.DEPOSITS in types and source.type is not PartyType.TRADER:
+        raise CannotAdjust("the deposits can only receive a correction, and only from a trader")
     if not note.strip():
         raise CannotAdjust("a correction needs a note that gives its reason")
     amount_minor = parse_amount(holdings, amount)
@@ -107,6 +112,8 @@ def _credit(holdings: Holdings, draft: ManagerAdjustment, party: Party, amount_m
     match party.type:
         case PartyType.VENUE:
             return draft
+        case PartyType.DEPOSITS:
+            return replace(draft, subject=REPAID_DEPOSITS)
         case PartyType.WRISTBAND:
             return replace(
                 draft, card=find_wristband(party.name, views.cards.known_cards()), wristband_minor=amount_minor
@@ -169,7 +176,7 @@ def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None
     check_reason(drafts[0].note)
     nights = find_nights(holdings.views)
     request = b"".join(replace(draft, night=night or 0).encode() for draft in drafts)
-    subject = hashlib.sha256(request).digest()[:HASH_PREFIX_BYTES]
+    subject = with_prefix(hashlib.sha256(request).digest()[:HASH_PREFIX_BYTES], label=drafts[0].subject)
     if is_void := _voids_allowance(holdings, drafts[0]):
         subject = with_prefix(subject, ALLOWANCE)
     chosen_night = current_night(nights) if night is None else select_night(nights, night)

@@ -17,11 +17,12 @@ from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.office.traders.statement import WHOLE_EVENT, AppliedPayment, BarNight, Contents, amounts_by_night
 from mesh.office.traders.statement_json import contents_digest
 from mesh.payments.entries.takings import TillNight
-from mesh.payments.entries.trader import Payment
+from mesh.payments.entries.trader import Commission, Payment
 from mesh.payments.views.config.document import VenueConfig
-from mesh.payments.views.deposit_returns import receipts_above_cap, unsold_returns_minor
+from mesh.payments.views.deposit_returns import checked_nights, receipts_above_cap, unsold_returns_minor
 from mesh.payments.views.night.nights import current_night
 from mesh.payments.views.night.sign_off import lost_serials
+from mesh.payments.views.wristbands.caps import CapViolation
 
 
 class UnassignedNamesake(NamedTuple):
@@ -49,7 +50,8 @@ class Accounts:
         self._last_night = current_night(reader.nights).number
         self._lost_serials = lost_serials(reader.holdings.views, reader.nights)
         self._lost_tills = find_lost_tills(reader.holdings, book)
-        self._above_cap = {excess.device.serial for excess in receipts_above_cap(reader.holdings.views)}
+        self._above_cap = receipts_above_cap(reader.holdings.views)
+        self._checked_nights = checked_nights(reader.holdings.views)
         self._has_unsold_returns = bool(unsold_returns_minor(reader.holdings.views))
         self.own_bars: list[BarNight] = []
         """The organiser's. Incomplete if only some traders were read."""
@@ -95,15 +97,29 @@ class Accounts:
             lost_devices=tuple(dict.fromkeys(lost)),
         )
         contents = self._keep_final(account.trader, contents)
-        if contents.amounts.deposits_returned and self._has_doubtful_returns(account):
+        if self._checked_returns_minor(bars) and self._has_doubtful_returns(account):
             return replace(contents, has_doubtful_returns=not self._was_issued_as_final(account.trader, contents))
         return contents
 
     def _has_doubtful_returns(self, account: TraderAccount) -> bool:
-        if any(int(bar.serial) in self._above_cap for bar in account.bars):
+        if any(self._pays_above_cap(account, excess) for excess in self._above_cap):
             return True
         amounts = night_amounts([bar.figures for bar in account.bars], account.trader.commission)
         return self._has_unsold_returns and amounts.deposits_returned > amounts.deposits_charged
+
+    def _pays_above_cap(self, account: TraderAccount, excess: CapViolation) -> bool:
+        """A revocation ends the doubt only if its cutoff takes the excess out of the account."""
+        serial = excess.device.serial
+        period_of = partial(self._reader.holdings.views.renewals.count, serial)
+        bars = [bar for bar in account.bars if int(bar.serial) == serial]
+        if serial not in self._reader.holdings.views.trust.revocations:
+            return bool(bars)
+        in_period = [bar for bar in bars if period_of(bar.night) == excess.period]
+        return self._checked_returns_minor(in_period) > excess.cap_minor
+
+    def _checked_returns_minor(self, bars: Sequence[BarNight]) -> int:
+        figures = [bar.figures for bar in bars if bar.night in self._checked_nights]
+        return night_amounts(figures, Commission()).deposits_returned
 
     def _keep_final(self, trader: Trader, contents: Contents) -> Contents:
         """A final statement of a release that withheld nothing stands, until more than its payments change."""

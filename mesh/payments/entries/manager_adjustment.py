@@ -30,7 +30,7 @@ from mesh.payments.entries.night import REASON_CHARS_MAX
 from mesh.payments.entries.sale import RATE_MAX
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
-from mesh.payments.formats.tap_labels import VOIDED_DEPOSITS, with_prefix
+from mesh.payments.formats.tap_labels import REPAID_DEPOSITS, VOIDED_DEPOSITS, with_prefix
 
 NO_WRISTBAND: Final = b""
 ADJUSTMENT_KINDS: Final = (Kind.MANAGER_ADJUSTMENT, Kind.MANAGER_REFUND)
@@ -137,6 +137,11 @@ class ManagerAdjustment:
     def shared_subject(self) -> bytes:
         """The subject, except that both parts of an unfinished void have that of its deposits."""
         return with_prefix(self.subject, VOIDED_DEPOSITS) if self.gap == UNFINISHED_TOP_UP else self.subject
+
+    @property
+    def repaid_deposits_minor(self) -> int:
+        """What a trader pays back for returns whose cups are missing."""
+        return -self.trader_minor if self.subject.startswith(REPAID_DEPOSITS) else 0
 
     def cancelled(self) -> ManagerAdjustment:
         return replace(self, wristband_minor=0, sales_minor=0, top_ups_minor=0, trader_minor=0)

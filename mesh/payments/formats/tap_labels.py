@@ -15,6 +15,8 @@ CONFIRMED_OWNER: Final = b"\xffowns"
 """Begins the id of a lost wristband's reissue, if the till has checked the PIN."""
 VOIDED_DEPOSITS: Final = b"\xffcups"
 """Turns the id of an interrupted void into the subject of a second adjustment, which posts its deposits."""
+REPAID_DEPOSITS: Final = b"\xffdeps"
+"""Begins the subject of a correction by which a trader repays deposit returns."""
 _GOODS: Final = b"\xffgd"
 _GOODS_AT: Final = 10
 _AMOUNT_BYTES: Final = 3

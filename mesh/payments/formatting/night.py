@@ -239,6 +239,6 @@ def _drawer_cells(drawer: Drawer, amounts: PartialAmounts, wording: Wording) -> 
     if drawer.counted_minor is None:
         return drawer.device, "Open", amounts.of_bar(drawer.serial, drawer.expected_minor), "not yet"
     if drawer.difference_minor is None:
-        return drawer.device, f"Z {drawer.z}", "no float", wording.money(drawer.counted_minor)
+        return drawer.device, f"Z {drawer.z}", "unknown", wording.money(drawer.counted_minor)
     counted, difference = wording.money(drawer.counted_minor), wording.money(drawer.difference_minor)
     return drawer.device, f"Z {drawer.z}", wording.money(drawer.expected_minor), counted, difference

@@ -8,7 +8,13 @@ from dataclasses import dataclass
 from typing import Annotated, Final, get_args
 
 from mesh.core.bundle_key import KEY_ID_BYTES
-from mesh.limits import AMOUNT_MINOR_MAX, GUEST_PAGE_ADDRESS_CHARS_MAX, SELLER_TEXT_CHARS_MAX, TICKET_TILLS_CHARS_MAX
+from mesh.limits import (
+    AMOUNT_MINOR_MAX,
+    GUEST_PAGE_ADDRESS_CHARS_MAX,
+    NIGHTS_MAX,
+    SELLER_TEXT_CHARS_MAX,
+    TICKET_TILLS_CHARS_MAX,
+)
 from mesh.payments.entries.fields import is_bytes_of
 from mesh.payments.formats.access_code import parse_page_address
 from mesh.payments.formats.cash_rounding import INCREMENT_MINOR_MAX, NO_ROUNDING, NONE, parse_increment
@@ -224,6 +230,8 @@ class OptionalFields:
             row="Extra deposit returns accepted: {value}",
         ),
     ] = None
+    unchecked_return_nights: Annotated[int | None, integer(1, NIGHTS_MAX)] = None
+    """The last night with deposit returns before the event adopted the rules that check their receipts."""
 
 
 DECLARATIONS: Final[dict[str, Setting | ValueType]] = {

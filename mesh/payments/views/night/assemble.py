@@ -111,7 +111,9 @@ class NightReporter:
         is_complete, states = verdict.is_complete, {bar.shown_state for bar in bars}
         # Guests walk faster than couriers, so wristbands routinely show taps whose entries have not arrived.
         is_routine_gap = BY_COURIER in states and DeviceState.SILENT not in states
-        awaits_sales = any(bar.has_unknown_payments or bar.missing_entries for bar in bars if not bar.is_complete)
+        unsynced = [
+            bar.name for bar in bars if not bar.is_complete and (bar.has_unknown_payments or bar.missing_entries)
+        ]
         problems = [
             *self._case_problems,
             *presence_problems(holdings, presence, self._live, wording, is_complete=is_complete),
@@ -128,7 +130,7 @@ class NightReporter:
             *outdated_till_problems(holdings.views),
             *large_giveaways,
             *exceeded_cap_problems(holdings.views),
-            *(() if awaits_sales else unsold_return_problems(holdings.views, number, wording)),
+            *unsold_return_problems(holdings.views, number, wording, unsynced),
             *list_conflict_problems(holdings.views),
             *self._backlog_problems,
             *verdict.problems(wording, self._remedies),

@@ -164,7 +164,7 @@ def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: 
             Severity.WARNING,
             drawer.device,
             f"{drawer.device} has closed, but its cash drawer has not been counted. Expected: "
-            f"{wording.money(drawer.expected_minor)}.",
+            f"{'unknown' if drawer.lacks_float else wording.money(drawer.expected_minor)}.",
             _COUNT,
             drawer.expected_minor,
             serial=drawer.serial,

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.text import format_list
 from mesh.payments.remedies import AcceptReturns, ChangeLimits, Revoke, advise
+from mesh.payments.views.config.bars import bar_serial
 from mesh.payments.views.deposit_returns import excess_by_bar, receipts_above_cap, unsold_returns_minor
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.remedies import at_office
 from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.wristbands.caps import TillCap
+
+_BARS_NAMED_MAX: Final = 8
 
 
 def exceeded_cap_problems(views: DeviceViews) -> Iterator[Problem]:
@@ -25,7 +30,7 @@ def exceeded_cap_problems(views: DeviceViews) -> Iterator[Problem]:
             text = f"{excess.describe(config.currency)} The deposits that it credited are not paid out."
             yield _cap_problem(excess.device, text)
     for excess in receipts_above_cap(views):
-        if excess.device.serial not in held:
+        if excess.device.serial not in held and excess.device.serial not in views.trust.revocations:
             yield _cap_problem(excess.device, excess.describe(config.currency))
 
 
@@ -35,15 +40,34 @@ def _cap_problem(device: DeviceCertificate, text: str) -> Problem:
     return Problem("excess_returns", Severity.WARNING, device.name, text, remedy, serial=str(device.serial))
 
 
-def unsold_return_problems(views: DeviceViews, night: int, wording: Wording) -> Iterator[Problem]:
-    """Warn if more cups had come back by this night than the event had sold."""
-    if unsold_minor := unsold_returns_minor(views, night):
-        money = wording.currency.format
-        excess = excess_by_bar(views, night)
-        bar = max(sorted(excess), key=excess.__getitem__)
-        text = (
-            f"More cups came back than the receipts show as sold: {money(unsold_minor)} in deposits. "
-            f"{bar} has the largest excess, {money(excess[bar])}."
+def unsold_return_problems(
+    views: DeviceViews, night: int, wording: Wording, unsynced: Sequence[str]
+) -> Iterator[Problem]:
+    """Warn if more cups had come back by this night than the event had sold. `unsynced` may have further sales."""
+    config = views.venue.document()
+    unsold_minor = unsold_returns_minor(views, night)
+    # A small excess is routine while cups travel faster than their receipts.
+    if config is None or unsold_minor <= len(unsynced) * config.per_tap_cap_minor:
+        return
+    text = f"More cups came back than the receipts show as sold: {wording.money(unsold_minor)} in deposits. "
+    remedy = "Check again once every register has synced."
+    if unsynced:
+        text += f"Sales may be missing from {format_list(unsynced, _BARS_NAMED_MAX)}."
+    else:
+        text += f"Returns exceed sales at {_list_excesses(views, night, wording)}. That is normal for a return desk."
+        remedy = advise(
+            "Count their cups. Charge a trader for missing ones with a correction to the deposits. "
+            "If an excess remains, ",
+            AcceptReturns(),
         )
-        remedy = advise("Count the cups, and charge a trader for any that it invented. Then ", AcceptReturns())
-        yield Problem("unsold_returns", Severity.WARNING, bar, text, remedy, unsold_minor)
+    yield Problem("unsold_returns", Severity.WARNING, "Deposit returns", text, remedy, unsold_minor)
+
+
+def _list_excesses(views: DeviceViews, night: int, wording: Wording) -> str:
+    """Only a count shows whose cups are missing. Traders are paid for returns, so their bars come first."""
+    serials = {serial for record in views.assignments.trusted() if record.trader for serial in record.serials}
+    registers = {device.name for device in views.devices.all() if device.serial in serials}
+    excess = +excess_by_bar(views, night)
+    of_traders = {bar for bar in excess if bar in registers or bar_serial(bar) in serials}
+    bars = sorted(excess, key=lambda bar: (bar not in of_traders, -excess[bar], bar))
+    return format_list([f"{bar} ({wording.money(excess[bar])})" for bar in bars], _BARS_NAMED_MAX)

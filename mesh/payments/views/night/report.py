@@ -267,6 +267,11 @@ class Drawer:
     difference_minor: int | None
     """Also None for a count without a float to compare it with."""
 
+    @property
+    def lacks_float(self) -> bool:
+        """True if it has paid out more than it is known to have had, so that `expected_minor` cannot be right."""
+        return self.expected_minor < 0
+
 
 @dataclass(frozen=True, slots=True)
 class Loss:

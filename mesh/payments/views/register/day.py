@@ -173,7 +173,7 @@ class BusinessDay:
     """True if the Z report differs only because the register had lost entries (:mod:`.views.register.replay`)."""
     ticket_top_ups_minor: int = 0
     cash_top_ups: Counter[int] = field(default_factory=Counter, init=False, repr=False, compare=False)
-    """The amounts by cashier."""
+    """The amounts by cashier. No report needs them, but the field is released."""
     journal: Journal = field(default_factory=Journal, init=False, repr=False, compare=False)
     """The state of :func:`add_entry`."""
 

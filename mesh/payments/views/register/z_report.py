@@ -207,7 +207,8 @@ class _Sections:
             return
         if self.day.difference_minor is None:
             yield self._amount(_("Counted"), drawer.counted_minor)
-            yield self._text(_("Not compared: no opening float"))
+            reason = _("Not compared: float entered late") if drawer.has_float else _("Not compared: no opening float")
+            yield self._text(reason)
         else:
             yield self._amount(_("Expected"), self.day.expected_minor)
             yield self._amount(_("Counted"), drawer.counted_minor)

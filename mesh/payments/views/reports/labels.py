@@ -52,4 +52,6 @@ def rate_title(rate: int | None) -> str:
 
 def loss_label(account: str, reason: str) -> str:
     """Name the type of a loss. The two halves of a charge pass through the venue's account, and cancel out."""
+    if reason == LossReason.CORRECTION:  # The venue may pay or receive it.
+        return "Correction"
     return "Charged to the guest" if reason == LossReason.OWN_PURCHASES else _LOSS_LABELS.get(account, account)
