@@ -5,7 +5,8 @@
    because returned deposits paid for some of the goods, staff choose the method for the rest.
 3. Tokens (vouchers) return last and only in full. Those that stay redeemed never exceed the goods that the guest keeps.
 4. If the guest owes money, the sale's last method is proposed for all of it. Staff may choose another.
-5. Part of a sale with deposits or tips returns to wristbands first, or a crew allowance would end up paying those.
+5. At an event with crew allowances, part of a sale with deposits or tips returns to wristbands first. Otherwise an
+   allowance would end up paying those.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ def plan_refund(
     *,
     cashier: int = 0,
     begun_ms: int = 0,
+    has_allowances: bool = False,
 ) -> CheckoutOrder:
     """Build the order that refunds `lines`, by default all that are left. Check it with :func:`splits_token`.
 
@@ -39,12 +41,14 @@ def plan_refund(
         summary: The refunded items, if they differ from the sale's.
         cashier: The cashier who makes the refund.
         begun_ms: The Unix time at which the refund was entered.
+        has_allowances: Whether rule 5 applies.
     """
     negated = tuple(map(negate_line, sale.content.lines if lines is None else lines))
     content = replace(sale.content, cashier=cashier, begun_ms=begun_ms, lines=negated)
     refund = CheckoutOrder(nonce, content, sale.nonce, summary or sale.summary)
-    allocate = _propose_repayment if refund.total_minor > 0 else _allocate_to_payments
-    return replace(refund, refunds_due=allocate(refund, sale))
+    if refund.total_minor > 0:
+        return replace(refund, refunds_due=_propose_repayment(refund, sale))
+    return replace(refund, refunds_due=_allocate_to_payments(refund, sale, has_allowances=has_allowances))
 
 
 def splits_token(refund: CheckoutOrder, sale: CheckoutOrder) -> bool:
@@ -60,10 +64,12 @@ def _propose_repayment(refund: CheckoutOrder, sale: CheckoutOrder) -> tuple[Orde
     return tuple(OrderPayment(last.kind, refund.total_minor, card=last.card) for last in _money(sale.payments)[-1:])
 
 
-def _allocate_to_payments(refund: CheckoutOrder, sale: CheckoutOrder) -> tuple[OrderPayment, ...]:
+def _allocate_to_payments(
+    refund: CheckoutOrder, sale: CheckoutOrder, *, has_allowances: bool
+) -> tuple[OrderPayment, ...]:
     remaining, due = -refund.total_minor, list[OrderPayment]()
     money = _merge_cash(_money(sale.payments))
-    if remaining < sale.total_minor:
+    if has_allowances and remaining < sale.total_minor:
         money.sort(key=lambda payment: states_goods(payment.reference))  # Rule 5.
     for payment in reversed([*_tokens(sale.payments), *money]):
         if (amount := min(remaining, payment.amount_minor)) > 0:

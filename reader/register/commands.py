@@ -245,5 +245,8 @@ class Register:
         sale, runtime = (await self.issuer.find_refundable(number)).sale, self._device.surroundings
         history = await scan_own_entries(self._device, partial(read_history, sale))
         receipt_id, nonce = self._device.certificate.receipt_id(sale.number), runtime.random_bytes(NONCE_BYTES)
-        request = RefundRequest(receipt_id, selection, nonce, cashier, runtime.unix_ms(), self.currency())
+        has_allowances = self._device.views.has_allowances()
+        request = RefundRequest(
+            receipt_id, selection, nonce, cashier, runtime.unix_ms(), self.currency(), has_allowances
+        )
         return RefundOrder(build_refund(history, request, partial(self.issuer.product_name, sale)), version)

@@ -38,6 +38,7 @@ class RefundRequest:
     cashier: int
     begun_ms: int
     currency: Currency
+    has_allowances: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +98,15 @@ def build_refund(history: SaleHistory, request: RefundRequest, name_of: Callable
     unrefunded = replace(sale.order, lines=tuple(item.share(item.units) for item in lines))
     original = CheckoutOrder(sale.nonce, unrefunded, payments=open_payments(history))
     shares = _shares(all_lines, chosen)
-    refund = plan_refund(original, request.nonce, shares, summary, cashier=request.cashier, begun_ms=request.begun_ms)
+    refund = plan_refund(
+        original,
+        request.nonce,
+        shares,
+        summary,
+        cashier=request.cashier,
+        begun_ms=request.begun_ms,
+        has_allowances=request.has_allowances,
+    )
     if splits_token(refund, original):
         raise RegisterError(
             _(

@@ -77,7 +77,7 @@ def test_deposit_or_tip_is_paid_in_cash_and_stays_so_after_a_refund(extra):
         bar.present(chip)
         bar.enter(Pay(CASH))
         assert own_and_allowance(festival) == (0, 25_00)
-        bar.enter(Arm(next_basket(plan_refund(bar.checkout.machine.last_sale, b"r" * 16, [BEER]))))
+        bar.enter(Arm(next_basket(plan_refund(bar.checkout.machine.last_sale, b"r" * 16, [BEER], has_allowances=True))))
         assert isinstance(bar.present(chip)[-1], Green)
         assert own_and_allowance(festival) == (0, 30_00)
 

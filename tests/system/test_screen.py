@@ -30,7 +30,7 @@ from tests.support.network.http_clients import Socket
 from tests.support.paths import TREE
 from tests.support.processes.commands import CATALOGUE, NODE, READER, STAFF, STOCK, WRISTBAND
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
-from tests.support.processes.panel_clock import hold_panels
+from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import Line, Program, free_udp_port, run, unwrap
 
 __all__ = ["hold_panels"]
@@ -144,14 +144,13 @@ def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> Non
     until_gone(selling)
 
 
-def refund_one_line(staff: Fingers, field: NfcField, selling: Program) -> None:
-    """Part of a split payment with deposits returns to the wristband."""
+def refund_one_line(staff: Fingers) -> None:
     staff.touch("More", "Receipts", "2 Drink 2, 2 Cup, 1 Cup back", "Refund 1 Drink 2")
+    staff.reads("It was paid in cash.")
+    expire_panels()
     staff.sees("plain", "REFUND")
-    field.present()
+    staff.choose("Cash")
     staff.sees("green", "REFUNDED")
-    field.end()
-    until_gone(selling)
 
 
 def close_and_open(staff: Fingers, selling: Program) -> None:
@@ -208,7 +207,7 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
         field.end()
         until_gone(selling)
 
-        refund_one_line(staff, field, selling)
+        refund_one_line(staff)
         staff.touch("More", "Tablets", "Pair a tablet")
         staff.reads("Scan this with the tablet's camera")
         staff.touch("Back", "Back", "Back")
