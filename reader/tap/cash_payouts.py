@@ -15,7 +15,7 @@ from reader.orders.intent import Basket, Intent
 from reader.orders.order_id import nonce_with_id, order_id_of
 from reader.tap.events import Show, TapNotice
 from reader.tap.state import TapContext, TapState, Transition, close_intent, order_notice
-from reader.wristbands.authorisation import PresentedWristband, check_wristband
+from reader.wristbands.authorisation import PresentedWristband, TapRefusal, check_wristband
 
 
 def owed_minor(basket: Basket, presented: PresentedWristband, context: TapContext) -> int | None:
@@ -40,6 +40,13 @@ def owed_minor(basket: Basket, presented: PresentedWristband, context: TapContex
     if presented.settlement.deducted_minor:  # Taps are missing, but this part of the record is known to be gone.
         return presented.usable_minor
     return None
+
+
+def check_presented(basket: Basket, presented: PresentedWristband, context: TapContext) -> TapRefusal | None:
+    """Return why a payout's wristband is not accepted at all, which matters more to staff than its balance."""
+    if basket.operation is not Operation.PAYOUT or basket.corrects is not None or context.terms is None:
+        return None
+    return check_wristband(presented, context.terms, context.name_of)
 
 
 def sync_before(payout: Basket, presented: PresentedWristband, account_minor: int | None) -> Basket | None:

@@ -323,7 +323,8 @@ def _charge(state: TapState, basket: Basket, read: WristbandRead, context: TapCo
         return _charge(replace(state, waiting_payout=basket), sync, read, context)
     amount = amount_for(basket, presented, owed_minor)
     if isinstance(amount, TapRefusal):
-        return _decline(state, basket, presented, amount, context)
+        refusal = cash_payouts.check_presented(basket, presented, context) or amount
+        return _decline(state, basket, presented, refusal, context)
     if is_replaced_wristband(basket, presented.card):
         return notify(state, TapNotice.NOT_THE_OLD_ONE, basket)
     basket = replace(basket, amount_minor=amount)

@@ -148,3 +148,10 @@ def test_older_register_neither_counts_as_informed_nor_attracts_couriers():
             assert delivery == BlockDelivery([informed.name], [lacking.name], [older.name])
             (undelivered,) = find_undelivered(office.views, [update], zones)
             assert (undelivered.bars, undelivered.zones) == ((lacking.certificate,), ("lake",))
+
+
+@pytest.mark.parametrize("balance", ["place_register#3 give_allowance", "top_up buy"], ids=["allowance", "zero"])
+def test_payout_is_declined_as_lost_whatever_the_balance(balance):
+    with after(f"{balance} lose_wristband report_loss thief.pay_out") as festival:
+        (payout,) = (line for line in festival.story if ": payout" in line)
+        assert f"declined ({DeclineReason.LOST.value})" in payout
