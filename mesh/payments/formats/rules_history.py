@@ -71,6 +71,7 @@ class Rules:
     has_manager_refunds: bool = _since(7)
     caps_all_returns: bool = _since(7)
     splits_unfinished_voids: bool = _since(7)
+    measures_gaps_by_branch: bool = _since(7)
 
     @property
     def is_initial(self) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from mesh.core.kinds import Operation
 from mesh.payments.entries.manager_adjustment import GapExtent, Reason
 from mesh.payments.entries.transaction import MOVED_AWAY
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, is_writer, key_id
@@ -122,12 +123,17 @@ def search_history(
     known = sorted(corroborated if trusted_only else records.values())
     disputed = _disputed_records(account, ends.values(), known)
     disputes_all = disputes_missing_writes(account)
+    reissues = {logged[data] for txn, data in taps if txn.operation == Operation.REISSUE}
+    is_by_branch = rules_of(account.rules).measures_gaps_by_branch
 
     for data in sorted(ends, key=lambda data: (ends[data].seq, data)):
         record = ends[data]
         witness = best[data]
-        change_minor = -balance_fall(record, known)
-        location = _locate(record, known)
+        branch = _without_other_branches(record, known, reissues) if is_by_branch else known
+        change_minor = -balance_fall(record, branch)
+        location = _locate(record, known, branch)
+        # Only on a blank wristband is it certain where two branches have diverged.
+        amounts = gap_ending_at(record, branch if location.start == BLANK_WRISTBAND else known)
         coverage = _find_coverage(account, record, location.extent, logged.values())
         is_aborted = _is_aborted(witness, cards.given_up_by(record.hash))
         # Only such a credit still counts if all missing writes are disputed (spec/money.md, "Balances").
@@ -137,7 +143,7 @@ def search_history(
             record=record,
             witness=witness,
             extent=location.extent,
-            amounts=gap_ending_at(record, known),
+            amounts=amounts,
             change_minor=change_minor,
             is_change_exact=location.is_certain,
             is_corroborated={location.start, record} <= {BLANK_WRISTBAND, *corroborated},
@@ -178,11 +184,34 @@ def _best_witnesses(witnesses: Iterable[WitnessedRecord], events: Collection[byt
     return best
 
 
-def _locate(end: KnownRecord, known: Collection[KnownRecord]) -> _Location:
-    """Find the beginning of the gap whose last write made the record `end`."""
-    # A record that has the parent's counter, but is not the parent, is on another copy of the wristband.
-    on_copies = {record for record in known if record.seq == end.seq - 1 and not is_parent(end.parent, record.hash)}
-    start = record_before(end, (record for record in known if record not in on_copies))
+def _without_other_branches(
+    end: KnownRecord, known: Collection[KnownRecord], reissues: Iterable[KnownRecord]
+) -> list[KnownRecord]:
+    """Leave out the writes that cannot have led to `end`: a clone's, or one that never reached the wristband."""
+    others = {reissue for reissue in reissues if _lacks_reissue(end, reissue)}
+    for record in _rivals_of_parent(end, known):
+        # The end of a longer gap stays, or the writes that both gaps share would count twice.
+        if is_parent(record.parent, record_before(record, known).hash):
+            others.add(record)
+    return [record for record in known if record not in others]
+
+
+def _lacks_reissue(end: KnownRecord, reissue: KnownRecord) -> bool:
+    """Return True if the wristband has received less in all than this reissue moved to it when it was blank."""
+    has_gap_between = reissue.seq == 1 and end.seq > 2
+    shows_all_spending = end.allowance_seq == reissue.allowance_seq
+    return has_gap_between and shows_all_spending and end.balance + end.spent < reissue.balance
+
+
+def _rivals_of_parent(end: KnownRecord, known: Iterable[KnownRecord]) -> set[KnownRecord]:
+    """A record that has the parent's counter, but is not the parent, is on another branch."""
+    return {record for record in known if record.seq == end.seq - 1 and not is_parent(end.parent, record.hash)}
+
+
+def _locate(end: KnownRecord, known: Collection[KnownRecord], branch: Iterable[KnownRecord]) -> _Location:
+    """Find the record of `branch` that precedes the gap whose last write made the record `end`."""
+    rivals = _rivals_of_parent(end, known)
+    start = record_before(end, (record for record in branch if record not in rivals))
     is_single_write = start.seq >= end.seq - 1
     if is_single_write:
         return _Location(start, GapExtent(end.seq, end.seq), is_certain=is_parent(end.parent, start.hash))
