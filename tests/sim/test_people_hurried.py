@@ -12,6 +12,7 @@ SEEDS = range(1, 1001)
 TICKET = "order_credit=30 import_list"
 OWN_TILL = "place_register#3"
 CLONED = "top_up=50 copy partition@C thief.buy@C=20 buy"
+ISSUED_AFRESH = "top_up=50 partition@B lose_wristband ask_at_till!dc next_night top_up@B"
 
 STORIES = {
     "refunded_purchase_is_not_taken_for_the_clones": (
@@ -26,6 +27,9 @@ STORIES = {
     "torn_void_of_a_sale_with_returned_cups": "top_up=50 return_cups@C#8 void_sale@C!dc",
     "accepted_void_with_deposits_is_completed": (
         "top_up=50 buy_cups void_sale!ac end_event confirm_outcomes check_balance"
+    ),
+    "refund_beside_a_lost_tills_torn_void_is_named": (
+        "top_up=50 buy_cups=5#15 partition refund_purchase#24 void_sale#10!ac buy@C lose"
     ),
     "lost_top_up_is_accepted": "partition@B top_up@B=50 lose@B check_balance",
     "tap_of_a_device_in_service_waits": "top_up partition@B top_up@B=30 buy=5 confirm_outcomes",
@@ -62,6 +66,12 @@ STORIES = {
     "lost_replacement_is_a_named_loss": (
         f"{OWN_TILL} top_up=50 partition lose_wristband ask_at_till lose buy claim_every_number"
     ),
+    "lost_replacement_hides_a_debt_from_the_old_wristband": (
+        f"{TICKET} top_up partition@B lose_wristband ask_at_till@B lose@B load buy=30 cancel_credit refund_cancelled "
+        "import_list claim_every_number"
+    ),
+    "torn_replacement_is_not_taken_for_purchases": f"{ISSUED_AFRESH} buy@B=2 lose@B buy@C=2 commission:10",
+    "torn_replacement_is_no_part_of_a_longer_gap": f"{ISSUED_AFRESH} buy@B=2 buy@B=2 lose@B buy@C=2 commission:10",
     # Clones
     "clone_is_named_and_not_reimbursed": CLONED,
     "clone_is_reimbursed_if_ticked": f"{CLONED} tick_reimbursement",

@@ -10,6 +10,7 @@ from gateway.settlement.accounting.takings import PlacedAdjustment
 from gateway.settlement.reports.sellers import Sellers
 from mesh.office.closing.untrusted_sales import withheld_sales_minor
 from mesh.office.traders.lost_tills import LostTill
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment
 from mesh.payments.entries.takings import TillNight
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.entries.wristband_record import key_id
@@ -31,6 +32,7 @@ class Risk(StrEnum):
     GUESSED = "guessed"
     CORRECTIONS = "corrections"
     RESERVATIONS = "reservations"
+    REFUNDS = "refunds"
 
 
 def find_risks(
@@ -54,7 +56,22 @@ def find_risks(
         Risk.GUESSED: sum(abs(posted.sales_minor) for taps, posted in decided if taps.is_party_guessed),
         Risk.CORRECTIONS: cancelled_as_repeats_minor(holdings.views),
         Risk.RESERVATIONS: sum(approval.amount_minor for approval in released),
+        Risk.REFUNDS: _possibly_voided_refunds_minor(holdings, (posted for _, posted in decided)),
     }
+
+
+def _possibly_voided_refunds_minor(holdings: Holdings, posted: Iterable[ManagerAdjustment]) -> int:
+    """A lost till's void looks like a top-up, and then does not cancel a manager's refund of the same sale."""
+    credits_minor = Counter[tuple[bytes, int | None]]()
+    for body in posted:
+        if body.is_unverified and body.top_ups_minor > 0:
+            credits_minor[body.card, body.serial] += body.top_ups_minor
+    total_minor = 0
+    for (card, serial), credit_minor in credits_minor.items():
+        adjustments = (signed.body for signed in holdings.views.cards.account(card).adjustments)
+        refunded_minor = sum(body.wristband_minor for body in adjustments if body.purchase and body.serial == serial)
+        total_minor += min(credit_minor, refunded_minor)
+    return total_minor
 
 
 def _possibly_unpaid_credits(

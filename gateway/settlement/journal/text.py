@@ -41,6 +41,7 @@ _RISK_LABELS: Final = {
     Risk.GUESSED: "Sales and refunds whose seller is a guess",
     Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
     Risk.RESERVATIONS: "Released reservations, if a lost device used them",
+    Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
 }
 
 

@@ -86,4 +86,5 @@ def check_rewards(festival: Festival, tolerance: Tolerance) -> None:
         allowed += tolerance.for_guest(guest).high
         received = -total(transfers)
         message = f"the closing paid {euros(received)} to {guest.name}, of {euros(left)}; {euros(allowed)} is excused"
-        festival.require(received <= max(0, left + allowed), Assertion.FRAUD_UNREWARDED, message)
+        limit = max(tolerance.for_replaced(guest), left + allowed)
+        festival.require(received <= limit, Assertion.FRAUD_UNREWARDED, message)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.open_items import Risk
 from mesh.payments.views.night.cases import HeldCases
@@ -74,6 +75,10 @@ class Tolerance:
 
     def for_gifts(self, guest: Guest) -> int:
         """Return how much of the manager's gifts the guest may lack."""
+        return 0
+
+    def for_replaced(self, guest: Guest) -> int:
+        """Return what may be paid for replaced wristbands, whatever their replacements owe."""
         return 0
 
     def may_expire(self, guest: Guest, band: Wristband) -> bool:
@@ -165,6 +170,9 @@ class NamedTolerance(Tolerance):
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits clones that were not reimbursed")
         is_named = journal.risks[Risk.CASH_PAYOUTS] == sum(map(self._charged_cash, self._truth.guests))
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits cash payouts that were charged")
+        self._voided_cents = journal.risks[Risk.REFUNDS]
+        shortage = max(0, journal.balances().get(Account.DRAWERS, 0))
+        self._replaced_cents = journal.risks[Risk.REPLACEMENTS] + shortage
 
     def unproven(self, deals: Iterable[Deal]) -> list[Deal]:
         return [deal for deal in deals if deal in self._unproven]
@@ -174,7 +182,13 @@ class NamedTolerance(Tolerance):
 
     def for_guest(self, guest: Guest) -> Bounds:
         cancelled = min(guest.credited_back, self._cancelled_cents)  # Either of the two may match a recovered tap.
-        return super().for_guest(guest) + self._taken_for_top_ups(guest.deals) + Bounds(-cancelled, cancelled)
+        voided = min(self._refunded_beside_torn_voids(guest), self._voided_cents)
+        return super().for_guest(guest) + self._taken_for_top_ups(guest.deals) + Bounds(-cancelled, cancelled + voided)
+
+    def for_replaced(self, guest: Guest) -> int:
+        """Only a lost till's disk links its replacement, and so that wristband's debts, to the old one."""
+        moved = sum(deal.amount for deal in self.without_receipt(guest.of(Flow.MOVE)))
+        return min(moved, self._replaced_cents)
 
     def for_thefts(self, guest: Guest) -> int:
         """Where the logs show that a clone has bought something, the guest bears only what Summary names."""
@@ -217,6 +231,11 @@ class NamedTolerance(Tolerance):
         """Even before its cutoff, a revoked device's word does not prove that a wristband was copied."""
         accuses = deal.place in self._truth.cutoffs and deal.wristband is not None and deal.wristband.is_copied
         return self._truth.is_trusted(deal, self._office) and not accuses
+
+    def _refunded_beside_torn_voids(self, guest: Guest) -> int:
+        """Return the manager's refunds of sales whose void a lost till wrote to the wristband, but never logged."""
+        torn = {deal for deal in self._lost if deal.states and deal.moment is None}
+        return sum(refund.amount for sale in guest.deals if torn.intersection(sale.voids) for refund in sale.refunds)
 
     def _charged_cash(self, guest: Guest) -> int:
         cards = self._festival.venue.office.cards
