@@ -228,7 +228,8 @@ class Permissions:
             tonight = views.giveaways.of_cashier(cashier, reader_night(views, self._device.certificate).number)
             begun = {one.reference: one for one in self.unfinished() if one.cashier == cashier}
             excess_minor = excess_by_bar(views)[self._device.bar or self._device.certificate.name]
-        pending = [begun[reference] for reference in begun.keys() - {replaces, *(one.reference for one in tonight)}]
+        recorded = {giveaway.reference for giveaway in tonight}
+        pending = [begun[reference] for reference in begun.keys() - recorded - {replaces}]
         excess_minor += sum(giveaway.amounts.get(GiveawayReason.DEPOSIT_RETURN, 0) for giveaway in pending)
         return set(Limit if config is None else exceeded_limits(amounts, tonight + pending, excess_minor, config))
 

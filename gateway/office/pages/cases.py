@@ -118,7 +118,12 @@ def _read_claims(visit: Visit, card: bytes) -> list[tuple[int, str]]:
         documents = claim_documents(replica.holdings.views, stored, show_accounts=False)
         payable = assess_payable(replica.holdings.views, card, entry_reader(replica.holdings))
         is_unconfirmed = all(awaits_owner(replica.holdings.views, claim) for claim in stored)
-        unpaid = "reissued" if payable.is_replaced else "held" if payable.holds or is_unconfirmed else "open"
+        if payable.is_replaced:
+            unpaid = "reissued"
+        elif payable.holds or is_unconfirmed:
+            unpaid = "held"
+        else:
+            unpaid = "open"
         return [(one["time_ms"], unpaid if one["status"] == "open" else one["status"]) for one in documents]
 
 
