@@ -17,7 +17,7 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import find_registers
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
-from mesh.payments.formats.tap_labels import ALLOWANCE, REPAID_DEPOSITS, with_prefix
+from mesh.payments.formats.tap_labels import REPAID_DEPOSITS, with_prefix
 from mesh.payments.remedies import Caution, SettleMissingTaps, ShowCase, option
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import current_night, find_nights
@@ -27,7 +27,7 @@ from mesh.payments.views.payable import HOLD_TEXTS, assess_payable
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.workplaces import adjusted_bar, bars_in_night, bars_with_sales, with_bar
 from mesh.payments.views.wristbands.adjustments import adjustment_id
-from mesh.payments.views.wristbands.allowance import is_allowance
+from mesh.payments.views.wristbands.allowance import is_allowance, void_label
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, paid_out_minor
 from mesh.payments.views.wristbands.replacements import with_predecessors
@@ -178,7 +178,7 @@ def _plan(holdings: Holdings, drafts: list[ManagerAdjustment], night: int | None
     request = b"".join(replace(draft, night=night or 0).encode() for draft in drafts)
     subject = with_prefix(hashlib.sha256(request).digest()[:HASH_PREFIX_BYTES], label=drafts[0].subject)
     if is_void := _voids_allowance(holdings, drafts[0]):
-        subject = with_prefix(subject, ALLOWANCE)
+        subject = with_prefix(subject, void_label(holdings.views.cards, drafts[0].card))
     chosen_night = current_night(nights) if night is None else select_night(nights, night)
     drafts = [replace(draft, subject=subject, night=chosen_night.number) for draft in drafts]
     if register:

@@ -54,7 +54,7 @@ def unsold_return_problems(
     if unsynced:
         text += f"Sales may be missing from {format_list(unsynced, _BARS_NAMED_MAX)}."
     else:
-        text += f"Returns exceed sales at {_list_excesses(views, night, wording)}. That is normal for a return desk."
+        text += f"Returns exceed sales at {_list_excesses(views, night, wording)}. Expect that only at a return desk."
         remedy = advise(
             "Count their cups. Charge a trader for missing ones with a correction to the deposits. "
             "If an excess remains, ",

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
@@ -22,6 +22,8 @@ from mesh.payments.views.wristbands.refunds import refunds_by_tap
 from mesh.payments.views.wristbands.reimbursements import reimbursable_minor
 from mesh.payments.views.wristbands.replacements import with_predecessors
 from mesh.payments.views.wristbands.witnesses import Wristbands
+
+_COUNTER_BYTES: Final = 4
 
 
 class _Change(NamedTuple):
@@ -73,6 +75,17 @@ def adjusts_allowance(adjustment: ManagerAdjustment) -> bool:
     return is_void or is_interrupted_allowance(adjustment)
 
 
+def void_label(cards: Wristbands, card: bytes) -> bytes:
+    """Return the label of a void, which places it after the allowances so far and before any later one."""
+    counters = [decode_record(record).seq for tap, record in cards.taps(card) if is_allowance(tap)]
+    return ALLOWANCE + max(counters, default=0).to_bytes(_COUNTER_BYTES, "big")
+
+
+def _void_position(void: ManagerAdjustment) -> int:
+    counter = void.subject.removeprefix(ALLOWANCE)[:_COUNTER_BYTES]
+    return int.from_bytes(counter, "big") + 1
+
+
 def _has_allowance(account: WristbandAccount) -> bool:
     has_tap = any(map(is_allowance, account.counted + account.uncounted))
     return has_tap or any(is_interrupted_allowance(signed.body) for signed in account.adjustments)
@@ -111,6 +124,8 @@ def _changes(cards: Wristbands, card: bytes) -> Iterator[_Change]:
     for body in adjustments:
         if is_interrupted_allowance(body):
             yield _Change(math.inf, given_minor=body.wristband_minor)
+        elif adjusts_allowance(body):
+            yield _Change(_void_position(body), bought_minor=body.sales_minor)
         elif body.purchase is not None:
             if account.disputed.isdisjoint(body.purchase.taps):
                 sold_at = max(positions.get(record, math.inf) for record in body.purchase.taps)

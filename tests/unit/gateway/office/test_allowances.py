@@ -56,6 +56,14 @@ def test_voided_allowance_is_neither_a_sale_nor_a_cost(event):
         assert read_journal(holdings, []).summary.crew_allowances_minor == 0
 
 
+@pytest.mark.parametrize("second_minor", [22_00, 30_00, 45_00])
+def test_voided_allowance_pays_for_no_later_purchase(event, second_minor):
+    event.command("adjust", "correct", "30", "--from", f"wristband:{event.number}", "--to", "bar:Till", "--note", "no")
+    event.guest.sell(event.bar.log, 7_40)
+    event.guest.tap(event.till.log, Operation.REFUND, second_minor, tap_id=with_prefix(b"2" * 16, ALLOWANCE))
+    assert event.journal()[Account.GUESTS] == -192_60
+
+
 def test_lost_tills_credit_is_named_as_a_risk(event):
     lost_log = event.till.open_log(Lane.MONEY)
     event.logs.remove(lost_log)
