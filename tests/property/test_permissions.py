@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from mesh.cli import main
 from mesh.core.kinds import Kind, Lane
+from mesh.payments.entries.catalogue import Catalogue, Product
 from mesh.payments.entries.giveaway import GiveawayReason
 from mesh.payments.entries.rules import RULES_LATEST
 from mesh.payments.formats.offline_limits import ConfiguredLimits
@@ -334,9 +335,11 @@ def test_unfinished_giveaways_count_and_keep_their_approval_across_a_power_cut(t
 
 def test_approval_covers_only_the_amount_that_was_shown(tmp_path):
     async def scene(till):
-        await till.do("count 600", f"sign in {ANNA}", "topup 30", "tap", "topup 50")
-        assert "EUR 30.00" in await till.refuses("float 100")
-        await till.do("tap")
+        assert "EUR 44.10" in await till.refuses("order 10 fries, gift")
+        office = till.venue.office.device
+        dearer = Catalogue((Product(3, "Fries", "", 800, 1900),), (office.views.catalogue.current().digest,))
+        await office.append(Lane.CONTROL, Kind.CATALOGUE, dearer.encode())
+        await till.venue.synchronise()
         assert "EUR 80.00" in await till.refuses(f"approve {BERT}")
 
     play(tmp_path, scene)
