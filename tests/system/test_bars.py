@@ -122,6 +122,7 @@ def test_pages_follow_the_bar_and_a_desk_stays_on_top_ups(festival, require_prog
         assert (staff.text(".status b"), staff.text(".cashier")) == ("One", "Truck")
         assert "Cola3.50" in staff.text(".keys") and "Beer" not in staff.text(".keys")
 
+        desk.request("float 100", "drawer")
         staff = Fingers(browser.open(desk.program.first("screen")["address"], 800, 480))
         for balance in (2000, 4000):
             staff.touch("20")
