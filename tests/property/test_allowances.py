@@ -11,7 +11,7 @@ from mesh.payments.running.rules_version import announce_rules_version
 from mesh.payments.service.night import open_holdings, read_night
 from mesh.payments.views.night.scope import WHOLE_EVENT
 from reader.chips.image import blank_image
-from tests.property.test_permissions import BERT, play, warnings
+from tests.property.evening.staffed_till import BERT, play, warnings
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
 
 pytestmark = pytest.mark.full

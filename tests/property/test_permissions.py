@@ -3,7 +3,6 @@
 import ast
 import inspect
 import re
-from contextlib import ExitStack
 
 import pytest
 import trio
@@ -24,11 +23,10 @@ from reader.register import access_codes, commands, reissue
 from reader.register.fiscal_deadline import CLOCK_WAS_WRONG
 from reader.register.permissions import Need, find_permission
 from reader.screen import command_parser, night_commands, staff_input
-from tests.property.evening.venue import REGISTERS, Venue, pin_of, until
+from tests.property.evening.staffed_till import ANNA, BERT, CLEO, Till, play, warnings
+from tests.property.evening.venue import until
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
-from tests.support.determinism import run_deterministically
 
-ANNA, BERT, CLEO = map(pin_of, ("Anna", "Bert", "Cleo"))
 MOVES_NO_MONEY = {"sign", "signin", "signout", "report", "close"}
 """Add a command here only if anyone who passes an unattended register may give it."""
 
@@ -65,53 +63,8 @@ def test_every_command_has_a_rule(command):
     assert permission.need is Need.CASHIER or command.split()[0] in MOVES_NO_MONEY
 
 
-class Till:
-    def __init__(self, venue, index):
-        self.venue, self.host = venue, venue.registers[index]
-        self.band = EmulatedWristband("guest", blank_image(bytes([index + 1]) * 8))
-
-    async def do(self, *steps):
-        """Type lines or "tap", none of which may be refused."""
-        for step in steps:
-            screens = await (self.host.present(self.band) if step == "tap" else self.host.type(step))
-            assert not {"refused", "red"} & {screen.event for screen in screens}, self.venue.transcript[-4:]
-
-    async def refuses(self, line, reason="a supervisor must"):
-        head = await self._head()
-        (screen,) = await self.host.type(line)
-        assert screen.event == "refused" and reason in screen.text, (line, screen)
-        assert await self._head() == head
-        return screen.text
-
-    async def _head(self):
-        return await self.host.device.with_pen(lambda writer: writer.head(Lane.MONEY))
-
-
-def play(directory, scene, limit_minor=2000, supervisors=("Bert",), **settings):
-    """Run `scene` at a till that Anna has opened. Return the office's directory."""
-
-    async def run():
-        async with trio.open_nursery() as nursery:
-            await venue.open(nursery, giveaway_limit_minor=limit_minor, **settings)
-            await venue.publish_staff(("Anna", "Bert", "Cleo"), supervisors)
-            till = Till(venue, 0)
-            await till.do(f"sign in {ANNA}", "float 500", "topup 100", "tap")
-            await scene(till)
-            await venue.close()
-            nursery.cancel_scope.cancel()
-
-    with ExitStack() as resources:
-        venue = Venue(1, directory, resources, (REGISTERS[0], REGISTERS[2]))
-        run_deterministically(run, seed=1)
-    return venue.office.directory
-
-
 def totals(report):
     return {(one.cashier, one.reason): (one.amount_minor, one.approved_minor) for one in report.giveaways}
-
-
-def warnings(report):
-    return [problem.text for problem in report.problems if problem.code == "large_giveaways"]
 
 
 def test_nothing_moves_without_a_cashier(tmp_path):

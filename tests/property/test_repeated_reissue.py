@@ -3,7 +3,7 @@
 import pytest
 
 from reader.chips.image import blank_image
-from tests.property.test_permissions import ANNA, Till, play
+from tests.property.evening.staffed_till import ANNA, Till, play
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
 
 

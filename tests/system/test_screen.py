@@ -260,10 +260,14 @@ def test_keypad_sales_are_durable_once_approved(device: Path, field: NfcField, b
 
 
 @pytest.mark.full
-def test_page_offers_every_wristband_operation(device: Path, field: NfcField, browser: Chromium) -> None:
-    with reader(device, field.port) as selling:
+def test_page_offers_every_wristband_operation(
+    device: Path, field: NfcField, browser: Chromium, tmp_path: Path
+) -> None:
+    desk = tmp_path / "desk"  # Another test may have opened the shared device's drawer.
+    enrol(device.parent / "event", "Desk", "reader", "till", directory=desk)
+    with reader(desk, field.port) as selling:
         selling.until("screen")
-        staff = Fingers(browser.open((device / "screen.html").as_uri()))
+        staff = Fingers(browser.open((desk / "screen.html").as_uri()))
 
         def wristbands(what: str, typed: str = "") -> None:
             staff.touch("More", "Wristbands", what)

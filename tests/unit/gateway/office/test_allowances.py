@@ -17,7 +17,7 @@ from mesh.payments.views.night.scope import WHOLE_EVENT
 from tests.support.histories.adjustments import fill
 from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
-from tests.unit.gateway.office.test_refunds import RefundEvent, name_of
+from tests.support.settlement.refund_event import RefundEvent, name_of
 
 TAP_ID = with_prefix(bytes(16), ALLOWANCE)
 
