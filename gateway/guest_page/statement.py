@@ -68,6 +68,7 @@ class GuestLedger(VenueLedger):
         self._cases = self.reports.cases()
         self._cases.devices = holdings.views.devices
         self._ingest.sightings.cards()  # Loaded here, so that no request waits for them.
+        self._ingest.load_decisions()
         self._holdings = holdings
         for log, entry in self._logs.manager_entries({Kind.TICKET_LIST}):
             holdings.views.tickets.fold_list(log.log_id, entry.seq, entry.id, log.certificate.roles, entry.body)

@@ -32,7 +32,9 @@ from mesh.payments.views.reports.top_up_search import TopUpIndex
 
 CACHE_DIRECTORY: Final = "sales-cache"
 TURN_CPU_S: Final = 5.0
-"""Indexing a large event takes a minute. It is spread over several snapshots, so that other pages stay current."""
+"""Indexing a large event takes a minute. It pauses after this long, so that the other pages get a snapshot."""
+LATER_TURN_CPU_S: Final = 45.0
+"""About ten times what such an event's snapshot costs, because each pause needs a new one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +73,8 @@ class SalesReader:
         self.top_ups = TopUpIndex()
         self._index = TakingsIndex(venue / CACHE_DIRECTORY)
         self._resume_at = 0
+        self._progress = Progress("Reading the sales")
+        """Shared with the previous snapshot, whose pages show it advancing."""
 
     def read(self, holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]]) -> Sales | Progress:
         """Return the sales, or the progress so far if indexing has to continue with the next snapshot."""
@@ -78,11 +82,12 @@ class SalesReader:
         night_index, deadline = NightIndex(nights), math.inf
         self.top_ups.update(holdings)
         for done, total in self._index.update_in_steps(holdings, unposted, night_index):
+            self._progress.update(max(done, self._resume_at), total)
             if time.thread_time() >= deadline:
                 self._resume_at = done
-                return Progress("Reading the sales", done, total)
+                return self._progress
             if done == self._resume_at:  # Each turn gets further, however long it takes to return to this register.
-                deadline = time.thread_time() + TURN_CPU_S
+                deadline = time.thread_time() + (LATER_TURN_CPU_S if self._resume_at else TURN_CPU_S)
         self._resume_at = 0
         registers = read_registers(holdings, unposted, night_index).values()
         shifts = [shift for logs in registers for shift in drawer_shifts(holdings, logs, night_index)]

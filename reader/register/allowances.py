@@ -51,7 +51,8 @@ def uninformed_tills(views: DeviceViews) -> list[DeviceCertificate]:
     """Return the tills that have not answered. One that lacks rules 7 never does."""
     with views.changing:
         silent = [till for till in tills_in_service(views) if till.serial not in views.allowance_tills]
-        return [till for till in silent if till not in lost_tills(views)]
+        lost = lost_tills(views) if silent else []
+        return [till for till in silent if till not in lost]
 
 
 async def answer_notices(device: Device) -> None:

@@ -50,6 +50,7 @@ from tests.ondisk.checkpoint_format import CORPUS
 from tests.support.devices import checkpoints
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories import clone_case
+from tests.support.histories.adjustments import adjust
 from tests.support.histories.payouts import PayoutScene
 from tests.support.histories.tickets import FIRST, SECOND, TicketScene
 from tests.support.histories.wristbands import BARS, TILL, VENUE, evenings
@@ -323,6 +324,15 @@ def allowance_notices():
     return [as_history(VENUE, [LogWriter(TILL), till])]
 
 
+def expiries():
+    scene = clone_case.ClonedWristband()
+    for number, amount_minor in enumerate((-500, -200), 1):
+        adjust(
+            scene.office, Reason.EXPIRY, bytes(16), card=scene.band.card, wristband_minor=amount_minor, number=number
+        )
+    return [as_history(clone_case.VENUE, scene.logs)]
+
+
 SOURCES = (
     released_events,
     wristband_histories,
@@ -348,6 +358,7 @@ SOURCES = (
     backends,
     allowance_notices,
     takings,
+    expiries,
 )
 
 if __name__ == "__main__":

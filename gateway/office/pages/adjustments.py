@@ -15,6 +15,7 @@ from mesh.office.adjustments.manual import parse_party, plan_cancellation, plan_
 from mesh.office.adjustments.missing_taps import plan_missing_taps
 from mesh.office.adjustments.plan import AdjustmentPlan, Draft, adjust, list_adjustments
 from mesh.office.traders.drafts import find_registers
+from mesh.payments.entries.manager_adjustment import EXCEPT_EXPIRY
 from mesh.payments.views.adjusting.unposted import Verdict
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.gap_split import CountAs
@@ -26,10 +27,12 @@ routes = Routes()
 def adjustments(visit: Visit) -> Page:
     with visit.replica() as replica:
         views = replica.holdings.views
-        listed, registers = list_adjustments(views), [one for one in views.devices.all() if one.roles & SELLING]
+        listed = list_adjustments(views, *EXCEPT_EXPIRY)
+        registers = [one for one in views.devices.all() if one.roles & SELLING]
         return Page(
             "adjustments.html",
             in_effect=list(plan_tables(listed, "Totals")),
+            expired_minor=replica.report.adjusted.expired_minor,
             manual=manual_adjustments(listed),
             registers={one.fingerprint: listed.labels[one.serial] for one in registers},
         )

@@ -26,13 +26,13 @@ from gateway.settlement.accounting.rows import SUMMED_ACCOUNTS, LedgerRows, Wris
 from gateway.settlement.accounting.wristbands import LedgerWristbands
 from mesh.core.kinds import Kind, Operation
 from mesh.limits import ENTRY_SEQ_MAX
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.entries.manager_adjustment import EXCEPT_EXPIRY, ManagerAdjustment
 from mesh.payments.entries.transaction import BLANK, MOVED_AWAY, Transaction, is_premature
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import ReimbursementClaim, WristbandAccount
 from mesh.payments.views.wristbands.carry import has_reissue
-from mesh.payments.views.wristbands.claims import signed_adjustments
+from mesh.payments.views.wristbands.claims import has_adjustment, signed_adjustments
 
 PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Collection[bytes]], None]
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""
@@ -232,6 +232,7 @@ class WristbandAccounts:
         wristbands = [
             wristband
             for wristband, claims in self._ingest.claims.items()
+            if has_adjustment(claims, EXCEPT_EXPIRY)
             if any(signed.body.sales_minor or signed.body.top_ups_minor for signed in signed_adjustments(claims))
         ]
         accounts = map(self.account, self._rows.prefetch_taps(sorted(wristbands)))

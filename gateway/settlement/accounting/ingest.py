@@ -44,13 +44,14 @@ from mesh.errors import PeerError
 from mesh.limits import BATCH_ENTRIES_MAX, BRANCHES_PER_LOG_MAX, CHECKS_PER_LOG_MAX
 from mesh.payments.entries.bank_payout import PAYOUT_KINDS
 from mesh.payments.entries.fields import TIME_MS
+from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.tap_body import AbortBody, decode_abort
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, Transaction
 from mesh.payments.views.quota_text import quota_problem
 from mesh.payments.views.wristbands.account import ReimbursementClaim
 from mesh.payments.views.wristbands.carry import has_reissue
-from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, signed_adjustments
+from mesh.payments.views.wristbands.claims import MANAGER_CLAIM_KINDS, has_adjustment, signed_adjustments
 from mesh.payments.views.wristbands.payouts import EntryPosition, PayoutsView
 from mesh.payments.views.wristbands.sightings import SightingsView
 from mesh.replication.frontier import TooManyBranches, TooManyLogs
@@ -92,21 +93,31 @@ class LedgerIngest:
         rows.prefetch_entries((abort.log, abort.seq, abort.seq) for abort in aborts)
         for abort in aborts:
             self.aborts.add(decode_abort(logs.body(abort.log, abort.seq, abort.entry_id)), abort)
-        self.claims: defaultdict[bytes, list[ReimbursementClaim]] = defaultdict(list)
-        """All reimbursement claims and managers' decisions, by wristband. They are few enough to keep in memory."""
+        self._claims: defaultdict[bytes, list[ReimbursementClaim]] = defaultdict(list)
         self._abortable: defaultdict[bytes, set[bytes]] = defaultdict(set)
         """The wristbands whose claims an abort can affect, by their entry id or by the record that ends a gap."""
         for row in rows.held(ClaimRow):
             self._index_claim(row.card, row.to_claim())
-        self.payouts = PayoutsView(
+        self._payouts = PayoutsView(
             Tables(),
             lambda entry: not logs.contexts[entry.log].is_contested(entry.seq, entry.entry_id),
             logs.rules_version,
         )
         self._sightings: SightingsView | None = None
-        self._load_decisions()
+        self._has_decisions = False
         self._releases = list(checks.stored_releases())
         """Releases of approvals that the next upload applies, each with the number of its log."""
+
+    @property
+    def claims(self) -> dict[bytes, list[ReimbursementClaim]]:
+        """All reimbursement claims and managers' decisions, by wristband."""
+        self.load_decisions()
+        return self._claims
+
+    @property
+    def payouts(self) -> PayoutsView:
+        self.load_decisions()
+        return self._payouts
 
     @property
     def sightings(self) -> SightingsView:
@@ -127,12 +138,14 @@ class LedgerIngest:
         is_recognised = logs_sightings(log.author.selling_roles, self._logs.rules_version())
         return is_recognised and not log.is_contested(entry.seq, entry.entry_id)
 
-    def _load_decisions(self) -> None:
-        """Read the managers' decisions and payouts, and have the next upload recompute the decided wristbands.
+    def load_decisions(self) -> None:
+        """Read the managers' decisions and payouts once, and have the next upload recompute the decided wristbands.
 
         An older version stores decisions without posting them. This catches up without rebuilding the ledger.
         Adjustments can be too many to recompute at every start, so `rebuild` catches up with those.
         """
+        if self._has_decisions:
+            return
         for log, entry in self._logs.manager_entries({*MANAGER_CLAIM_KINDS, *PAYOUT_KINDS}):
             fields = entry.seq, entry.id, entry.kind, entry.body
             if entry.kind in PAYOUT_KINDS:
@@ -142,13 +155,14 @@ class LedgerIngest:
                 self._index_claim(wristband, claim)
                 if entry.kind != Kind.MANAGER_ADJUSTMENT:
                     self.dirty.add(wristband)
+        self._has_decisions = True
 
     def _add_payout(
         self, log: LedgerLog, seq: int, entry_id: bytes, kind: int, body: bytes, *, time_ms: int
     ) -> list[bytes]:
         """Add a manager's entry about payouts, and return the wristbands whose accounts it may change."""
         position = EntryPosition(log.number, seq, entry_id[:HASH_PREFIX_BYTES])
-        return self.payouts.add(kind, body, position, time_ms) if self._posts_payouts else []
+        return self._payouts.add(kind, body, position, time_ms) if self._posts_payouts else []
 
     def ingest_all(self, batches: Sequence[OfferedBatch]) -> list[BatchResult]:
         """Call :meth:`ingest` for each batch of an upload."""
@@ -337,10 +351,10 @@ class LedgerIngest:
     def _index_claim(self, wristband: bytes, claim: ReimbursementClaim) -> None:
         if claim.kind == Kind.MANAGER_ADJUSTMENT and not self._posts_payouts:
             return
-        self.claims[wristband].append(claim)
+        self._claims[wristband].append(claim)
         self._abortable[claim.entry_id].add(wristband)
-        for signed in signed_adjustments([claim]):
-            if signed.body.gap is not None:
+        if has_adjustment([claim], (Reason.MISSING_TAPS,)):
+            for signed in signed_adjustments([claim]):
                 self._abortable[signed.body.subject].add(wristband)
 
     def quarantine(self, log: LedgerLog, seq: int, entry_id: bytes, reason: str) -> None:

@@ -154,7 +154,7 @@ class LedgerReports:
 
     def stock(self) -> list[ProductStock]:
         """Return the stock levels, sorted by bar and product."""
-        if has_current_stock(self._rows, self._logs, self._ingest.payouts):
+        if has_current_stock(self._rows, self._logs, self._ingest):
             return self._stock.levels(self._rows.taken)
         movements = read_movements(self._rows, self._logs)
         return self._stock.levels(lambda bar, product: movements.get((bar, product), ()))

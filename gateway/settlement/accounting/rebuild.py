@@ -19,7 +19,6 @@ from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
 from gateway.settlement.accounting.rows import GenerationRow, LedgerDamaged, LedgerRows
 from mesh.errors import PeerError
 from mesh.payments.formats.rules_history import rules_of
-from mesh.payments.views.wristbands.payouts import PayoutsView
 
 POSTING_GENERATION: Final = 7
 """Increase this whenever a stored entry would be posted differently, or would move other stock."""
@@ -49,23 +48,23 @@ def is_posted_since(oldest: int, rows: LedgerRows, logs: LedgerLogs) -> bool:
     return any(row.number in generations and row.changed == logs.changes for row in rows.held(GenerationRow))
 
 
-def _oldest_equivalent(logs: LedgerLogs, payouts: PayoutsView) -> int:
+def _oldest_equivalent(logs: LedgerLogs, ingest: LedgerIngest) -> int:
     """Return the oldest generation that posts this event as the current one does."""
     if rules_of(logs.rules_version()).carries_over:
         return POSTING_GENERATION
     if rules_of(logs.rules_version()).has_adjustments:
         return ADJUSTMENT_GENERATION
-    return TAP_GENERATION if payouts.is_empty else PAYOUT_GENERATION
+    return TAP_GENERATION if ingest.payouts.is_empty else PAYOUT_GENERATION
 
 
-def has_current_postings(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsView) -> bool:
+def has_current_postings(rows: LedgerRows, logs: LedgerLogs, ingest: LedgerIngest) -> bool:
     """Return True if a rebuild would change no posting and no quarantine verdict."""
-    return is_posted_since(_oldest_equivalent(logs, payouts), rows, logs)
+    return is_posted_since(_oldest_equivalent(logs, ingest), rows, logs)
 
 
-def has_current_stock(rows: LedgerRows, logs: LedgerLogs, payouts: PayoutsView) -> bool:
+def has_current_stock(rows: LedgerRows, logs: LedgerLogs, ingest: LedgerIngest) -> bool:
     """Return True if a rebuild would not change the stored stock movements either."""
-    return is_posted_since(max(STOCK_GENERATION, _oldest_equivalent(logs, payouts)), rows, logs)
+    return is_posted_since(max(STOCK_GENERATION, _oldest_equivalent(logs, ingest)), rows, logs)
 
 
 def replay_entries(

@@ -30,6 +30,7 @@ from mesh.core.quota import Quotas
 from mesh.errors import PeerError
 from mesh.payments.formats.acknowledgement_batch import AcknowledgedHead
 from mesh.payments.views.config.document import VenueConfig
+from mesh.payments.views.wristbands.payouts import PayoutsView
 
 
 class VenueLedger:
@@ -43,7 +44,7 @@ class VenueLedger:
     """If False, the ledger ignores bank payouts and managers' adjustments."""
 
     def __init__(self, rows: LedgerRows, root: VenueRoot, *, read_only: bool = False) -> None:
-        """Load the ledger. Pass `read_only` if `rows` cannot be written, to skip an index that only posting needs."""
+        """Load the ledger. Pass `read_only` if `rows` cannot be written, to skip what only posting needs."""
         self._rows = rows
         self.root = root
         self.epoch = rows.epoch
@@ -54,11 +55,11 @@ class VenueLedger:
         self._checks = OnlineCheckTable(rows, self._logs)
         self.replica = LedgerReplica(rows, self._logs, self._checks)
         self._ingest = LedgerIngest(rows, root, self._logs, self._checks, posts_payouts=self.posts_bank_payouts)
-        self.payouts = self._ingest.payouts
-        """The bank payouts and donations, in memory."""
+        if not read_only:
+            self._ingest.load_decisions()  # Before an upload stores more. The night report needs none of them.
         self._accounts = WristbandAccounts(rows, self._logs, self._ingest, self._checks, read_only=read_only)
         self._stock = LedgerStock(rows, self._logs)
-        self.is_up_to_date = has_current_postings(rows, self._logs, self.payouts)
+        self.is_up_to_date = has_current_postings(rows, self._logs, self._ingest)
         """True if everything was posted under the current rules. Otherwise the service rebuilds at its next start."""
         self._unverified = VerificationQueue(rows, self._logs, self._ingest)
 
@@ -74,7 +75,7 @@ class VenueLedger:
     @property
     def needs_rebuild(self) -> bool:
         """True if :meth:`book_anew` must be called before the first write."""
-        return not has_current_stock(self._rows, self._logs, self.payouts)
+        return not has_current_stock(self._rows, self._logs, self._ingest)
 
     def begin_epoch(self) -> None:
         """Durably begin a new epoch, keeping every entry."""
@@ -142,6 +143,11 @@ class VenueLedger:
                 self._rows.keep(current_generation_row(self._logs))
 
     # -- Reading ---------------------------------------------------------------------------------------------------
+
+    @property
+    def payouts(self) -> PayoutsView:
+        """The bank payouts and donations, in memory."""
+        return self._ingest.payouts
 
     @property
     def reports(self) -> LedgerReports:

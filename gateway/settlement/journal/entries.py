@@ -8,8 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache, partial
-from typing import Final
+from functools import partial
 
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, local_date
 from gateway.settlement.journal.accounts import Account, parent_of
@@ -20,13 +19,12 @@ from gateway.settlement.journal.traders import TraderEntries
 from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.summary import ClosingSummary, is_plain_load, replica_summary
 from mesh.core.device_name import same_device_name
-from mesh.limits import ENTRY_SEQ_MAX
 from mesh.messages import capitalise
 from mesh.office.closing.plan import has_unsigned_outcomes
 from mesh.office.payouts.planning import event_config
 from mesh.office.traders.lost_tills import find_lost_tills
 from mesh.payments.entries.bank_payout import PayoutMethod
-from mesh.payments.entries.fields import SEQ, TIME_MS
+from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.takings import CashAndCard
@@ -44,8 +42,6 @@ from mesh.payments.views.sales.postings import Posting, SalesAccount
 from mesh.payments.views.sales.totals import merge_postings
 from mesh.payments.views.wristbands.losses import LossAccount, LossReason, WristbandLoss
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
-
-_DISPOSALS: Final = {Reason.PAID_BY_HAND: Account.BY_HAND, Reason.EXPIRY: Account.EXPIRED}
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,22 +175,20 @@ class _Builder:
         """Post each party's amount against the guests. What that costs the organiser is among the losses."""
         for placed in self._takings.placed:
             self._post_adjusted_takings(placed)
-        times_ms = cache(self._times_ms)
+        for time_s, expired_minor in self._money.wristbands.expired.items():
+            self._post_disposal(Account.EXPIRED, expired_minor, time_s * 1000)
         for night, log_id, seq, _, body in self._money.adjustments:
-            if body.reason in _DISPOSALS:
-                account = _DISPOSALS[body.reason]
-                heading = Heading(local_date(times_ms(log_id)[seq]), 0, account)
-                disposed_minor = -body.wristband_minor
-                self._draft.post(heading, disposed_minor, debit=Account.GUESTS, credit=account)
+            if body.reason is Reason.PAID_BY_HAND:
+                *_, batch = self._holdings.batches(log_id, seq, seq)
+                self._post_disposal(Account.BY_HAND, -body.wristband_minor, batch.fields[0][TIME_MS])
             elif body.trader_minor:
                 trader = self._sellers.book.get(body.trader)
                 name = body.trader if trader is None else trader.name
                 heading = self._draft.at_end("Adjustment: correction", night)._replace(seller=name)
                 self._draft.post(heading, body.trader_minor, debit=Account.GUESTS, credit=due_to(name))
 
-    def _times_ms(self, log_id: bytes) -> dict[int, int]:
-        batches = self._holdings.batches(log_id, 1, ENTRY_SEQ_MAX)
-        return {fields[SEQ]: fields[TIME_MS] for batch in batches for fields in batch.fields}
+    def _post_disposal(self, account: Account, amount_minor: int, time_ms: int) -> None:
+        self._draft.post(Heading(local_date(time_ms), 0, account), amount_minor, debit=Account.GUESTS, credit=account)
 
     def _post_adjusted_takings(self, placed: PlacedAdjustment) -> None:
         body = placed.body

@@ -16,6 +16,7 @@ from gateway.settlement.accounting.takings import (
     place_adjustments,
 )
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
+from mesh.payments.entries.manager_adjustment import EXCEPT_EXPIRY
 from mesh.payments.entries.payment_methods import PAYMENT_LABELS, PaymentMethod, takings_columns
 from mesh.payments.formats.csv_export import NameCell
 from mesh.payments.formats.currency import Currency
@@ -352,7 +353,8 @@ def _format_all(amounts: Iterable[int], currency: Currency) -> list[str]:
 def stored_takings(holdings: Holdings, scope: Scope) -> TakingsReport:
     views, name_of = holdings.views, product_names(holdings.views.catalogue.known())
     report = compute_takings(stored_shifts(holdings, scope), start_of_hour, name_of, views.venue.bars())
-    report.add_adjustments(place_adjustments((one.body for one in views.cards.adjustments()), views), scope.night)
+    adjustments = (signed.body for signed in views.cards.adjustments(*EXCEPT_EXPIRY))
+    report.add_adjustments(place_adjustments(adjustments, views), scope.night)
     return report
 
 

@@ -11,7 +11,7 @@ from typing import TypeAlias
 from mesh.core.kinds import Kind
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.planning import event_config
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.currency import Currency
 from mesh.payments.remedies import Refusal
@@ -83,7 +83,7 @@ def adjust(venue: Path, draft: Draft, review: Callable[[AdjustmentPlan], None]) 
     return plan
 
 
-def list_adjustments(views: DeviceViews) -> AdjustmentPlan:
+def list_adjustments(views: DeviceViews, *reasons: Reason) -> AdjustmentPlan:
     """Return the adjustments in effect, without cancelled ones."""
-    bodies = (signed.body for signed in views.cards.adjustments())
+    bodies = (signed.body for signed in views.cards.adjustments(*reasons))
     return replace(make_plan(views, ()), adjustments=[body for body in bodies if body.posts_taps or any(body.amounts)])

@@ -52,6 +52,10 @@ class Reason(IntEnum):
     """Moves money for a purchase from its seller back to the wristband."""
 
 
+EXCEPT_EXPIRY: Final = tuple(reason for reason in Reason if reason is not Reason.EXPIRY)
+"""Expiries are numerous, and concern no register, trader or night."""
+
+
 class Purchase(NamedTuple):
     """What one wristband paid towards one receipt."""
 

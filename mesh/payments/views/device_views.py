@@ -269,7 +269,7 @@ def _fold_night(kind: Kind, views: DeviceViews, entry: _ControlEntry) -> None:
 
 
 def _fold_manager_claim(kind: Kind, views: DeviceViews, entry: _ControlEntry) -> None:
-    views.cards.fold_decision(*entry.with_roles, kind)
+    views.cards.fold_decision(*entry.with_roles, kind, time_ms=entry.time_ms)
 
 
 def _fold_payout(kind: Kind, views: DeviceViews, entry: _ControlEntry) -> None:

@@ -70,9 +70,7 @@ class TapSearch:
         """Search some wristbands, or all. `with_posted` includes earlier adjustments, so that they can be revised."""
         unfinished = list(unfinished_top_ups(self._views, with_posted=with_posted))
         if cards is None:
-            overview = scan_wristbands(
-                self._views.tables, self._views.trust, {}, self._views.money_rules(), ignore_expiry=True
-            )
+            overview = scan_wristbands(self._views.tables, self._views.trust, {}, self._views.money_rules())
             cards = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.all_cards()}
             cards |= {top_up.tap.card for top_up in unfinished}
         wanted = set(cards)

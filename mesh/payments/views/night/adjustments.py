@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from mesh.payments.entries.adjustment import CreditReason
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.manager_adjustment import EXCEPT_EXPIRY, ManagerAdjustment, Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import Night
@@ -29,11 +29,14 @@ class NightAdjustment(NamedTuple):
 
 
 def night_adjustments(views: DeviceViews, nights: Sequence[Night], *reasons: Reason) -> list[NightAdjustment]:
-    """Return the adjustments in effect, by night and position. One of a night that has not begun is in the last."""
+    """Return the adjustments in effect except expiries, by night and position.
+
+    One of a night that has not begun is in the last.
+    """
     log_ids = views.cards.log_ids()
     return sorted(
         NightAdjustment(min(body.night, nights[-1].number), log_ids[log], seq, entry_id, body)
-        for body, entry_id, log, seq in views.cards.adjustments(*reasons)
+        for body, entry_id, log, seq in views.cards.adjustments(*(reasons or EXCEPT_EXPIRY))
     )
 
 
@@ -64,13 +67,13 @@ def adjusted_sales(body: ManagerAdjustment) -> Postings:
     return tuple(postings)
 
 
-def sum_adjustments(adjustments: Sequence[NightAdjustment], night: int | None) -> AdjustedTotals:
+def sum_adjustments(adjustments: Sequence[NightAdjustment], night: int | None, expired_minor: int) -> AdjustedTotals:
     bodies = [adjustment.body for adjustment in adjustments]
     in_scope = [adjustment.body for adjustment in adjustments if night in {None, adjustment.night}]
     return AdjustedTotals(
         sales_minor=sum(body.sales_minor for body in in_scope),
         top_ups_minor=sum(body.top_ups_minor for body in in_scope),
         paid_by_hand_minor=-sum(body.wristband_minor for body in bodies if body.reason is Reason.PAID_BY_HAND),
-        expired_minor=-sum(body.wristband_minor for body in bodies if body.reason is Reason.EXPIRY),
+        expired_minor=expired_minor,
         traders_minor=sum(body.trader_minor for body in bodies),
     )

@@ -139,7 +139,7 @@ class EventMoney:
             ),
             doubted=doubted,
             nights=tuple(_night_figures(night, event.stored) for night in self._nights),
-            adjusted=sum_adjustments(self.adjustments, number if night_only else None),
+            adjusted=sum_adjustments(self.adjustments, number if night_only else None, wristbands.expired.total()),
         )
 
     def _totals(self, amounts: _Amounts, places: MoneyPlaces) -> EventTotals:

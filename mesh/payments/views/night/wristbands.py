@@ -13,6 +13,7 @@ from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.fields import BODY
 from mesh.payments.entries.tap_body import TapBody, decode_tap
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
+from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.losses import (
     LossAccount,
@@ -44,6 +45,8 @@ class WristbandFindings:
     untrusted_top_ups_minor: int = 0
     crew_allowances_minor: int = 0
     """The part of the balances that is unspent allowance."""
+    expired: Counter[int] = field(default_factory=Counter)
+    """The expired balances, by the Unix time in seconds at which they were signed."""
     irregular: set[bytes] = field(default_factory=set)
     """The wristbands that may have a tap which is not posted as it was signed."""
     not_emptied: set[bytes] = field(default_factory=set)
@@ -83,23 +86,39 @@ class TapReader:
         raise StorageError(f"entry {txn.seq} of log {log_id.hex()} cannot be read: run 'tapmesh log verify'")
 
 
-def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindings:
-    views, log_ids = holdings.views, reader.log_ids
+def _examine_plain(views: DeviceViews) -> tuple[WristbandFindings, list[bytes]]:
+    """Return the findings that need no account, and the wristbands that do."""
     paid_out, donations_minor = Counter[bytes](), 0
     for payout in views.cards.payouts.all():
         paid_out[payout.body.card] += payout.debit_minor
         donations_minor += payout.debit_minor if payout.body.method is PayoutMethod.DONATION else 0
-    overview = scan_wristbands(views.tables, views.trust, paid_out, views.money_rules())
+    deducted = paid_out.copy()
+    expired = Counter[int]()
+    for card, expiry in views.cards.scan_expiries():
+        deducted[card] += expiry.amount_minor
+        expired[expiry.time_ms // 1000] += expiry.amount_minor
+    overview = scan_wristbands(views.tables, views.trust, deducted, views.money_rules())
     findings = WristbandFindings(
-        overview.plain_minor, overview.plain_with_gaps, paid_out.total() - donations_minor, donations_minor
+        overview.plain_minor,
+        overview.plain_with_gaps,
+        paid_out.total() - donations_minor,
+        donations_minor,
+        expired=expired,
     )
-    findings.not_emptied, findings.irregular = overview.plain_not_emptied, set(overview.others)
-    for card in overview.others:
+    findings.not_emptied = overview.plain_not_emptied.intersection(paid_out)
+    findings.irregular = set(overview.others)
+    return findings, overview.others
+
+
+def examine_wristbands(holdings: Holdings, reader: TapReader) -> WristbandFindings:
+    views, log_ids = holdings.views, reader.log_ids
+    findings, others = _examine_plain(views)
+    for card in others:
         account = views.cards.account(card)
         transactions = (*account.counted, *account.uncounted)
         in_suspense = suspense_transactions(account, set(filter(views.cards.is_aborted, account.uncounted)))
         findings.balance_minor += max(0, account.balance_minor)
-        if card in paid_out and account.balance_minor > 0:
+        if account.payouts and account.balance_minor > 0:
             findings.not_emptied.add(card)
         findings.untrusted_top_ups_minor += untrusted_top_ups_minor(account, in_suspense, reader.is_revoked)
         for txn in set(account.uncounted).difference(in_suspense):

@@ -11,7 +11,6 @@ from mesh.payments.entries.case_decision import CaseDecision, decode_case_decisi
 from mesh.payments.entries.manager_adjustment import (
     ADJUSTMENT_KINDS,
     ManagerAdjustment,
-    Reason,
     decode_manager_adjustment,
 )
 from mesh.payments.entries.top_up_credit import TopUpCredit, decode_top_up_credit
@@ -68,7 +67,3 @@ def signed_adjustments(claims: Iterable[ReimbursementClaim]) -> Iterator[SignedA
 def has_adjustment(claims: Iterable[ReimbursementClaim], reasons: tuple[int, ...]) -> bool:
     """Every wristband may have an expiry, so decode nothing: the reason is the byte after the array's header."""
     return any(claim.kind == Kind.MANAGER_ADJUSTMENT and claim.decision[1] in reasons for claim in claims)
-
-
-def has_only_expiries(claims: Iterable[ReimbursementClaim]) -> bool:
-    return all(has_adjustment([claim], (Reason.EXPIRY,)) for claim in claims)

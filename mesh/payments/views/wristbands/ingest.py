@@ -33,7 +33,7 @@ from mesh.payments.views.wristbands.packed_transactions import (
 )
 from mesh.payments.views.wristbands.payouts import EntryPosition
 from mesh.payments.views.wristbands.reissues import record_after_reissue
-from mesh.payments.views.wristbands.state import POSITION, WristbandState
+from mesh.payments.views.wristbands.state import POSITION, Expiry, WristbandState
 
 _TAP: Final = int(Kind.TAP)
 _ABORT: Final = int(Kind.ABORT)
@@ -195,6 +195,11 @@ class WristbandIngest:
 
     def add_claim(self, card: bytes, claim: ReimbursementClaim) -> None:
         self._state.claims.edit(card, dict)[claim] = None
+        self._state.adjustments += 1
+
+    def add_expiry(self, card: bytes, expiry: Expiry) -> None:
+        if expiry not in (expiries := self._state.expiries.edit(card, list)):
+            expiries.append(expiry)
         self._state.adjustments += 1
 
     def _reject(self, number: int, seq: int, reason: TapRejection) -> None:

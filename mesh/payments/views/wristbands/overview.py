@@ -1,6 +1,6 @@
 """One fast pass over all wristbands, which finds the few whose accounts have to be computed.
 
-A wristband is *plain* if all its taps are valid, and their sum covers its bank payouts. It has no loss and
+A wristband is *plain* if all its taps are valid, and their sum covers its bank payouts and expiry. It has no loss and
 nothing in suspense. Its history has a gap if its newest record disagrees with the number or sum of its taps.
 """
 
@@ -15,7 +15,6 @@ from typing import Any, Final, NamedTuple
 from mesh.core.kinds import Operation
 from mesh.core.tables import Tables
 from mesh.payments.entries.transaction import CREDITS, is_premature
-from mesh.payments.views.wristbands.claims import has_only_expiries
 from mesh.payments.views.wristbands.packed_transactions import PACKED
 from mesh.payments.views.wristbands.state import WristbandState
 from mesh.replication.trust import TrustView
@@ -37,22 +36,16 @@ class WristbandOverview(NamedTuple):
     others: list[bytes]
     """The wristbands that are not plain."""
     plain_not_emptied: set[bytes]
-    """The plain wristbands in `paid_out` that still have a balance."""
+    """The plain wristbands in `deducted` that still have a balance."""
 
 
-def scan_wristbands(
-    tables: Tables, trust: TrustView, paid_out: Mapping[bytes, int], rules: int, *, ignore_expiry: bool = False
-) -> WristbandOverview:
+def scan_wristbands(tables: Tables, trust: TrustView, deducted: Mapping[bytes, int], rules: int) -> WristbandOverview:
     """Scan the state of the `WristbandsView` that uses these tables. All of its logs must be open.
 
-    `paid_out` has the sums of the bank payouts and donations, by wristband id. `ignore_expiry` suits a search for
-    missing taps, which needs no balances: most wristbands end with an expiry.
+    `deducted` has the sums of the bank payouts, donations and expiries, by wristband id.
     """
     state = WristbandState(tables)
-    flagged = set(state.claims)
-    if ignore_expiry:
-        flagged.difference_update(card for card, claims in state.claims.items() if has_only_expiries(claims))
-    flagged.update(state.candidates)
+    flagged = {*state.claims, *state.candidates}
     aborted = set(state.aborts_by_tap)
     doubtful = {
         number: log_id
@@ -67,23 +60,23 @@ def scan_wristbands(
         amounts = fields[1::3]
         # Credits less debits, since the sum of all amounts is credits plus debits.
         balance_minor = 2 * sum(compress(amounts, operations.translate(_IS_CREDIT))) - sum(amounts)
-        paid_out_minor = paid_out.get(card, 0)
+        deducted_minor = deducted.get(card, 0)
         if (
-            balance_minor >= paid_out_minor
+            balance_minor >= deducted_minor
             and card not in flagged
             and aborted.isdisjoint(fields[::3])
             and (not premature or premature.isdisjoint(operations))
             and (not operations.translate(None, _INDEPENDENT) or _has_only_valid_voids(packed, state))
             and (not doubtful or _is_trusted(packed, doubtful, trust))
         ):
-            plain_minor += balance_minor - paid_out_minor
-            if card in paid_out and balance_minor > paid_out_minor:
+            plain_minor += balance_minor - deducted_minor
+            if card in deducted and balance_minor > deducted_minor:
                 not_emptied.add(card)
             if divmod(max(fields[2::3]), 1 << 32) != (len(operations), balance_minor):
                 with_gaps.append(card)
         else:
             others.append(card)
-    others += (card for card in sorted({*paid_out, *state.claims}) if card not in state.packed)
+    others += sorted({card for card in (*deducted, *state.claims) if card not in state.packed})
     return WristbandOverview(plain_minor, with_gaps, others, not_emptied)
 
 

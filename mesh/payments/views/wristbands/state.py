@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from mesh.core.row_format import RowFormat
 from mesh.core.tables import Table, Tables
@@ -17,6 +17,14 @@ POSITION: Final = struct.Struct(">II")
 _CLAIM_ROW: Final = RowFormat(
     ReimbursementClaim, ("consumed", "tap_id", "amount_minor", "entry_id", "log", "seq", "decision", "kind")
 )
+
+
+class Expiry(NamedTuple):
+    """The claim that expires a balance, with all that reports need of its entry."""
+
+    claim: ReimbursementClaim
+    amount_minor: int
+    time_ms: int
 
 
 def _open_positions(tables: Tables, name: str) -> Table[dict[EntryPosition, None]]:
@@ -40,6 +48,14 @@ def _decode_claims(rows: Iterable[Any]) -> dict[ReimbursementClaim, None]:
     return dict.fromkeys(map(_CLAIM_ROW.decode, rows))
 
 
+def _encode_expiries(expiries: Iterable[Expiry]) -> object:
+    return [(_CLAIM_ROW.encode(expiry.claim), expiry.amount_minor, expiry.time_ms) for expiry in expiries]
+
+
+def _decode_expiries(rows: Iterable[Any]) -> list[Expiry]:
+    return [Expiry(_CLAIM_ROW.decode(claim), amount_minor, time_ms) for claim, amount_minor, time_ms in rows]
+
+
 class WristbandState:
     def __init__(self, tables: Tables) -> None:
         self.log_numbers: Table[int] = tables.open("log numbers")
@@ -54,6 +70,8 @@ class WristbandState:
         """The positions of ABORTED_CREDIT entries, by wristband id."""
         self.claims = tables.open("reimbursement claims", decode=_decode_claims, encode=_encode_claims)
         """The claims of tills and the decisions of managers, by wristband id."""
+        self.expiries = tables.open("expiries", decode=_decode_expiries, encode=_encode_expiries)
+        """By wristband id. Most wristbands end with one, so they are kept out of `claims`, which is often searched."""
         self.rejected: Table[TapRejection] = tables.open(
             "rejected entries", decode=TapRejection, encode=lambda reason: reason.value
         )
@@ -68,3 +86,8 @@ class WristbandState:
         """Hash prefix of `record_after_reissue`, by that of the replaced record."""
         self.adjustments = 0
         """Number of aborts, claims and payout entries folded. It invalidates the account cache, and is not saved."""
+
+    def claims_of(self, card: bytes) -> list[ReimbursementClaim]:
+        """Return a wristband's claims, including its expiries."""
+        claims = list(self.claims.get(card) or ())
+        return claims + [expiry.claim for expiry in self.expiries.get(card) or ()]

@@ -10,7 +10,7 @@ fork or a revocation changes which taps are valid.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Collection, Iterable, KeysView
+from collections.abc import Callable, Collection, Iterable, Iterator, KeysView
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -21,7 +21,7 @@ from mesh.core.kinds import SELLING, Kind, Operation, Role
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
 from mesh.errors import PeerError
-from mesh.payments.entries.manager_adjustment import Reason
+from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.entries.sighting import decode_sighting, logs_sightings
 from mesh.payments.entries.tap_validation import TapRejection
@@ -36,14 +36,15 @@ from mesh.payments.views.wristbands.account import (
     WristbandAccount,
 )
 from mesh.payments.views.wristbands.accounting import Aborts, apply_rules
-from mesh.payments.views.wristbands.adjustments import credited_top_ups
+from mesh.payments.views.wristbands.adjustments import credited_top_ups, latest_adjustments
 from mesh.payments.views.wristbands.allowance import is_interrupted_allowance
 from mesh.payments.views.wristbands.carry import carry_over
 from mesh.payments.views.wristbands.claims import (
     decision_claim,
     decode_manager_claim,
     has_adjustment,
-    has_only_expiries,
+    signed_adjustments,
+    signed_top_up_credits,
 )
 from mesh.payments.views.wristbands.decisions import blocking_conflicts, rejected_records
 from mesh.payments.views.wristbands.history import TapRecords
@@ -59,7 +60,7 @@ from mesh.payments.views.wristbands.reissues import (
 from mesh.payments.views.wristbands.risk import assess_at_reader
 from mesh.payments.views.wristbands.sightings import SightingsView
 from mesh.payments.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
-from mesh.payments.views.wristbands.state import POSITION, WristbandState
+from mesh.payments.views.wristbands.state import POSITION, Expiry, WristbandState
 from mesh.payments.views.wristbands.uncorroborated import uncorroborated_revoked_taps
 from mesh.replication.trust import TrustView
 
@@ -148,15 +149,21 @@ class WristbandsView:
         roles: Collection[Role],
         body: bytes,
         kind: int = Kind.CASE_DECISION,
+        *,
+        time_ms: int = 0,
     ) -> None:
         """Add one of `MANAGER_CLAIM_KINDS` of an opened control log. Ignore it if malformed or not a manager's."""
         try:
             decision = decode_manager_claim(kind, body)
         except PeerError:
             return
-        if Role.MANAGER in roles:
-            number = self._logs.numbers[log_id]
-            self._ingest.add_claim(decision.card, decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], number, seq))
+        if Role.MANAGER not in roles:
+            return
+        claim = decision_claim(decision, entry_id[:HASH_PREFIX_BYTES], self._logs.numbers[log_id], seq)
+        if isinstance(decision, ManagerAdjustment) and decision.reason is Reason.EXPIRY:
+            self._ingest.add_expiry(decision.card, Expiry(claim, -decision.wristband_minor, time_ms))
+        else:
+            self._ingest.add_claim(decision.card, claim)
 
     def fold_payout(
         self, log_id: bytes, seq: int, entry_id: bytes, roles: Collection[Role], body: bytes, *, kind: int, time_ms: int
@@ -288,8 +295,8 @@ class WristbandsView:
             if canonical is None:
                 canonical = cache[stored] = canonical_form(stored, ids)
             digest.update(card + len(canonical).to_bytes(4, "big") + canonical)
-        for card in sorted(self._state.claims):
-            digest.update(card + b"".join(sorted(claim.entry_id for claim in self._state.claims[card])))
+        for card in sorted({*self._state.claims, *self._state.expiries}):
+            digest.update(card + b"".join(sorted(claim.entry_id for claim in self._state.claims_of(card))))
         for card in self.payouts.wristbands():
             digest.update(card + b"".join(self.payouts.entry_ids(card)))
         return digest.digest()
@@ -311,7 +318,7 @@ class WristbandsView:
         if (cached := self._account_cache.get(card)) is not None and cached[0] == inputs:
             return cached[1]
         transactions = self._transactions(card)
-        claims = filter(self._logs.is_claim_valid, self._state.claims.get(card) or ())
+        claims = filter(self._logs.is_claim_valid, self._state.claims_of(card))
         invalid_ids = self._logs.invalid_ids(transactions, rules)
         account = apply_rules(
             rules,
@@ -335,13 +342,35 @@ class WristbandsView:
     def adjustments(self, *reasons: Reason) -> list[SignedAdjustment]:
         """Return the adjustments in effect, also those without a wristband. Naming `reasons` saves other accounts."""
         wanted = reasons or tuple(Reason)
-        cards = (card for card, claims in self._state.claims.items() if has_adjustment(claims, wanted))
-        in_effect = (signed for card in sorted(cards) for signed in self.account(card).adjustments)
-        return [signed for signed in in_effect if signed.body.reason in wanted]
+        cards = {card for card, claims in self._state.claims.items() if has_adjustment(claims, wanted)}
+        in_effect = (signed for card in cards for signed in self.account(card).adjustments)
+        found = [signed for signed in in_effect if signed.body.reason in wanted]
+        if Reason.EXPIRY in wanted:
+            for card, stored in self._state.expiries.items():
+                if card not in cards:
+                    found += signed_adjustments(expiry.claim for expiry in self._expiries_in_effect(stored))
+        return sorted(found, key=lambda signed: signed.body.card)
+
+    def scan_expiries(self) -> Iterator[tuple[bytes, Expiry]]:
+        """Yield the expiries in effect, with their wristband ids. No checkpoint may be saved meanwhile."""
+        for card, stored in self._state.expiries.scan():
+            for expiry in self._expiries_in_effect(stored):
+                yield card, expiry
+
+    def _expiries_in_effect(self, stored: Iterable[Expiry]) -> list[Expiry]:
+        """No tap makes an expiry lapse, so this needs no account."""
+        if not rules_of(self.rules()).has_adjustments:
+            return []
+        valid = [expiry for expiry in stored if self._logs.is_claim_valid(expiry.claim)]
+        if len(valid) == 1:
+            return valid
+        by_id = {expiry.claim.entry_id: expiry for expiry in valid}
+        latest = latest_adjustments(signed_adjustments(expiry.claim for expiry in valid))
+        return [by_id[signed.entry_id] for signed in latest]
 
     def top_up_credits(self) -> list[tuple[SignedTopUpCredit, int]]:
         """Return the top-up credits that nothing supersedes, each with the amount that it still grants."""
-        cards = (card for card, claims in self._state.claims.items() if not has_only_expiries(claims))
+        cards = (card for card, claims in self._state.claims.items() if any(signed_top_up_credits(claims)))
         return [
             (signed, sum(credit.amount_minor for credit in account.borne if credit.entry_id == signed.entry_id))
             for account in map(self.account, sorted(cards))

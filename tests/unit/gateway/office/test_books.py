@@ -64,6 +64,7 @@ def download(browser, page, name):
 
 def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatch):
     monkeypatch.setattr(sales_reader, "TURN_CPU_S", 0)  # One register for each snapshot.
+    monkeypatch.setattr(sales_reader, "LATER_TURN_CPU_S", 0)
     with office_of(event) as browser:
         for night, sold, owed in (("", "21.70", "17.35"), ("1", "17.35", "13.00"), ("2", "4.35", "4.35")):
             page = browser.get(f"/sales?night={night}")
