@@ -96,7 +96,7 @@ mutants: environment ## Check that tests and the simulator detect each fault in 
 	@$(BIN)/python -m tools.mutants $(ARGS)
 	@$(BIN)/python -m tools.simulated_mutants $(ARGS)
 
-requirements: environment ## List the tests that prove each line of docs/requirements.md, and fail if one has none
+requirements: environment ## List the tests that prove each line of tests/requirements.md, and fail if one has none
 	@$(BIN)/python -m tools.requirements
 
 package: environment ## Build the offline installation archives in dist/; ARGS='--arch aarch64' builds only one

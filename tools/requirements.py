@@ -1,4 +1,4 @@
-"""`make requirements`: trace each requirement in docs/requirements.md to its tests and measurements.
+"""`make requirements`: trace each requirement in tests/requirements.md to its tests and measurements.
 
 Tests are linked by `@pytest.mark.proves("S1.7")`, and measurements by the document's last column. The exit code is 1 if
 an implemented requirement has neither, a marker names an unknown requirement, or a measurement file is missing. Tests
@@ -21,7 +21,7 @@ from typing import Final
 import pytest
 
 TREE: Final = Path(__file__).resolve().parent.parent
-DOCUMENT: Final = "docs/requirements.md"
+DOCUMENT: Final = "tests/requirements.md"
 REQUIREMENT_ID: Final = re.compile(r"(?:M|B|C|S\d\.)\d+")
 COLUMNS: Final = 4
 

@@ -30,6 +30,7 @@ from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.shell.identity.keys import CERTIFICATE_FILE, read_device_certificates
 from mesh.shell.storage.damage import MARKER_SUFFIX
 from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
+from reader.board.device import STATE
 from reader.orders.intent import decode_open_intents
 from reader.orders.saved_order import split_intent_rows
 from reader.register.state import read_register_state
@@ -212,5 +213,6 @@ def _ledger_obstacle(directory: Path) -> Obstacle:
     return Obstacle(
         "It runs the event's ledger, which the other boards and all payouts need",
         "Retire the other boards and finish the payouts first. Back the ledger up with 'sudo -u tapmesh tapmesh "
-        f"settlement backup /tmp/ledger.db --dir {directory}', copy that file to another disk, and add --with-ledger",
+        f"settlement backup {STATE}/ledger.db --dir {directory}', copy that file to another disk, "
+        "and add --with-ledger",
     )

@@ -32,7 +32,9 @@ def test_table_is_what_its_command_prints(document: str, command: str, below: st
     assert below.startswith(done.stdout), f"run {command} and put what it prints into docs/{document}"
 
 
-PAGES: Final = sorted([*TREE.glob("*.md"), *TREE.glob("docs/**/*.md"), *TREE.glob("experiments/**/*.md")])
+PAGES: Final = sorted(
+    page for pattern in ("*.md", "docs/**/*.md", "experiments/**/*.md", "tests/*.md") for page in TREE.glob(pattern)
+)
 SOURCES: Final = [path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("*.py")]
 
 

@@ -183,7 +183,7 @@ class Machines:
     def substitute(self, machine: str, text: str) -> str:
         """Substitute this run's directories and join code."""
         home = self.directory / machine
-        paths = {"/var/lib/tapmesh": home / "var", "/media/stick": self.directory / "stick", "/var/tmp": home}
+        paths = {"/var/lib/tapmesh": home / "var", "/media/stick": self.directory / "stick"}
         text = re.sub("|".join(paths), lambda path: str(paths[path[0]]), text.replace("sudo -u tapmesh ", ""))
         return text.replace("tapmesh join CODE", f"tapmesh join {self.codes.get(NAMES.get(machine, ''), 'CODE')}")
 
