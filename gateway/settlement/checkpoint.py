@@ -45,6 +45,7 @@ class ServiceHoldings:
         self.certificate, self.quotas, self.takings = certificate, logs.quotas, ledger.reports.takings
         self.views, self.geneses, self.last_ms = logs.views, logs.geneses, logs.last_ms
         self.held_seq, self.settled_seq, self.batches = logs.held_seq, logs.settled_seq, logs.batches
+        self.is_verified = logs.is_verified
 
 
 @contextmanager

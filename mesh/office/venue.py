@@ -205,15 +205,20 @@ async def repeat_response(venue: Path, name: str) -> tuple[DeviceCertificate, by
 
 
 async def build_bootstrap(venue: Path) -> tuple[bytes, ...]:
-    """Publish pending certificates, retirements and keys, and return the encoded batches of a bootstrap bundle."""
+    """Record pending changes, and return the encoded batches of a bootstrap bundle."""
     manager, authority = venue / MANAGER_DIRECTORY, open_authority(venue / AUTHORITY_DIRECTORY)
     async with open_device(manager) as device:
-        await publish_certificates(device, authority)
-        await record_retirements(device, authority)
-        await _record_zones(device, authority)
-        await distribute_missing_keys(device)
-        await distribute_chip_keys(device, authority)
+        await record_pending_changes(device, authority)
     return export_bootstrap(load_identity(manager))
+
+
+async def record_pending_changes(manager: Device, authority: Authority) -> None:
+    """Log the certificates, retirements, zones and keys that the mesh lacks, as after an interrupted command."""
+    await publish_certificates(manager, authority)
+    await record_retirements(manager, authority)
+    await _record_zones(manager, authority)
+    await distribute_missing_keys(manager)
+    await distribute_chip_keys(manager, authority)
 
 
 async def publish_certificates(manager: Device, authority: Authority) -> None:

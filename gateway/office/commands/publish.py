@@ -25,9 +25,11 @@ from mesh.errors import LocalError
 from mesh.office.ledger_link import LedgerLink, sync_after_round
 from mesh.office.publishing import PublishingRound
 from mesh.office.registry_recovery import RegistryRecovery, confirm_moved, recover_from_manager, recover_registry
-from mesh.office.venue import build_bootstrap, read_config
+from mesh.office.state import OfficeState
+from mesh.office.venue import read_config, record_pending_changes
 from mesh.payments.formats.ledger_address import BadLedgerAddress, parse_ledger_address
 from mesh.payments.formatting.labels import describe_device
+from mesh.payments.running.device import Device
 from mesh.payments.service.catch_up import CatchUpReporter
 from mesh.payments.service.program import EndpointType, Program, ProgramOptions, run_program
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
@@ -65,6 +67,12 @@ class Publication:
                 "Published to the ledger only. Upgraded devices with an uplink download the changes and pass them on."
             )
         return f"Published to {format_list(self.reached, _NAMES_SHOWN_MAX)}. Devices pass the changes on to each other."
+
+    async def prepare(self, manager: Device, output: Output) -> None:
+        config = OfficeState.of(self.venue, manager).config
+        manager.node.zone = config.zones[0]
+        self.ledger = self.ledger or config.ledger
+        await record_pending_changes(manager, open_authority(self.venue / AUTHORITY_DIRECTORY))
 
     async def run(self, program: Program) -> None:
         view = program.device.venue
@@ -163,11 +171,10 @@ def sync_with_devices(
     ledger: str | None = None,
 ) -> Publication:
     """Exchange entries with all reachable devices and the ledger. With `quiet`, what arrives is not printed."""
-    config = read_config(venue)
-    publication = Publication(venue, ledger=ledger or config.ledger)
+    publication = Publication(venue, ledger=ledger)
     options = ProgramOptions(
         venue / MANAGER_DIRECTORY,
-        zone=config.zones[0],
+        zone=None,
         listen=None,
         peers=peers,
         mdns=mdns,
@@ -179,8 +186,9 @@ def sync_with_devices(
     )
     output = Output(as_json=False, shows_text=lambda event, fields: not quiet and event not in _LINK_EVENTS)
     with tracking_sync(lambda: bool(publication.reached)):
-        trio.run(build_bootstrap, venue)  # Side effect: logs any change that an interrupted command left out.
-        run_program(options, publication.run, emit_ready=False, output=output, one_shot=True)
+        run_program(
+            options, publication.run, emit_ready=False, prepare=publication.prepare, output=output, one_shot=True
+        )
     return publication
 
 

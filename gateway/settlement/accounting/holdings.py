@@ -61,6 +61,10 @@ class LedgerHoldings:
     def settled_seq(self, log_id: bytes) -> int:
         return self.held_seq(log_id)
 
+    def is_verified(self, log_id: bytes) -> bool:
+        is_checked = all(head.is_verified for head in self._logs.by_id[log_id].heads)
+        return is_checked and self._logs.trust.contested_from(log_id) is None
+
     def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
         """Yield each stored entry in a range of seqs once."""
         log = self._logs.by_id[log_id]

@@ -24,7 +24,7 @@ from mesh.office.payouts.earlier_runs import ask_about_payments_by_hand, check_e
 from mesh.office.payouts.guest_page import page_errors
 from mesh.office.payouts.page_holds import encode_holds
 from mesh.office.payouts.payer import complete_payers
-from mesh.office.payouts.planning import Plan, assume_posted, plan_run
+from mesh.office.payouts.planning import Plan, assume_posted, event_config, plan_run
 from mesh.office.payouts.procedure import Entries, Export, Heads, export_runs, sign_runs
 from mesh.office.payouts.release import Exporter, ExportOptions
 from mesh.office.payouts.run_limits import RunLimits, apply_limits
@@ -77,16 +77,18 @@ class DirectoryOffice:
 
         The guest page is told what the plan holds back, even if it is only a preview.
         """
-        with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("Nothing was signed"):
-            if claims.page is not None:
-                on_fetched(claims.fetch())
-            with self.holdings() as holdings:
+        with self.holdings() as holdings:
+            if page is None:
+                page = event_config(holdings.views).guest_page or ""
+            with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("Nothing was signed"):
+                if claims.page is not None:
+                    on_fetched(claims.fetch())
                 stored = claims.store.load()
                 posted = assume_posted(holdings, {one.claim.wristband for one in stored}) if allow_missing_taps else []
                 plan = plan_run(holdings, stored, allow_missing_taps=allow_missing_taps)
-            del holdings  # Signing loads the views again.
-            if claims.page is not None:
-                claims.page.send_holds(encode_holds(plan, stored))
+                if claims.page is not None:
+                    claims.page.send_holds(encode_holds(plan, stored))
+        del holdings  # Signing loads the views again.
         plan = apply_limits(plan, limits)
         plan = replace(plan, obstacles=[*restore_obstacles(self.venue), *plan.obstacles])
         if not (review(plan) and plan.runs):
@@ -117,11 +119,10 @@ class DirectoryOffice:
             payers = complete_payers(options.payers, claims.store.payers())
             exporter = Exporter(claims.store.load(), claims.commitments, replace(options, payers=payers))
             select = partial(self._select, names, options.earlier_runs, claims.store)
-            exports = export_runs(self, select, exporter, claims.store.begin_exports)
-            released = [export.run for export in exports if export.files is not None]
-            entries = directory / f"payouts-{released[-1].name}.entries" if released else None
-            if entries is not None and not entries.exists():
-                with self.holdings() as holdings:
+            with export_runs(self, select, exporter, claims.store.begin_exports) as (exports, holdings):
+                released = [export.run for export in exports if export.files is not None]
+                entries = directory / f"payouts-{released[-1].name}.entries" if released else None
+                if entries is not None and not entries.exists():
                     _write_entries(holdings, entries)
             files = [(export, _write_bank_files(directory, export)) for export in exports]
             claims.store.finish_exports(export.run.id for export in exports)

@@ -109,33 +109,34 @@ def sign_runs(office: Office, plan: Plan, commitments: Commitments, run_ids: Seq
     office.append([(Kind.BANK_PAYOUT, payout.encode()) for payout in payouts])
 
 
+@contextmanager
 def export_runs(
     office: Office, select: _Select, exporter: Exporter, on_release: Callable[[list[bytes]], None] = lambda _: None
-) -> list[Export]:
-    """Release runs if necessary, and return their files. Raises `LocalError` unless all are safe to submit.
+) -> Iterator[tuple[list[Export], Holdings]]:
+    """Release runs if necessary, and yield their files and the logs. Raises `LocalError` unless all are safe to submit.
 
     `select` is called once the office has caught up, before anything is signed. It may refuse. `on_release` gets the
     ids of the runs that are about to be released.
     """
-    drafts = _draft_exports(office, select, exporter)
-    if entries := [entry for draft in drafts if isinstance(draft, _Draft) for entry in draft.entries]:
-        on_release([draft.run_id for draft in drafts if isinstance(draft, _Draft)])
-        office.append(entries)
-        office.sync()
-        with _caught_up(office) as holdings:
-            _require_signer(holdings)
-            runs = {run.id: run for run in find_runs(holdings.views)}
-            drafts = [
-                _finish_export(holdings.views, runs[one.run_id], one, exporter) if isinstance(one, _Draft) else one
-                for one in drafts
-            ]
-    return [export for export in drafts if isinstance(export, Export)]
-
-
-def _draft_exports(office: Office, select: _Select, exporter: Exporter) -> list[_Draft | Export]:
     with _caught_up(office) as holdings:
         _require_signer(holdings)
-        return [_draft_export(holdings, run, exporter) for run in select(holdings.views)]
+        drafts = [_draft_export(holdings, run, exporter) for run in select(holdings.views)]
+        entries = [entry for draft in drafts if isinstance(draft, _Draft) for entry in draft.entries]
+        if not entries:
+            yield [export for export in drafts if isinstance(export, Export)], holdings
+            return
+    del holdings  # Signing loads the views again.
+    on_release([draft.run_id for draft in drafts if isinstance(draft, _Draft)])
+    office.append(entries)
+    office.sync()
+    with _caught_up(office) as holdings:
+        _require_signer(holdings)
+        runs = {run.id: run for run in find_runs(holdings.views)}
+        exports = [
+            _finish_export(holdings.views, runs[draft.run_id], draft, exporter) if isinstance(draft, _Draft) else draft
+            for draft in drafts
+        ]
+        yield exports, holdings
 
 
 def _draft_export(holdings: Holdings, run: Run, exporter: Exporter) -> _Draft | Export:

@@ -149,7 +149,7 @@ class Exporter:
 
     def _has_claim_ended(self, views: DeviceViews, card: bytes, claim_id: bytes) -> bool:
         """Return True if a transfer for the claim came back, or if the claim was rejected or corrected."""
-        its_payouts = (payout for payout in views.cards.payouts.of(card) if payout.body.claim == claim_id)
+        its_payouts = (payout for payout in views.cards.account(card).payouts if payout.body.claim == claim_id)
         if any(payout.state is PayoutState.RETURNED for payout in its_payouts):
             return True
         claims = [stored.claim for stored in self._by_wristband.get(card, ())]

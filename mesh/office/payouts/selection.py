@@ -18,7 +18,7 @@ from itertools import product
 
 from mesh.office.payouts.claim import Claim, without_corrected
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
-from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.payments.views.wristbands.view import WristbandsView
 
 
 class Decision(StrEnum):
@@ -57,11 +57,13 @@ def by_wristband(claims: Iterable[StoredClaim]) -> dict[bytes, list[StoredClaim]
     return dict(sorted(groups.items()))
 
 
-def current_claims(claims: Iterable[StoredClaim], cards: Wristbands) -> dict[bytes, tuple[StoredClaim, ClaimStatus]]:
+def current_claims(
+    claims: Iterable[StoredClaim], cards: WristbandsView
+) -> dict[bytes, tuple[StoredClaim, ClaimStatus]]:
     """Return the claim that keeps each balance owed: one in force, or else one whose transfer was returned."""
     current: dict[bytes, tuple[StoredClaim, ClaimStatus]] = {}
     for wristband, group in by_wristband(claims).items():
-        statuses = classify_claims(group, cards.account(wristband).payouts)
+        statuses = classify_claims(group, cards.payouts.of(wristband))
         for status, stored in product((ClaimStatus.ACTIVE, ClaimStatus.COMPETING, ClaimStatus.RETURNED), group):
             if statuses[stored.claim.id] is status:
                 current.setdefault(wristband, (stored, status))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import tempfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -20,6 +20,7 @@ from mesh.payments.archive.holdings import ArchiveHoldings
 from mesh.payments.archive.logs import archived_log_ids, log_member, write_log
 from mesh.payments.archive.manifest import Manifest, decode_manifest, encode_manifest, linked_peers
 from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.faults import StoredHoldings
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import LiveStatus
 from mesh.payments.views.night.report import AdjustedTotals, NightReport, Severity
@@ -114,7 +115,7 @@ def missing_lines(report: NightReport) -> Iterator[str]:
 def write_archive(
     path: Path,
     identity: Identity,
-    holdings: Holdings,
+    holdings: StoredHoldings,
     report: NightReport,
     format_report: Callable[[NightReport], Iterable[str]],
     *,
@@ -132,7 +133,8 @@ def write_archive(
             withheld = [entry for log_id in sorted(holdings.geneses) for entry in write_log(archive, holdings, log_id)]
             manifest = Manifest(report.night, report.unix_ms, config, tuple(withheld), linked_peers(live))
             archive.writestr(MANIFEST, encode_manifest(manifest, identity.root))
-            with _replay(archive, identity.root, identity.certificate, on_progress) as (archived, checked):
+            verified = set(filter(holdings.is_verified, holdings.geneses))
+            with _replay(archive, identity.root, identity.certificate, on_progress, verified) as (archived, checked):
                 _require_archivable(archived, checked.report, allow_incomplete=allow_incomplete)
                 if any(archived.held_seq(log_id) < holdings.held_seq(log_id) for log_id in holdings.geneses):
                     raise BadArchive("a log could not be read to its end")
@@ -192,12 +194,17 @@ def _naming_the_file(path: Path) -> Iterator[None]:
 
 @contextmanager
 def _replay(
-    archive: ZipFile, root: VenueRoot, signer: DeviceCertificate, on_progress: Progress
+    archive: ZipFile,
+    root: VenueRoot,
+    signer: DeviceCertificate,
+    on_progress: Progress,
+    verified_logs: Container[bytes] = (),
 ) -> Iterator[tuple[ArchiveHoldings, CheckedArchive]]:
     """Verify the logs and compute the report. The views of a large event overflow into a temporary checkpoint."""
     manifest, tables, total = decode_manifest(_read_json(archive, MANIFEST)), Tables(), len(archived_log_ids(archive))
-    holdings, saved_entries = ArchiveHoldings(archive, root, signer, manifest, tables), 0
     with tempfile.TemporaryDirectory() as scratch, closing(CheckpointFile(Path(scratch, CHECKPOINT_FILE))) as overflow:
+        holdings = ArchiveHoldings(archive, root, signer, manifest, tables)
+        saved_entries = 0
 
         def after_log() -> None:
             nonlocal saved_entries
@@ -206,7 +213,7 @@ def _replay(
                 overflow.save_now(tables)
                 saved_entries = holdings.entries
 
-        holdings.load(after_log)
+        holdings.load(after_log, verified_logs)
         try:
             report = night_report(
                 holdings, manifest.unix_ms, manifest.live_status(signer), manifest.night, closing=True

@@ -9,13 +9,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Container, Iterator, Sequence
+from contextlib import closing, suppress
+from itertools import islice
 from typing import NamedTuple
 from zipfile import ZipFile
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot
-from mesh.core.chain import EntryBatch, Genesis, first_bad_signature, parse_genesis
+from mesh.core.chain import EntryBatch, Genesis, first_bad_signature, parse_genesis, validate_batch
 from mesh.core.entry import ENTRY_VERSION, NO_PREV
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Lane, Role
@@ -24,7 +25,7 @@ from mesh.core.tables import Tables
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_KIND_MAX
 from mesh.payments.archive.container import BadArchive
-from mesh.payments.archive.logs import archived_log_ids, read_log, read_range
+from mesh.payments.archive.logs import archived_log_ids, read_lines, read_log
 from mesh.payments.archive.manifest import EARLIER_GAPS_MAX, Manifest, WithheldEntry
 from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.views.config.document import VenueConfig, VenueConfigView
@@ -63,19 +64,25 @@ class ArchiveHoldings:
         self.geneses: dict[bytes, Genesis] = {}
         self.last_ms: dict[bytes, int] = {}
         self.entries = 0
-        """The number of entries whose signatures were checked."""
+        """The number of entries, without the withheld ones."""
         self.untrusted_from: dict[bytes, int] = {}
         """The seq of the first fork or bad signature, by log id."""
         self._held: dict[bytes, int] = {}
+        self._batch_seqs = defaultdict[bytes, list[range]](list)
+        """For each log, in the order of its file. A report reads a few entries per case, and decodes only those."""
         self._withheld: defaultdict[bytes, list[WithheldEntry]] = defaultdict(list)
         for entry in manifest.withheld:
             self._withheld[entry.log_id].append(entry)
 
-    def load(self, after_log: Callable[[], None]) -> None:
-        """Verify and fold every log, or raise :class:`BadArchive`."""
+    def load(self, after_log: Callable[[], None], verified_logs: Container[bytes]) -> None:
+        """Verify and fold every log, or raise :class:`BadArchive`.
+
+        In `verified_logs`, only the last signature of each batch is checked. That reveals any damage since they were
+        verified, because the hash chain covers the earlier entries with their signatures.
+        """
         for log_id in archived_log_ids(self._archive):
             try:
-                self._load_log(log_id)
+                self._load_log(log_id, is_verified=log_id in verified_logs)
             except PeerError as error:
                 raise BadArchive(f"log {log_id.hex()} is invalid: {error}") from error
             after_log()
@@ -96,15 +103,26 @@ class ArchiveHoldings:
         return self.views.receipts.safe_seq(log_id)
 
     def batches(self, log_id: bytes, first_seq: int, last_seq: int) -> Iterator[EntryBatch]:
-        return read_range(self._archive, log_id, first_seq, last_seq)
+        with closing(read_lines(self._archive, log_id)) as lines:
+            to_skip = 0
+            for seqs in self._batch_seqs[log_id]:
+                wanted = range(max(seqs.start, first_seq), min(seqs.stop, last_seq + 1))
+                if not wanted:
+                    to_skip += len(seqs)
+                    continue
+                to_skip += wanted.start - seqs.start
+                yield validate_batch(log_id, list(islice(lines, to_skip, to_skip + len(wanted))))
+                to_skip = seqs.stop - wanted.stop
 
-    def _load_log(self, log_id: bytes) -> None:
+    def _load_log(self, log_id: bytes, *, is_verified: bool) -> None:
         links: list[_Link] = []
         unsigned: list[_Link] = []
         for batch in read_log(self._archive, log_id):
             if not links:
                 self.geneses[log_id] = parse_genesis(batch.entries[0], self._root)
-            unsigned += _bad_signatures(batch, self.geneses[log_id].certificate.log_key)
+            self._batch_seqs[log_id].append(range(batch.first_seq, batch.last_seq + 1))
+            to_check = batch.tail(len(batch.ids) - 1) if is_verified else batch
+            unsigned += _bad_signatures(to_check, self.geneses[log_id].certificate.log_key)
             links += _links(batch)
             self.entries += len(batch.ids)
             self._fold(batch)

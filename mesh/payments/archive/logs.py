@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from binascii import hexlify, unhexlify
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import suppress
 from io import BufferedReader, RawIOBase
 from itertools import islice
@@ -66,7 +66,7 @@ def _has_secret(fields: Fields) -> bool:
 
 def read_log(archive: ZipFile, log_id: bytes) -> Iterator[EntryBatch]:
     """Yield a log's entries in the order of its file, or raise `PeerError`. Signatures are not verified."""
-    entries = _read_lines(archive, log_id)
+    entries = read_lines(archive, log_id)
     while page := list(islice(entries, BATCH_ENTRIES_MAX)):
         yield from _split_into_chains(log_id, page)
 
@@ -78,7 +78,8 @@ def read_range(archive: ZipFile, log_id: bytes, first_seq: int, last_seq: int) -
             yield batch.front(last - batch.first_seq + 1).tail(first - batch.first_seq)
 
 
-def _read_lines(archive: ZipFile, log_id: bytes) -> Iterator[bytes]:
+def read_lines(archive: ZipFile, log_id: bytes) -> Generator[bytes]:
+    """Yield a log's entries without decoding them."""
     with archive.open(log_member(log_id)) as member:
         lines = BufferedReader(cast("RawIOBase", member), _LINE_BYTES_MAX)  # Its own `readline` is much slower.
         while line := lines.readline(_LINE_BYTES_MAX):

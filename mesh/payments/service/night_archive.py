@@ -17,7 +17,7 @@ from mesh.payments.service.status_socket import live_status
 from mesh.payments.storage.stores import open_stores
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.division import Night
-from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.faults import StoredHoldings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.report import NightFigures, NightReport
 from mesh.payments.views.night.report_json import report_fields
@@ -41,7 +41,7 @@ class ArchivedNight:
 
 def archive_night(
     directory: Path,
-    holdings: Holdings,
+    holdings: StoredHoldings,
     number: int,
     place: Callable[[str], Path],
     format_report: Callable[[NightReport], Iterable[str]],

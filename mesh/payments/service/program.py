@@ -272,6 +272,7 @@ def run_program(
         prepare: A hook that runs after the device is opened and before networking starts.
         output: A replacement for the default event writer.
         one_shot: Write output synchronously instead of queueing it, and leave the default ports to other programs.
+            Unless the options name a zone, `prepare` chooses it.
     """
     if not one_shot:
         queue_standard_output(as_json=options.as_json)
@@ -304,11 +305,10 @@ async def _run(
         freeze_loaded_objects()
         if role is not None:
             require_role(device.certificate, role)
-        zone = choose_zone(options.zone, device.venue.document(), device.certificate)
-        if options.zone is None:
-            device.node.zone = zone
-        else:
-            check_zone(device, zone, output)
+        if options.zone is not None:
+            check_zone(device, options.zone, output)
+        elif not one_shot:
+            device.node.zone = choose_zone(None, device.venue.document(), device.certificate)
         if prepare is not None:
             await prepare(device, output)
         if not device.certificate.roles & SELLING:  # A new log would make a closed bar count as open.

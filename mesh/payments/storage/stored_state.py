@@ -121,6 +121,11 @@ class StoredState:
         self.views.receipts.verify(log_id)
         return self.views.receipts.safe_seq(log_id)
 
+    def is_verified(self, log_id: bytes) -> bool:
+        """A batch with a bad signature is never marked as verified."""
+        _, unverified = self.stores.files[self._replays[log_id].store.path.name].log_size(log_id)
+        return not unverified
+
     def batches(self, log_id: bytes, first_seq: int = 0, last_seq: int = ENTRY_SEQ_MAX) -> Iterator[EntryBatch]:
         """Yield the stored entries in a range of seqs. The branches of a fork follow one another."""
         with _explain_damage(self._replays[log_id]):

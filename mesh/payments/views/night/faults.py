@@ -31,6 +31,10 @@ class StoredHoldings(Holdings, Protocol):
     @property
     def quotas(self) -> Quotas: ...
 
+    def is_verified(self, log_id: bytes) -> bool:
+        """Return True if the holder has checked every signature in a log, and found all valid."""
+        ...
+
 
 @dataclass(frozen=True, slots=True)
 class LocalState:

@@ -223,8 +223,8 @@ def _export(festival: Festival, desk: Desk, days: int = 0) -> None:
             festival.releases.setdefault(name, Release(knowledge.add(desk.name), knowledge.of(desk.name)))
 
     exporter = Exporter(festival.claims, _COMMITMENTS, ExportOptions(TODAY + timedelta(days), [_PAYER]))
-    exports = export_runs(desk, select, exporter, note)
-    desk.step()
+    with export_runs(desk, select, exporter, note) as (exports, _):
+        desk.step()
     before = len(bank.transfers)
     for name, files in ((export.run.name, export.files) for export in exports if export.files is not None):
         festival.story.append(f"{desk.name} submits run {name}: {[one.body.amount_minor for one in files.payouts]}")

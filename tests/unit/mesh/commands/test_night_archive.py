@@ -3,10 +3,17 @@
 import json
 import os
 import random
+from contextlib import closing
+from unittest.mock import Mock
 from zipfile import ZipFile
 
+import apsw
 import pytest
 
+from gateway.settlement.api.service import check_signatures
+from gateway.settlement.sqlite_store import SqliteLedger
+from gateway.settlement.storage.database import DATABASE_FILE
+from mesh.core import chain
 from mesh.core.entry import decode_entry
 from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Role
@@ -16,6 +23,7 @@ from mesh.payments.archive.logs import log_member
 from mesh.payments.archive.manifest import decode_manifest
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
+from mesh.shell.storage.store import REPLICA_FILE
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.night.closing import ID_KEY, MAC_KEY, PIN_HASH, ClosingNight, tapmesh
 from tests.support.settlement.auditor import AUDITOR
@@ -209,3 +217,70 @@ def test_faults_of_devices_are_archived_and_the_audit_agrees_with_the_ledger(eve
     accounts = json.loads(tapmesh("settlement", "show", "--dir", event.ledger, "--json"))["accounts"]
     assert audited["entries"] == {"signed": checked["entries"], "passed_over": 0, "missing": 0}
     assert {name: audited["accounts"].get(name, 0) for name in accounts} == accounts
+
+
+def verified_ledger(event):
+    with closing(SqliteLedger(event.upload() / DATABASE_FILE, event.venue.root)) as ledger:
+        ledger.mark_all_verified(check_signatures(ledger.next_unverified_logs(1000)))
+    return event.ledger
+
+
+def unverified_replica(event):
+    directory = event.replica()
+    with closing(apsw.Connection(str(directory / REPLICA_FILE))) as store:
+        store.execute("UPDATE run SET verified = 0")
+    return directory
+
+
+@pytest.mark.parametrize("store", [ClosingNight.replica, verified_ledger])
+def test_close_skips_verified_signatures_but_verify_checks_all(event, monkeypatch, store):
+    for _ in range(5):
+        event.band.sell(event.bar, 100)
+    directory = store(event)
+    monkeypatch.setattr(chain, "verify_signature", verify := Mock(wraps=chain.verify_signature))
+
+    def checked_entries():
+        return [call.args[0] for call in verify.call_args_list if call.args[0] in event.bar.entries]
+
+    tapmesh("night", "close", directory, "--incomplete", "--out", "out.zip")
+    assert checked_entries() == event.bar.entries[-1:]
+    verify.reset_mock()
+    event.verify("out.zip")
+    assert checked_entries() == event.bar.entries
+
+
+@pytest.mark.parametrize("store", [unverified_replica, ClosingNight.upload, verified_ledger])
+def test_close_finds_a_bad_signature_within_a_batch(event, store):
+    event.bar.append_forged(Kind.TILL, b"")
+    event.band.sell(event.bar, 100)
+    assert "invalid signature" in tapmesh("night", "close", store(event), "--incomplete", "--out", "out.zip")
+    assert event.verify("out.zip")["untrusted"] == ["Bar F"]
+
+
+@pytest.mark.parametrize("seq", [1, 2])
+@pytest.mark.parametrize("store", [ClosingNight.replica, verified_ledger])
+def test_signature_that_is_damaged_after_its_verification_is_not_archived(event, store, seq):
+    event.band.sell(event.bar, 100)
+    directory = store(event)
+    signature = event.bar.entries[seq][-64:]
+    for path in directory.glob("*.db"):
+        path.write_bytes(path.read_bytes().replace(signature, signature[::-1]))
+    tapmesh("night", "close", directory, "--incomplete", "--out", "out.zip", code=4)
+    assert not (event.directory / "out.zip").exists()
+
+
+def test_reading_a_range_decodes_only_its_entries(event, monkeypatch):
+    monkeypatch.setattr("mesh.payments.archive.logs.BATCH_ENTRIES_MAX", 3)
+    twin = event.bar.fork()
+    event.logs.append(twin)
+    for _ in range(5):
+        event.band.sell(event.bar, 100)
+        event.band.sell(twin, 200)
+    tapmesh("night", "close", event.upload(), "--incomplete", "--out", "out.zip")
+    with archive_module.open_archive(event.directory / "out.zip", event.venue.root, Mock()) as archive:
+        monkeypatch.setattr(chain, "check_fields", decode := Mock(wraps=chain.check_fields))
+        for first, last in ((0, 0), (4, 4), (1, 5), (6, 99), (7, 7)):
+            decode.reset_mock()
+            read = [entry for batch in archive.holdings.batches(twin.log_id, first, last) for entry in batch.entries]
+            assert sorted(read) == sorted({*event.bar.entries[first : last + 1], *twin.entries[first : last + 1]})
+            assert decode.call_count == len(read)
