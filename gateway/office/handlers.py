@@ -13,7 +13,6 @@ from gateway.office.buttons import with_buttons
 from gateway.office.form_data import FormData
 from gateway.office.language import TRANSLATED_PAGES, language_context, translate
 from gateway.office.office import Office
-from gateway.office.progress import Progress
 from gateway.office.replica import Replica
 from gateway.office.roles import ORGANISER, User
 from mesh.errors import LocalError
@@ -87,7 +86,6 @@ class Submission:
     office: Office
     user: User
     data: FormData
-    status: Progress
     confirmed: str | None = None
     """The preview that the user has confirmed."""
     answers: Mapping[str, list[str]] = field(default_factory=dict)
@@ -115,9 +113,6 @@ class Submission:
         if len(data) > bytes_max:
             raise LocalError(f"the file has {len(data):,} bytes, but the limit is {bytes_max:,}. Nothing was changed")
         return data
-
-    def progress(self, done: int, total: int) -> None:
-        self.status.update(done, total)
 
     def sync(self) -> tuple[int, bool]:
         """Sync now. Return the number of devices reached, and whether the ledger was."""

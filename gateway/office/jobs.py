@@ -22,6 +22,7 @@ from gateway.office.progress import Progress, describe_failure
 from gateway.office.roles import User
 from mesh.messages import _, render
 from mesh.payments.remedies import Caution
+from mesh.progress import use_display
 from mesh.shell.system.output import log_to_stderr
 from mesh.shell.system.runtime import first_error, unix_ms
 
@@ -145,12 +146,13 @@ class Jobs:
         job.progress.label = job.action.label
         confirmed = None if job.confirmed is None else job.confirmed.html
         try:
-            with nullcontext() if confirmed is None else self._office.sync.paused():
+            with (
+                nullcontext() if confirmed is None else self._office.sync.paused(),
+                use_display(job.progress.show_step),
+            ):
                 if not self._office.team.includes(job.owner):
                     return Failed("The pairing was removed before this could run.")
-                return job.action.run(
-                    Submission(self._office, job.owner, job.data, job.progress, confirmed, job.answers)
-                )
+                return job.action.run(Submission(self._office, job.owner, job.data, confirmed, job.answers))
         except Exception as failure:  # noqa: BLE001  # The user must learn of every failure, including a bug.
             if isinstance(stop := first_error(failure), NeedsConfirmation):
                 return Preview(stop.html, stop.button)

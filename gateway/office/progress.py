@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 from mesh.errors import TapmeshError
 from mesh.messages import message_of
+from mesh.progress import Update
 from mesh.shell.system.output import log_to_stderr
 from mesh.shell.system.runtime import first_error
 
@@ -17,9 +20,24 @@ class Progress:
     done: int = 0
     total: int = 0
     """0 if unknown."""
+    step: str = ""
+    """The part of the work that the numbers count, if it has several."""
 
     def update(self, done: int, total: int) -> None:
         self.done, self.total = done, total
+
+    @contextmanager
+    def show_step(self, label: str) -> Iterator[Update]:
+        """A job's display for :mod:`mesh.progress`. Only the outermost step is shown."""
+        if self.step:
+            yield lambda done, total: None
+            return
+        self.step = label
+        try:
+            yield self.update
+        finally:
+            self.step = ""
+            self.update(0, 0)
 
 
 def describe_failure(failure: BaseException) -> str:

@@ -22,6 +22,7 @@ from mesh.core.certificate import VenueRoot
 from mesh.core.chain import encode_batch
 from mesh.errors import LocalError
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, VERIFY_ENTRIES_PER_STEP_MAX
+from mesh.progress import show_step
 
 BATCHES_PER_TRANSACTION: Final = 64
 
@@ -88,8 +89,11 @@ def _replay(original: VenueLedger, rebuilt: VenueLedger) -> list[str]:
             if result.code is not BatchStatus.ACCEPTED:
                 differences.append(f"log {batch.log_id.hex()} is inconsistent: {result.sentence or 'a gap'}")
     rebuilt.heed(original.refused_forks())
-    while work := rebuilt.next_unverified_logs(VERIFY_ENTRIES_PER_STEP_MAX):
-        rebuilt.mark_all_verified(check_signatures(work))
+    total = rebuilt.count_unverified()
+    with show_step("Verifying signatures") as update:
+        while work := rebuilt.next_unverified_logs(VERIFY_ENTRIES_PER_STEP_MAX):
+            rebuilt.mark_all_verified(check_signatures(work))
+            update(total - rebuilt.count_unverified(), total)
     return differences
 
 

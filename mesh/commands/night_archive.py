@@ -12,7 +12,6 @@ import click
 from mesh.commands.inspection import print_json, resolve_device_directory
 from mesh.commands.options import FILE, json_option
 from mesh.commands.output import echo, echo_lines
-from mesh.commands.progress import progress_bar
 from mesh.core.certificate import parse_venue_root
 from mesh.payments.archive.archive import CheckedArchive, NightIncomplete, missing_lines, verify_archive
 from mesh.payments.entries.night import NIGHT_ENDERS
@@ -64,8 +63,7 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
         number = number or _choose_night(holdings, find_nights(holdings.views))
         archive = partial(archive_night, path, holdings, number, lambda name: out or Path(name), night_lines)
         try:
-            with progress_bar("archiving") as on_progress:
-                archived = archive(allow_incomplete=incomplete, on_progress=on_progress)
+            archived = archive(allow_incomplete=incomplete)
         except NightIncomplete as refusal:
             report = refusal.report
             show = Remedies((), (), report.observer.name, str(path.absolute())).show(report.night)
@@ -135,8 +133,7 @@ def verify(file: Path, root_file: Path, as_json: bool) -> None:
     """
     root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
     freeze_loaded_objects()
-    with progress_bar("verifying", enabled=not as_json) as on_progress:
-        checked = verify_archive(file, root, on_progress)
+    checked = verify_archive(file, root)
     signer, report = checked.signer, checked.report
     if as_json:
         print_json(_verification_fields(checked))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from functools import wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -100,7 +100,6 @@ def open_source(request: ReportRequest) -> Iterator[Holdings]:
 def open_verified_archive(request: ReportRequest) -> Iterator[OpenArchive]:
     """Verify an archive, and say on standard error who signed it and whether its venue was confirmed."""
     # These imports would take a tenth of the time that `tapmesh night` has.
-    from mesh.commands.progress import progress_bar  # noqa: PLC0415
     from mesh.payments.archive.archive import open_archive, read_stated_root  # noqa: PLC0415
 
     path, root_file, _ = request
@@ -108,9 +107,7 @@ def open_verified_archive(request: ReportRequest) -> Iterator[OpenArchive]:
         root = read_stated_root(path)
     else:
         root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
-    with ExitStack() as stack:
-        with progress_bar("verifying") as on_progress:
-            archive = stack.enter_context(open_archive(path, root, on_progress))
+    with open_archive(path, root) as archive:
         when = format_local_minute(archive.manifest.unix_ms)
         click.echo(f"Note: {path} was archived by {archive.checked.signer.name} on {when}.", err=True)
         if root_file is None:

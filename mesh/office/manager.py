@@ -18,6 +18,7 @@ from mesh.payments.running.device import Device, open_device, require_edit_quota
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.night.holdings import Holdings
+from mesh.progress import track
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.system.garbage_collector import collect_closed_devices
@@ -56,7 +57,7 @@ async def append_groups(manager: Device, groups: Sequence[Sequence[tuple[Kind, b
     """Like :func:`append_entries`, but a crash splits no group, such as the two sides of a charge."""
     if any(kind in {Kind.BANK_PAYOUT, *ADJUSTMENT_KINDS} for group in groups for kind, _ in group):
         require_edit_quota(manager.usage(Lane.CONTROL))
-    for batch in _batches(groups):
+    for batch in _batches(track(groups, "Signing entries")):
         await manager.with_pen(partial(LogWriter.append_all, drafts=batch))
     await manager.checkpoints.wait_until_saved()
 

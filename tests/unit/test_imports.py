@@ -24,7 +24,7 @@ from tests.support.library import PAYMENT_MODULES
 TREE: Final = Path(__file__).resolve().parents[2]
 PACKAGES: Final = ("mesh", "reader", "gateway", "tests", "experiments", "tools")
 
-FOUNDATION: Final = ("mesh.advice", "mesh.errors", "mesh.limits", "mesh.messages", "mesh.redaction")
+FOUNDATION: Final = ("mesh.advice", "mesh.errors", "mesh.limits", "mesh.messages", "mesh.progress", "mesh.redaction")
 CRYPTOGRAPHY: Final = ("cbor2", "nacl", "cryptography")
 PRODUCT: Final = ("mesh", "reader", "gateway")
 FRONT_ENDS: Final = ("mesh.bench", "mesh.cli", "mesh.commands", "mesh.dashboard", "mesh.demo", "mesh.testing")

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import json
-import sys
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import click
 from rich.console import Console
-from rich.progress import Progress
 
 from mesh.commands.options import FILE
 from mesh.commands.output import echo
@@ -23,6 +20,7 @@ from mesh.office.planning.plan import BadPlan, PlannedZone, VenuePlan, parse_len
 from mesh.office.planning.plan_file import EXAMPLE, PlanFile, read_plan
 from mesh.office.planning.plot import require_plot_file, save_plot
 from mesh.office.planning.report import show
+from mesh.progress import show_step
 from mesh.shell.system.files import read_file
 
 
@@ -81,8 +79,8 @@ def plan(plan_file: Path | None, plot: Path | None, *, example: bool, in_json: b
     draft, venue = _load_plan(plan_file, options)
     if plot is not None:
         require_plot_file(plot)
-    with _progress_bar() as progress:
-        analysis = analyse_plan(venue, draft.seed, draft.samples, progress)
+    with show_step("Simulating clones") as update:
+        analysis = analyse_plan(venue, draft.seed, draft.samples, lambda fraction: update(int(100 * fraction), 100))
     if plot is not None:
         save_plot(analysis, plot)
     if in_json:
@@ -179,14 +177,3 @@ def _parse_option(option: str, parse: Callable[..., Any], *values: object) -> An
         return parse(*values)
     except BadPlan as error:
         raise BadPlan(f"{option}: {error}") from error
-
-
-@contextmanager
-def _progress_bar() -> Iterator[Callable[[float], None]]:
-    """Yield an `update(fraction)` callback that draws a progress bar if standard error is a terminal."""
-    if not sys.stderr.isatty():
-        yield lambda fraction: None
-        return
-    with Progress(console=Console(stderr=True), transient=True) as bar:
-        task = bar.add_task("Simulating clones", total=1.0)
-        yield lambda fraction: bar.update(task, completed=fraction)

@@ -19,6 +19,7 @@ from gateway.office.confirmations import ListConfirmations
 from gateway.office.text.office_warnings import list_status_lines, merge_lines, unknown_zone_lines, unreached_lines
 from mesh.commands.options import interface_option, option_group, venue_option
 from mesh.commands.output import echo, echo_lines
+from mesh.commands.progress import progress_bar
 from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
@@ -185,10 +186,13 @@ def sync_with_devices(
         uplink=False,  # The publication runs its own.
     )
     output = Output(as_json=False, shows_text=lambda event, fields: not quiet and event not in _LINK_EVENTS)
+
+    async def sync(program: Program) -> None:
+        with progress_bar("Syncing", enabled=quiet):
+            await publication.run(program)
+
     with tracking_sync(lambda: bool(publication.reached)):
-        run_program(
-            options, publication.run, emit_ready=False, prepare=publication.prepare, output=output, one_shot=True
-        )
+        run_program(options, sync, emit_ready=False, prepare=publication.prepare, output=output, one_shot=True)
     return publication
 
 

@@ -142,7 +142,6 @@ def archive(form: Submission) -> Done:
             night_lines,
             allow_incomplete=True,
             review=review,
-            on_progress=form.progress,
         )
     untrusted = archived.checked.untrusted
     return Done(

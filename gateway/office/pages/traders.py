@@ -67,7 +67,7 @@ def traders(visit: Visit) -> Page:
 @routes.action("/traders/due", "Computing the amounts due")
 def amounts_due(form: Submission) -> Page:
     with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
-        overview = text.Overview(holdings, TraderBook.read(holdings), form.progress)
+        overview = text.Overview(holdings, TraderBook.read(holdings))
         return Page("traders_due.html", overview=overview.fields())
 
 
@@ -123,9 +123,7 @@ def issue_statements(form: Submission) -> Done:
     presentation = Presentation(load_catalogue(language), language, decimal_comma)
     directory = export_directory(form.venue, f"{_STATEMENTS}-{language}{'-decimal-comma' if decimal_comma else ''}")
     names = [form.text("trader")] if form.text("trader") else []
-    issues = _at_office(
-        form, lambda office: actions.issue_statements(office, names, night, directory, presentation, form.progress)
-    )
+    issues = _at_office(form, lambda office: actions.issue_statements(office, names, night, directory, presentation))
     new = sum(issue.is_new for issue in issues)
     provisional = sum(issue.statement.contents.is_provisional for issue in issues)
     return Done(

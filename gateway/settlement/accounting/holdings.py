@@ -25,6 +25,7 @@ from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import OPENING_ENTRIES, fold_closes, is_bulk_log
 from mesh.payments.views.tickets.view import TicketsView
+from mesh.progress import track
 
 _RECENT_TELEMETRY_ENTRIES: Final = 8
 """Enough to include a log's newest heartbeat among its latency reports."""
@@ -154,7 +155,7 @@ class LedgerHoldings:
         self._rows.prefetch_entries(
             (log, first, last) for log, first, last in ranges if last - first < _PREFETCHED_ENTRIES
         )
-        for log, first_seq, heads in unfolded:
+        for log, first_seq, heads in track(unfolded, "Reading entries"):
             for batch in self.batches(log.log_id, first_seq, heads[-1][0]):
                 views.fold(batch, log.genesis, None)
                 coverage.add(batch, log.genesis)

@@ -26,6 +26,7 @@ from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.views.night.scope import Scope
 from mesh.payments.views.night.shifts import POSTED_KINDS, RegisterShift, register_shifts
 from mesh.payments.views.sales.log_order import money_logs
+from mesh.progress import track
 
 _VALIDATED_ON_ARRIVAL: Final = frozenset({Kind.TAP, Kind.SALE})
 _PAGE_ENTRIES: Final = 2000
@@ -45,7 +46,7 @@ class SalesJournalReader:
             if log.lane is Lane.MONEY and log.certificate.roles & SELLING:
                 registers[log.certificate.name, log.certificate.serial].append(log)
         bars, rules = self._logs.document.bars(), self._logs.rules_version()
-        for _, logs in sorted(registers.items()):
+        for _, logs in track(sorted(registers.items()), "Reading sales"):
             pages = (page for log in money_logs(logs) for page in self._entries(log, unposted[log.number]))
             yield from register_shifts(logs[0].certificate, logs, chain.from_iterable(pages), scope, bars, rules)
 

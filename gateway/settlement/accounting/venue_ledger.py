@@ -31,6 +31,7 @@ from mesh.errors import PeerError
 from mesh.payments.formats.acknowledgement_batch import AcknowledgedHead
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.payouts import PayoutsView
+from mesh.progress import track
 
 
 class VenueLedger:
@@ -168,7 +169,7 @@ class VenueLedger:
 
     def chains(self) -> Iterator[results.UnverifiedEntries]:
         """Yield every branch of every log in full, from genesis to head."""
-        for log in list(self._logs.by_id.values()):
+        for log in track(list(self._logs.by_id.values()), "Reading entries"):
             for head in log.heads:
                 entries = tuple(data for _, data in self._logs.chain(log, head.position, 0))
                 yield results.UnverifiedEntries(log.log_id, head.branch, 0, entries, log.certificate.log_key)

@@ -26,6 +26,7 @@ from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import find_wristband
 from mesh.payments.views.wristbands.replacements import previous_wristbands
+from mesh.progress import track
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _SUBJECT: Final = bytes(HASH_PREFIX_BYTES)
@@ -60,7 +61,7 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
     drafts = []
     kept_minor = 0
     superseded_minor = 0
-    for card in sorted(views.cards.known_cards()):
+    for card in track(sorted(views.cards.known_cards()), "Checking balances"):
         payable = assess_payable(views, card, read_entry)
         kept_minor += payable.held_back_minor
         account = views.cards.account(card)

@@ -21,6 +21,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.wristbands.adjustments import superseding
 from mesh.payments.views.wristbands.resolution import require_decision_rules
+from mesh.progress import track
 
 
 class CannotAdjust(Refusal):
@@ -54,7 +55,7 @@ def make_plan(
 ) -> AdjustmentPlan:
     """Number the drafts, and leave out those that are in effect, so that repeating a command signs nothing."""
     adjustments = []
-    for draft in drafts:
+    for draft in track(list(drafts), "Preparing adjustments"):
         account = views.cards.account(draft.card)
         if not any(_repeats(draft, signed.body) for signed in account.adjustments):
             adjustments.append(superseding(account, draft))

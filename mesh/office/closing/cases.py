@@ -24,6 +24,7 @@ from mesh.payments.views.wristbands.questions import Choice, Question, Topic, qu
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import paid_again, replacements, with_successors
 from mesh.payments.views.wristbands.resolution import CannotResolve
+from mesh.progress import track
 
 
 def case_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
@@ -31,7 +32,8 @@ def case_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
     cards = holdings.views.cards
     drafter = _CaseDrafter(holdings, answers)
     # A charge passes along a guest's wristbands, so the oldest comes first.
-    for card in sorted(cards.case_candidates(), key=lambda card: (len(cards.predecessors(card)), card)):
+    candidates = sorted(cards.case_candidates(), key=lambda card: (len(cards.predecessors(card)), card))
+    for card in track(candidates, "Checking cases"):
         yield from drafter.undo_repeated_reissue(card)
         yield from drafter.answer_questions(card)
 

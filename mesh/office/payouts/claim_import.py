@@ -25,6 +25,7 @@ from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, is_decorate
 from mesh.office.spreadsheets.sheet import Sheet, find_table, format_problems
 from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES
 from mesh.payments.views.wristbands.number import DIGITS
+from mesh.progress import track
 
 _COLUMNS: Final = ("wristband", HOLDER, "iban")
 _OPTIONAL_COLUMNS: Final = ("account number", "bic", "address", "donation", "attempt", "email")
@@ -81,7 +82,7 @@ def read_claims(
     skipped.report(note)
     problems, claims = skipped.unusable_cells(), dict[bytes, Claim]()
     bad_emails, bad_bics = list[int](), list[int]()
-    for line, cells in rows:
+    for line, cells in track(rows, "Checking claims"):
         texts = sheet.texts(cells) | {HOLDER: " ".join(cell_at(cells, index) for index in holder)}
         try:
             if any(map(str.strip, cells[len(sheet.names) :])):

@@ -16,6 +16,7 @@ from mesh.core.bundle_key import seal_for
 from mesh.office.payouts.claim import SEED_BYTES, ClaimKey
 from mesh.office.payouts.payer import Payer
 from mesh.office.payouts.selection import Decision, StoredClaim
+from mesh.progress import track
 from mesh.shell.storage.store_file import Layout, StoreFile
 
 CLAIMS_FILE: Final = "claims.db"
@@ -51,12 +52,14 @@ class ClaimStore:
 
     def load(self) -> list[StoredClaim]:
         """Decrypt all claims."""
-        return self._decrypt(self._file.read("SELECT sealed, from_page, decision FROM claim ORDER BY rowid"))
+        rows = list(self._file.read("SELECT sealed, from_page, decision FROM claim ORDER BY rowid"))
+        return self._decrypt(track(rows, "Reading claims"))
 
     def load_of(self, wristbands: Container[bytes], index: dict[bytes, bytes]) -> list[StoredClaim]:
         """Decrypt these wristbands' claims, and complete `index`, the caller's cache of each claim's wristband."""
         query, found = "SELECT sealed, from_page, decision FROM claim WHERE id = ?", []
-        for claim_id in (one for one in self.ids() if one not in index or index[one] in wristbands):
+        wanted = [claim_id for claim_id in self.ids() if claim_id not in index or index[claim_id] in wristbands]
+        for claim_id in track(wanted, "Reading claims"):
             for stored in self._decrypt(self._file.read(query, [claim_id])):
                 index[claim_id] = stored.claim.wristband
                 found += [stored] if stored.claim.wristband in wristbands else []

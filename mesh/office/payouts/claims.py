@@ -39,6 +39,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.payments.views.wristbands.replacements import current_replacements
+from mesh.progress import track
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.system.runtime import unix_ms
 
@@ -87,9 +88,9 @@ class Claims:
         if self.page is None:
             return Fetched(0, 0, ())
         absent = self.store.expected_on_page()
-        known, new, unreadable, count = self.store.ids(), list[tuple[bytes, bytes]](), list[bytes](), 0
-        for claim_id, sealed in self.page.fetch_claims():
-            count += 1
+        known, new, unreadable = self.store.ids(), list[tuple[bytes, bytes]](), list[bytes]()
+        on_page = list(self.page.fetch_claims())
+        for claim_id, sealed in track(on_page, "Checking claims"):
             absent.discard(claim_id)
             if claim_id in known:
                 continue
@@ -99,7 +100,7 @@ class Claims:
                 unreadable.append(claim_id)
         self.store.withdraw(withdrawn := self.page.find_erased(sorted(absent)))
         self.store.add(new, from_page=True)
-        fetched = Fetched(count, len(new), unreadable, len(withdrawn))
+        fetched = Fetched(len(on_page), len(new), unreadable, len(withdrawn))
         if not self.store.count_printed_codes():
             return fetched
         if self.has_foreign_codes(self.page):
@@ -130,10 +131,13 @@ class Claims:
         except BadClaim:
             return False
 
-    def add(self, claims: Iterable[Claim]) -> None:
+    def add(self, claims: Collection[Claim]) -> None:
         """Store imported claims."""
         key = self.store.key.public_key
-        sealed = ((claim.id, seal_claim(claim, key, secrets.token_bytes(SEED_BYTES))) for claim in claims)
+        sealed = (
+            (claim.id, seal_claim(claim, key, secrets.token_bytes(SEED_BYTES)))
+            for claim in track(claims, "Storing claims")
+        )
         self.store.add(sealed, from_page=False)
 
     def import_list(self, views: DeviceViews, data: bytes, note: Note, review: Callable[[Imported], bool]) -> Imported:

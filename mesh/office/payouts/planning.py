@@ -31,6 +31,7 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.payable import Payable, assess_payable
 from mesh.payments.views.ticket_tills import lost_tills
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.progress import track
 
 _NAMES_SHOWN_MAX: Final = 10
 
@@ -78,7 +79,7 @@ def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing
     payments: list[Payment] = []
     held: list[HeldBack] = []
     nothing_due = 0
-    for wristband, (stored, status) in claimed.items():
+    for wristband, (stored, status) in track(claimed.items(), "Checking balances"):
         payable = assess_payable(views, wristband, read_entry).without_excess_return()
         holds = finder.find(stored, status, payable, allow_missing_taps=wristband in may_lack_taps)
         has_payout = any(payout.debit_minor for payout in payable.payouts)

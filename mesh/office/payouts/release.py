@@ -36,6 +36,7 @@ from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.payable import release_holds, released_rivals
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
+from mesh.progress import track
 
 _TERMS_VERSION: Final = 2
 _DAYS_AHEAD_USUAL: Final = 15
@@ -122,7 +123,7 @@ class Exporter:
         read_entry = entry_reader(holdings)
         payable: list[SignedPayout] = []
         left_out: dict[SignedPayout, HeldBack] = {}
-        for payout in run.in_state(PayoutState.PENDING):
+        for payout in track(run.in_state(PayoutState.PENDING), "Checking payouts"):
             account_holds = release_holds(holdings.views, payout, read_entry)
             reasons: tuple[Reason, ...] = (*account_holds, *self._claim_holds(holdings.views, payout))
             if reasons:
@@ -263,7 +264,7 @@ class Exporter:
     def _transfers(self, terms: Terms, payouts: Sequence[SignedPayout]) -> dict[PayoutMethod, list[Transfer]]:
         transfers = defaultdict[PayoutMethod, list[Transfer]](list)
         missing: list[SignedPayout] = []
-        for payout in payouts:
+        for payout in track(payouts, "Preparing transfers"):
             body = payout.body
             if body.method is PayoutMethod.DONATION:
                 continue

@@ -35,6 +35,7 @@ from mesh.payments.remedies import Caution, Refusal, UseNewestRules, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.tickets.credit import TicketCredit
 from mesh.payments.views.tickets.view import TicketsView
+from mesh.progress import track
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 
 _Value = TypeVar("_Value")
@@ -151,7 +152,7 @@ def plan_import(
     )
 
     comparison = _Comparison(views.tickets, plan, withdraw_absent=withdraw_absent, drops_product=bool(dropped))
-    for ticket, code in codes.items():
+    for ticket, code in track(codes.items(), "Checking tickets"):
         credit = published.get(ticket) or TicketCredit(ticket)
         amount_minor = comparison.compare(credit, listed[code], has_statuses=bool(shop.statuses))
         if ticket in published and views.tickets.code_of(ticket) != code:

@@ -23,6 +23,7 @@ from mesh.payments.views.deposit_returns import checked_nights, receipts_above_c
 from mesh.payments.views.night.nights import current_night
 from mesh.payments.views.night.sign_off import lost_serials
 from mesh.payments.views.wristbands.caps import CapViolation
+from mesh.progress import track
 
 
 class UnassignedNamesake(NamedTuple):
@@ -57,7 +58,7 @@ class Accounts:
         """The organiser's. Incomplete if only some traders were read."""
         self.namesakes: list[UnassignedNamesake] = []
         self._bars_by_trader = defaultdict[str, list[BarNight]](list)
-        for register in reader.registers:
+        for register in track(reader.registers, "Reading sales"):
             if names is None or self._may_belong_to(register, names):
                 self._add_register(register)
         self.traders = [

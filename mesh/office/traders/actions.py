@@ -24,6 +24,7 @@ from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import Bars, bar_serial
 from mesh.payments.views.config.seller import trader_lines
 from mesh.payments.views.night.scope import NightChoice
+from mesh.progress import track
 from mesh.shell.system.runtime import unix_ms
 
 _PAYMENT_MINOR_MAX: Final = 10**12
@@ -175,17 +176,15 @@ async def issue_statements(
     night: NightChoice | None,
     directory: Path,
     presentation: Presentation,
-    on_progress: Callable[[int, int], None] = lambda done, total: None,
 ) -> list[Issue]:
-    """Issue statements to these traders, or to all, and write their files. Progress starts again for the writing."""
+    """Issue statements to these traders, or to all, and write their files."""
     selected = [office.book.find(name) for name in names]
     try:
         await trio.Path(directory).mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise drafts.Refused(f"{directory} cannot be created: {error.strerror}. Nothing was changed") from error
-    if not (issues := await office.issue(selected, night, on_progress)):
+    if not (issues := await office.issue(selected, night)):
         raise drafts.Refused("no trader has a bar in this period. Assign bars", AssignBars().phrase(" with '{}'", ""))
-    for done, issue in enumerate(issues):
-        on_progress(done, len(issues))
+    for issue in track(issues, "Writing statements"):
         office.write(issue, directory, presentation)
     return issues

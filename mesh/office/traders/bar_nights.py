@@ -65,15 +65,10 @@ class BarNightReader:
     """Reads the registers of a device, a ledger or an archive. `day_of` formats Unix milliseconds as a local date."""
 
     def __init__(
-        self,
-        holdings: Holdings,
-        day_of: Callable[[int], str],
-        on_progress: Callable[[int, int], None] | None = None,
-        wristbands: WristbandFindings | None = None,
+        self, holdings: Holdings, day_of: Callable[[int], str], wristbands: WristbandFindings | None = None
     ) -> None:
         self.holdings = holdings
         self._day_of = day_of
-        self._on_progress = on_progress
         self.nights = find_nights(holdings.views)
         self.registers = [device for device in holdings.views.devices.all() if device.roles & SELLING]
         self.labels = register_labels(self.registers)
@@ -110,8 +105,6 @@ class BarNightReader:
         self, register: DeviceCertificate, holder: Callable[[int, str], str | None]
     ) -> Iterator[tuple[str, BarNight]]:
         """Yield a register's part of each night and bar after that bar, oldest first. `holder` names their trader."""
-        if self._on_progress is not None:
-            self._on_progress(self.registers.index(register), len(self.registers))
         parts = list(self._read_nights(register, holder))
         # A sale whose tap was aborted in a later bar night shows as unposted.
         has_unposted = any(line.item is Item.UNPOSTED for part in parts for line in part.bar_night.figures.lines)

@@ -94,12 +94,10 @@ class TraderOffice:
             await self.manager.with_pen(lambda writer: writer.append_all(drafts))
             self.has_signed = True
 
-    async def issue(
-        self, traders: Sequence[Trader], night: NightChoice | None, on_progress: Callable[[int, int], None]
-    ) -> list[Issue]:
+    async def issue(self, traders: Sequence[Trader], night: NightChoice | None) -> list[Issue]:
         """Record a statement for each of these traders, or by default for all, whose contents have changed."""
         self.require_adjustments()
-        reader = BarNightReader(self.sales, local_day, on_progress)
+        reader = BarNightReader(self.sales, local_day)
         number = WHOLE_EVENT if night is None else select_night(reader.nights, night).number
         accounts = Accounts(reader, self.book, {trader.name for trader in traders or self.book.traders()})
         _require_assigned(accounts)

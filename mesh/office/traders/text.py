@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 from mesh.core.text import format_count
@@ -89,10 +89,10 @@ def _status_fields(contents: Contents) -> dict[str, Json]:
 class Overview:
     """What is due to each trader for the whole event, and how that follows from what the ledger owes the bars."""
 
-    def __init__(self, sales: Holdings, book: TraderBook, progress: Callable[[int, int], None] | None = None) -> None:
+    def __init__(self, sales: Holdings, book: TraderBook) -> None:
         if (config := sales.views.venue.document()) is None:
             raise LocalError("the currency is unknown because no venue configuration has arrived: sync first")
-        reader = BarNightReader(sales, local_day, progress)
+        reader = BarNightReader(sales, local_day)
         self._reader, self._book, self._config = reader, book, config
         self._money = partial(format_plain_amount, currency=config.currency)
         self._accounts = accounts = Accounts(reader, book)

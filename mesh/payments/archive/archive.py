@@ -8,7 +8,7 @@ from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from zipfile import ZipFile
 
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
@@ -26,6 +26,7 @@ from mesh.payments.views.night.presence import LiveStatus
 from mesh.payments.views.night.report import AdjustedTotals, NightReport, Severity
 from mesh.payments.views.night.report_json import report_fields
 from mesh.payments.views.night.scope import NoSuchNight
+from mesh.progress import track
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.system.files import require_absent
@@ -46,9 +47,6 @@ _COMPARED_KEYS: Final = {
 """The facts in the report's lists. Its sentences may change with the version and the time zone."""
 _COMPARED_VALUES: Final = ("night", "is_complete", "earlier_nights", "currency", "exponent", "money")
 _CASE_KEYS: Final = ("id", "at_risk_minor", "lost_minor", "resolution")
-
-Progress: TypeAlias = Callable[[int, int], None]
-"""Receives the number of logs that have been verified, and their total."""
 
 
 class NotArchived(LocalError):
@@ -121,7 +119,6 @@ def write_archive(
     *,
     allow_incomplete: bool,
     live: LiveStatus | None = None,
-    on_progress: Progress = lambda done, total: None,
 ) -> CheckedArchive:
     """Create the archive of the night that `report` describes, durably and atomically, with all stored entries."""
     _require_archivable(holdings, report, allow_incomplete=allow_incomplete)
@@ -130,11 +127,13 @@ def write_archive(
         raise NotArchived("this device has no venue configuration, so nothing was written: sync it first")
     with create_signed_zip(path, identity.certificate, identity.signer.sign) as archive:
         try:
-            withheld = [entry for log_id in sorted(holdings.geneses) for entry in write_log(archive, holdings, log_id)]
+            withheld = []
+            for log_id in track(sorted(holdings.geneses), "Archiving entries"):
+                withheld += write_log(archive, holdings, log_id)
             manifest = Manifest(report.night, report.unix_ms, config, tuple(withheld), linked_peers(live))
             archive.writestr(MANIFEST, encode_manifest(manifest, identity.root))
             verified = set(filter(holdings.is_verified, holdings.geneses))
-            with _replay(archive, identity.root, identity.certificate, on_progress, verified) as (archived, checked):
+            with _replay(archive, identity.root, identity.certificate, verified) as (archived, checked):
                 _require_archivable(archived, checked.report, allow_incomplete=allow_incomplete)
                 if any(archived.held_seq(log_id) < holdings.held_seq(log_id) for log_id in holdings.geneses):
                     raise BadArchive("a log could not be read to its end")
@@ -150,18 +149,18 @@ def write_archive(
     return checked
 
 
-def verify_archive(path: Path, root: VenueRoot, on_progress: Progress = lambda done, total: None) -> CheckedArchive:
+def verify_archive(path: Path, root: VenueRoot) -> CheckedArchive:
     """Check an archive against the venue's root certificate, or raise :class:`BadArchive`."""
-    with open_archive(path, root, on_progress) as archive:
+    with open_archive(path, root) as archive:
         return archive.checked
 
 
 @contextmanager
-def open_archive(path: Path, root: VenueRoot, on_progress: Progress) -> Iterator[OpenArchive]:
+def open_archive(path: Path, root: VenueRoot) -> Iterator[OpenArchive]:
     """Like :func:`verify_archive`, but keep the entries readable until the block ends."""
     with _naming_the_file(path), open_signed_zip(path, root) as (archive, signer):
         stated = _read_json(archive, REPORT)
-        with _replay(archive, root, signer, on_progress) as (holdings, checked):
+        with _replay(archive, root, signer) as (holdings, checked):
             if problem := _signer_problem(holdings):
                 raise BadArchive(problem)
             _compare_reports(stated, json.loads(json.dumps(report_fields(checked.report))))
@@ -194,11 +193,7 @@ def _naming_the_file(path: Path) -> Iterator[None]:
 
 @contextmanager
 def _replay(
-    archive: ZipFile,
-    root: VenueRoot,
-    signer: DeviceCertificate,
-    on_progress: Progress,
-    verified_logs: Container[bytes] = (),
+    archive: ZipFile, root: VenueRoot, signer: DeviceCertificate, verified_logs: Container[bytes] = ()
 ) -> Iterator[tuple[ArchiveHoldings, CheckedArchive]]:
     """Verify the logs and compute the report. The views of a large event overflow into a temporary checkpoint."""
     manifest, tables, total = decode_manifest(_read_json(archive, MANIFEST)), Tables(), len(archived_log_ids(archive))
@@ -208,7 +203,6 @@ def _replay(
 
         def after_log() -> None:
             nonlocal saved_entries
-            on_progress(len(holdings.geneses), total)
             if holdings.entries - saved_entries >= _ENTRIES_IN_MEMORY_MAX:
                 overflow.save_now(tables)
                 saved_entries = holdings.entries

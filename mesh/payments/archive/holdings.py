@@ -30,6 +30,7 @@ from mesh.payments.archive.manifest import EARLIER_GAPS_MAX, Manifest, WithheldE
 from mesh.payments.entries.fields import TIME_MS
 from mesh.payments.views.config.document import VenueConfig, VenueConfigView
 from mesh.payments.views.device_views import DeviceViews
+from mesh.progress import track
 
 
 class _StatedConfigView(VenueConfigView):
@@ -80,7 +81,7 @@ class ArchiveHoldings:
         In `verified_logs`, only the last signature of each batch is checked. That reveals any damage since they were
         verified, because the hash chain covers the earlier entries with their signatures.
         """
-        for log_id in archived_log_ids(self._archive):
+        for log_id in track(archived_log_ids(self._archive), "Verifying entries"):
             try:
                 self._load_log(log_id, is_verified=log_id in verified_logs)
             except PeerError as error:

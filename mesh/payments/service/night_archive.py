@@ -10,7 +10,7 @@ from typing import Final
 
 from mesh.core.kinds import Role
 from mesh.errors import TapmeshError
-from mesh.payments.archive.archive import CheckedArchive, Progress, write_archive
+from mesh.payments.archive.archive import CheckedArchive, write_archive
 from mesh.payments.entries.night import NIGHT_ENDERS
 from mesh.payments.service.night_end import end_night
 from mesh.payments.service.status_socket import live_status
@@ -47,7 +47,6 @@ def archive_night(
     format_report: Callable[[NightReport], Iterable[str]],
     *,
     allow_incomplete: bool,
-    on_progress: Progress,
     review: Callable[[NightReport], None] = lambda report: None,
 ) -> ArchivedNight:
     """Archive and end a night, or raise `NotArchived`. `place` maps the default file name to the path to create."""
@@ -61,14 +60,7 @@ def archive_night(
     stem = "corrections" if night.is_corrections else f"night-{night.number}"
     path = place(f"{stem}{'' if report.is_complete else '-incomplete'}.zip")
     checked = write_archive(
-        path,
-        identity,
-        holdings,
-        report,
-        format_report,
-        allow_incomplete=allow_incomplete,
-        live=live,
-        on_progress=on_progress,
+        path, identity, holdings, report, format_report, allow_incomplete=allow_incomplete, live=live
     )
     if Role.MANAGER in holdings.certificate.roles:
         archived = archived_figures(directory) | {night.number: report.nights[night.number - 1]}

@@ -29,6 +29,7 @@ from mesh.payments.storage.stores import Stores, open_stores, read_surviving
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import fold_closes, fold_distrust, is_bulk_log
 from mesh.payments.views.night.provisional import Finality, WaitReason, find_finality
+from mesh.progress import track
 from mesh.replication.frontier import Segment
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
@@ -96,7 +97,7 @@ class StoredState:
 
     def fold_money(self, serial: int | None = None) -> None:
         """Fold the money entries, of all devices or one, that the checkpoint does not cover. That may be all."""
-        for log_id, replay in self._replays.items():
+        for log_id, replay in track(self._replays.items(), "Reading entries"):
             genesis = self.geneses[log_id]
             if genesis.lane is Lane.MONEY and serial in {None, genesis.certificate.serial} and replay.uncovered():
                 with _explain_damage(replay):

@@ -36,6 +36,7 @@ from mesh.payments.views.wristbands.losses import suspense_transactions
 from mesh.payments.views.wristbands.overview import scan_wristbands
 from mesh.payments.views.wristbands.replacements import replacements
 from mesh.payments.views.wristbands.witnesses import WitnessedRecord
+from mesh.progress import track
 
 
 class TapSearch:
@@ -74,7 +75,11 @@ class TapSearch:
             cards = {*overview.plain_with_gaps, *overview.others, *self._views.cards.sightings.all_cards()}
             cards |= {top_up.tap.card for top_up in unfinished}
         wanted = set(cards)
-        found = [taps for card in sorted(wanted) for taps in self._search(card, with_posted=with_posted)]
+        found = [
+            taps
+            for card in track(sorted(wanted), "Searching for missing taps")
+            for taps in self._search(card, with_posted=with_posted)
+        ]
         for top_up in unfinished:
             if top_up.tap.card in wanted:
                 found += self._draft_unfinished(top_up)

@@ -26,6 +26,7 @@ from mesh.payments.views.register.night_days import part_in_night
 from mesh.payments.views.register.replay import replay_days
 from mesh.payments.views.sales.journal import Journal, JournalRecord
 from mesh.payments.views.sales.log_order import RegisterLog, money_logs_by_id
+from mesh.progress import track
 
 POSTED_KINDS: Final = frozenset({Kind.TAP, Kind.SALE, Kind.TILL, *SUPPLEMENT_KINDS, Kind.ADJUSTMENT, Kind.CARD_REFUND})
 
@@ -75,7 +76,7 @@ def stored_shifts(holdings: Holdings, scope: Scope) -> Iterator[RegisterShift]:
         batches = holdings.batches(log_id, 1, ENTRY_SEQ_MAX)
         return journal_entries(batches, holdings.geneses[log_id], unposted.get(log_id, {}), holdings.views.root)
 
-    for device in holdings.views.devices.all():
+    for device in track(holdings.views.devices.all(), "Reading sales"):
         if device.roles & SELLING:
             logs = money_logs_by_id(holdings.views.closes.money_logs(device.serial), holdings.geneses)
             posted = chain.from_iterable(entries(log.log_id) for log in logs)

@@ -15,6 +15,7 @@ from gateway.office.pages import ROUTES
 from gateway.office.server import BODY_BYTES_MAX
 from mesh.office.settings import new_event_fields
 from mesh.office.venue import create_venue
+from mesh.progress import track
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.lock import StoreInUse, lock_directory, share_directory
 from tests.support.deadline import DEADLINE_S
@@ -99,14 +100,15 @@ def test_long_job_shows_progress_then_streams_its_file(browser, monkeypatch, tmp
     release = threading.Event()
 
     def slow(form):
-        form.progress(1, 4)
-        assert release.wait(DEADLINE_S)
+        for done in track(range(4), "Reading"):
+            list(track(range(9), "Nested"))
+            assert not done or release.wait(DEADLINE_S)
         return Download('a "b".zip', "application/zip", tmp_path / "large")
 
     monkeypatch.setitem(ROUTES.actions, "/test", Action("Archiving", slow))
     response = browser.http.post("/test", data=fresh_form(browser), headers={"origin": browser.origin})
     release.set()
-    assert "Archiving" in response.text and "25%" in response.text
+    assert "Archiving" in response.text and "Reading: 25%" in response.text
     ready = browser.get(f"{response.url}&waited")
     download = browser.get(next(link for link in ready.links if link.startswith("/job")))
     assert download.body == content and download.headers["content-disposition"].endswith("a%20%22b%22.zip")

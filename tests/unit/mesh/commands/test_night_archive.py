@@ -277,7 +277,7 @@ def test_reading_a_range_decodes_only_its_entries(event, monkeypatch):
         event.band.sell(event.bar, 100)
         event.band.sell(twin, 200)
     tapmesh("night", "close", event.upload(), "--incomplete", "--out", "out.zip")
-    with archive_module.open_archive(event.directory / "out.zip", event.venue.root, Mock()) as archive:
+    with archive_module.open_archive(event.directory / "out.zip", event.venue.root) as archive:
         monkeypatch.setattr(chain, "check_fields", decode := Mock(wraps=chain.check_fields))
         for first, last in ((0, 0), (4, 4), (1, 5), (6, 99), (7, 7)):
             decode.reset_mock()

@@ -1,0 +1,38 @@
+"""Progress of loops that grow with the event. A command or an office job chooses the display; the default is none."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
+from typing import Final, TypeAlias, TypeVar
+
+Update: TypeAlias = Callable[[int, int], None]
+"""Receives the number of finished items, and their total."""
+Display: TypeAlias = Callable[[str], AbstractContextManager[Update]]
+"""Shows a step with this label for the duration of a block. Steps may be nested."""
+
+_Item = TypeVar("_Item")
+_DISPLAY: Final = ContextVar[Display | None]("progress display", default=None)
+
+
+@contextmanager
+def use_display(display: Display) -> Iterator[None]:
+    token = _DISPLAY.set(display)
+    try:
+        yield
+    finally:
+        _DISPLAY.reset(token)
+
+
+def show_step(label: str) -> AbstractContextManager[Update]:
+    display = _DISPLAY.get()
+    return nullcontext(lambda done, total: None) if display is None else display(label)
+
+
+def track(items: Collection[_Item], label: str) -> Iterator[_Item]:
+    """Yield the items, and show how many are done. The loop must not print or ask anything."""
+    with show_step(label) as update:
+        for done, item in enumerate(items):
+            update(done, len(items))
+            yield item
