@@ -302,7 +302,7 @@ class Forwarder:
                 case BatchStatus.REFUSED:
                     refused[batch.target.log_id] = result.sentence
         for log_id, reason in refused.items():
-            self._suspend(log_id, reason, now)
+            self.suspend(log_id, reason, now)
         return UploadProgress(
             sent=sum(batch.run.count for batch in sent),
             stored=sum(result.stored for result in outcomes),
@@ -344,7 +344,8 @@ class Forwarder:
         refused = self._refused.get(log_id)
         return refused is not None and now < refused.until
 
-    def _suspend(self, log_id: bytes, reason: str, now: float) -> None:
+    def suspend(self, log_id: bytes, reason: str, now: float) -> None:
+        """Count a log as refused, and pause its uploads."""
         before = self._refused.get(log_id)
         attempts = 1 if before is None else before.attempts + 1
         # A device over its quota can have thousands of refused logs. Retrying them must not fill the uplink.

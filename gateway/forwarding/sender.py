@@ -31,6 +31,7 @@ from mesh.payments.formats.acknowledgement import (
 from mesh.payments.formats.online_check import verify_check_response
 from mesh.replication.frontier import LogState
 from mesh.shell.net.tls import HandshakeRefused
+from mesh.shell.storage.store_file import StoreDamaged
 
 
 class LocalLogs(AcknowledgementLog, Protocol):
@@ -311,7 +312,9 @@ class Sender:
     async def _upload_backlog(self, get_heads: Callable[[], list[LocalHead]]) -> list[LocalHead]:
         """Upload until the service has caught up with a snapshot of the heads, and return that snapshot."""
         while missing := self._forwarder.missing(heads := get_heads(), self.now()):
-            await self._post(await self._build_upload(missing), heads)
+            upload = await self._build_upload(missing)
+            if upload.sent:
+                await self._post(upload, heads)
             if not self._forwarder.missing(heads, self.now()):
                 break
             # Guests are waiting for online checks, and the rest of the backlog may take an hour.
@@ -328,7 +331,11 @@ class Sender:
             first_seq = gap.first_seq
             while first_seq <= gap.target.head.seq and not upload.is_full:
                 last_seq = min(gap.target.head.seq, first_seq + (upload.run_entries_max or gap.entries) - 1)
-                batch = await self.local.read(gap.target, first_seq, last_seq)
+                try:
+                    batch = await self.local.read(gap.target, first_seq, last_seq)
+                except StoreDamaged as error:
+                    self._forwarder.suspend(gap.target.log_id, str(error), self.now())
+                    break
                 upload.add(SentBatch(gap.target, first_seq, batch))
                 first_seq += batch.count
             upload.ack_bytes += 0 if self._is_telemetry(gap.target) else ACK_BYTES

@@ -23,7 +23,7 @@ from gateway.upstreams.settlement import SettlementAddress, SettlementClient
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.device.chunks import read_chunk
-from mesh.errors import PeerError, StorageError
+from mesh.errors import PeerError
 from mesh.limits import UPSTREAM_POLL_S
 from mesh.payments.device.upgrades import UpgradeTracker
 from mesh.payments.entries.clocks import LEDGER
@@ -34,6 +34,7 @@ from mesh.payments.running.device import Device
 from mesh.ports import BatchSource, Chunk
 from mesh.replication.events import BatchImported
 from mesh.replication.frontier import LogState
+from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.alerts import Alert
 
 _ACCEPTED_BY_ALL_VERSIONS: Final = frozenset({Role.GATEWAY, Role.READER})
@@ -88,10 +89,7 @@ class DeviceLogs:
         # A selling device does not force an early flush, so that its disk writes stay batched.
         chunk = await self._device.read_store(target.log_id, read_from, hurry=not self._sells)
         if chunk is None:
-            raise StorageError(
-                f"log {target.log_id.hex()} is missing entry {first_seq}, although it is in the index. Nothing "
-                f"upstream is affected; check this device's disk"
-            )
+            raise StoreDamaged(f"this device's copy is damaged at or after entry {first_seq}; run 'tapmesh doctor'")
         return OfferedBatch(target.log_id, chunk.count, chunk.blob)
 
     async def store(self, imported: BatchImported) -> None:

@@ -12,10 +12,10 @@ from mesh.commands.output import echo_lines
 from mesh.commands.report_source import ReportRequest, open_verified_archive, source_options
 from mesh.payments.formatting.night import night_lines
 from mesh.payments.service.night import read_night
-from mesh.payments.storage.stores import DAMAGE_CODE
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.night.report_json import report_fields
+from mesh.shell.storage.damage import DAMAGE_CODE
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
 EXIT_INCOMPLETE: Final = 6

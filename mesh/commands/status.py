@@ -20,7 +20,7 @@ from mesh.payments.doctor.checks import ExaminedDevice
 from mesh.payments.service.status import status_on_disk
 from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.payments.service.status_text import StatusDocument, format_status
-from mesh.payments.storage.stores import DAMAGE_CODE
+from mesh.shell.storage.damage import DAMAGE_CODE
 from mesh.shell.system.runtime import unix_ms
 
 RESPONSE_TIMEOUT_S: Final = 10.0

@@ -211,6 +211,17 @@ def split_batch(count: int, blob: bytes) -> list[bytes]:
     return entries
 
 
+def require_intact(entries: Sequence[bytes], tip_id: bytes) -> None:
+    """Raise `BrokenLink` if a batch that was valid, and ended at `tip_id`, has changed.
+
+    The tip vouches for the last entry, and each entry contains the id of its predecessor, so nothing needs decoding.
+    """
+    sha256 = hashlib.sha256
+    for entry, successor in zip(entries, [*entries[1:], tip_id], strict=True):
+        if sha256(entry).digest() not in successor:
+            raise BrokenLink("an entry does not match its hash")
+
+
 def validate_batch(log_id: bytes, entries: Sequence[bytes], received: bytes | None = None) -> EntryBatch:
     """Apply rules 2, 4, 5 and 6, or raise `PeerError`. The caller must verify signatures and the first `prev`.
 

@@ -86,6 +86,7 @@ class ChunkSource:
 
         def run() -> _Result:
             with connect(OWN_FILE) as own, connect(REPLICA_FILE) as replica:
+                own.on_damage = replica.on_damage = device.damage.record
 
                 def store_of(log_id: bytes) -> BatchStore:
                     nonlocal pause_at

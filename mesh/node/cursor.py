@@ -54,6 +54,8 @@ class Cursor:
     def __init__(self, saved: bytes = b"") -> None:
         self.mesh_id = b""
         self.bookmarks: dict[bytes, Bookmark] = {}
+        self.unsaved_logs: set[bytes] = set()
+        """The logs whose rows are out of date, for a store that has a row per log."""
         self.forks: dict[bytes, int] = {}
         self.revocations: dict[int, int] = {}
         if saved == b"":

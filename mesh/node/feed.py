@@ -19,14 +19,13 @@ import trio
 from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV, Position, entry_id
 from mesh.core.kinds import LIBRARY_KINDS
-from mesh.errors import LocalError, PeerError
+from mesh.errors import LocalError
 from mesh.node.backlog import UnreadLogs
 from mesh.node.cursor import Bookmark, Cursor
 from mesh.node.events import Entry, Event, Fork, Retraction, Revocation
 from mesh.node.host import IndexHost
 from mesh.replication.frontier import Segment
 from mesh.shell.storage.store import BatchStore
-from mesh.shell.storage.store_file import StoreDamaged
 
 _READ_ENTRIES: Final = 512
 _START: Final = Position(-1, NO_PREV)
@@ -36,10 +35,7 @@ _Stored: TypeAlias = tuple[Entry, bytes]
 
 def _read_segments(author: str, log_id: bytes, segments: Sequence[Segment], store: BatchStore) -> list[_Stored]:
     """Decode whole segments, which is several times faster than decoding each entry."""
-    try:
-        batches = [validate_batch(log_id, store.read_entries(log_id, segment)) for segment in segments]
-    except PeerError as error:
-        raise StoreDamaged(f"{store.path} has a damaged entry in log {log_id.hex()} ({error})") from error
+    batches = [validate_batch(log_id, store.read_entries(log_id, segment)) for segment in segments]
     return [
         (Entry(author, log_id, seq, identifier, time_ms, kind, body), prev)
         for batch in batches
@@ -129,6 +125,7 @@ class Feed:
             return self._rewind(entry.log_id, _START)
         author = self._logs[entry.log_id].genesis.certificate
         self._cursor.bookmarks[entry.log_id] = Bookmark(entry.seq, entry.id, author.serial, author.name)
+        self._cursor.unsaved_logs.add(entry.log_id)
         return entry if entry.kind in LIBRARY_KINDS else None
 
     def _position(self, log_id: bytes) -> Bookmark | Position:
@@ -237,6 +234,7 @@ class Feed:
 
     def _rewind(self, log_id: bytes, position: Position) -> Retraction:
         bookmark = self._cursor.bookmarks.pop(log_id)
+        self._cursor.unsaved_logs.add(log_id)
         if position is not _START:
             self._cursor.bookmarks[log_id] = bookmark._replace(seq=position.seq, id=position.id)
         self._rewound_logs.append(log_id)

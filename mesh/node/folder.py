@@ -107,6 +107,7 @@ class _Exchange:
         if not self._keyring.can_encrypt and not self._host.usage(Lane.CONTROL).logs:
             await self._host.open_lane(Lane.CONTROL)  # Its genesis shows an authority whom it has forgotten.
         await self._export()
+        problems += [f"{alert.text}. {alert.todo}" for alert in self._host.damage.current()]
         return result(self._imported, self._exported, tuple(problems))
 
     async def _is_surplus(self, file: ChunkFile) -> bool:

@@ -134,6 +134,7 @@ class _Forwarder:
         self._trust_version = host.index.trust.version
         # One that the logs no longer support is forgotten, so that it is made again if its cause returns.
         made, outbox.corrections = outbox.corrections, find_corrections(host)
+        outbox.cursor.unsaved_logs.update(log_id for log_id, _ in made.items() ^ outbox.corrections.items())
         for log_id, correction in outbox.corrections.items():
             if made.get(log_id) != correction:
                 author = host.node.frontier.logs[log_id].genesis.certificate.name

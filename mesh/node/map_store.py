@@ -18,7 +18,7 @@ import apsw
 import cbor2
 
 from mesh.core.kinds import MAP_KIND
-from mesh.errors import StorageError
+from mesh.errors import LocalError, StorageError
 from mesh.node.cursor import Bookmark, Cursor
 from mesh.node.events import Entry, Event, Retraction
 from mesh.node.map_writes import Version, Write, decode_write
@@ -29,25 +29,39 @@ _SCHEMA: Final = """
 CREATE TABLE write (
     log_id BLOB NOT NULL, seq INTEGER NOT NULL, map TEXT NOT NULL, key TEXT NOT NULL, is_current INTEGER NOT NULL,
     clock INTEGER NOT NULL, time_ms INTEGER NOT NULL, id BLOB NOT NULL UNIQUE, author TEXT NOT NULL,
-    crc INTEGER NOT NULL, value TEXT, UNIQUE (log_id, seq)
+    value TEXT, UNIQUE (log_id, seq)
 );
 CREATE INDEX current_write ON write (map, key) WHERE is_current;
 CREATE TABLE replacement (
     log_id BLOB NOT NULL, seq INTEGER NOT NULL, replaced BLOB NOT NULL, PRIMARY KEY (log_id, seq, replaced)
 ) WITHOUT ROWID;
 CREATE INDEX replacement_of ON replacement (replaced);
-CREATE TABLE bookmark (log_id BLOB PRIMARY KEY, saved BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE bookmark (log_id BLOB PRIMARY KEY, saved BLOB NOT NULL) WITHOUT ROWID;
 CREATE TABLE cursor AS SELECT x'' AS saved, 0 AS checksum;
 """
-_TERMS: Final = {"write": "({0}.crc << {0}.is_current)", "replacement": "{0}.seq", "bookmark": "{0}.crc"}
+_COLUMNS: Final = {
+    "write": ("log_id", "seq", "map", "key", "is_current", "clock", "time_ms", "id", "author", "value"),
+    "replacement": ("log_id", "seq", "replaced"),
+    "bookmark": ("log_id", "saved"),
+}
+_TERMS: Final = {
+    table: "crc32(CAST(" + " || ".join(f"ifnull({{0}}.{column}, '')" for column in columns) + " AS BLOB))"
+    for table, columns in _COLUMNS.items()
+}
 """What a row of each table adds to the checksum."""
+_PARTS: Final = (
+    ("write", "INDEXED BY current_write WHERE is_current"),  # Maps are loaded from the index's copy of their keys.
+    ("write", "WHERE NOT is_current"),
+    ("replacement", "NOT INDEXED"),
+    ("bookmark", ""),
+)
 _TRIGGERS: Final = "".join(
     f"CREATE TRIGGER {table}_{event} AFTER {event} ON {table} BEGIN UPDATE cursor SET checksum = checksum {diff}; END;"
     for table, term in _TERMS.items()
     for added, removed in [(f"+ {term.format('new')}", f"- {term.format('old')}")]
     for event, diff in [("insert", added), ("delete", removed), ("update", f"{added} {removed}")]
 )
-_LAYOUT: Final = Layout(int.from_bytes(b"maps"), 2, _SCHEMA + _TRIGGERS)
+_LAYOUT: Final = Layout(int.from_bytes(b"maps"), 3, _SCHEMA + _TRIGGERS)
 _MERGE: Final = """
 UPDATE write SET is_current = NOT is_current WHERE id = ? AND is_current = EXISTS (
     SELECT 1 FROM replacement CROSS JOIN write AS later USING (log_id, seq)
@@ -75,16 +89,20 @@ class MapStore:
         has_wal = Path(f"{self._path}-wal").exists()
         self._file = StoreFile(self._path, "NORMAL", layout=_LAYOUT, is_rebuildable=True)
         self._db = self._file.db
+        self._db.create_scalar_function("crc32", crc32, 1, deterministic=True)
         with self._transaction():
             self._verify(with_indexes=has_wal)
-            self.cursor = Cursor(self._db.execute("SELECT saved FROM cursor").get)
+            try:
+                self.cursor = Cursor(self._db.execute("SELECT saved FROM cursor").get)
+            except LocalError as error:
+                raise apsw.CorruptError("the cursor is damaged") from error
             for log_id, saved in self._db.execute("SELECT log_id, saved FROM bookmark"):
                 self.cursor.bookmarks[log_id] = Bookmark.from_value(cbor2.loads(saved))
 
     def _verify(self, *, with_indexes: bool) -> None:
         """Comparing the indexes with their tables is slow, so it is reserved for a file that was not closed."""
         check = "integrity_check" if with_indexes else "quick_check"
-        sums = (f"SELECT coalesce(sum({term.format(table)}), 0) FROM {table}" for table, term in _TERMS.items())
+        sums = (f"SELECT coalesce(sum({_TERMS[table].format(table)}), 0) FROM {table} {rows}" for table, rows in _PARTS)
         checksum = sum(self._db.execute(query).get for query in sums)
         if self._db.pragma(check) != "ok" or checksum != self._db.execute("SELECT checksum FROM cursor").get:
             raise apsw.CorruptError("the file is inconsistent")
@@ -130,7 +148,7 @@ class MapStore:
                 elif isinstance(event, Entry) and event.kind == MAP_KIND and (write := decode_write(event)):
                     self._insert(event, write)
                     changed.setdefault(write.map, {})[write.key] = ()
-            self._save_cursor({event.log_id for event in events if isinstance(event, Entry | Retraction)})
+            self._save_cursor()
             for name, contents in changed.items():
                 contents.update(self._select(f"{_CURRENT} AND key = ?", [(name, key) for key in contents]))
         return changed
@@ -146,8 +164,8 @@ class MapStore:
         position = entry.log_id, entry.seq
         version = write.version
         fields = version.clock, version.time_ms, version.id, version.author
-        row = *position, write.map, write.key, *fields, crc32(entry.id), version.value
-        self._db.execute("INSERT INTO write VALUES (?, ?, ?, ?, 1, ?, ?, ?, ?, ?, ?)", row)
+        row = *position, write.map, write.key, *fields, version.value
+        self._db.execute("INSERT INTO write VALUES (?, ?, ?, ?, 1, ?, ?, ?, ?, ?)", row)
         replacements = [(*position, replaced) for replaced in set(write.replaces)]
         self._db.executemany("INSERT INTO replacement VALUES (?, ?, ?)", replacements)
         self._db.executemany(_MERGE, [(identifier,) for identifier in (version.id, *write.replaces)])
@@ -161,13 +179,14 @@ class MapStore:
         self._db.executemany(_MERGE, freed)
         return keys
 
-    def _save_cursor(self, moved_logs: Iterable[bytes]) -> None:
+    def _save_cursor(self) -> None:
         """Each bookmark has a row, so that a write costs the same however many logs there are."""
-        for log_id in moved_logs:
+        for log_id in self.cursor.unsaved_logs:
             self._db.execute("DELETE FROM bookmark WHERE log_id = ?", (log_id,))  # REPLACE would skip a trigger.
             if bookmark := self.cursor.bookmarks.get(log_id):
                 saved = cbor2.dumps(bookmark.as_value())
-                self._db.execute("INSERT INTO bookmark VALUES (?, ?, ?)", (log_id, saved, crc32(saved)))
+                self._db.execute("INSERT INTO bookmark VALUES (?, ?)", (log_id, saved))
+        self.cursor.unsaved_logs.clear()
         rest = copy(self.cursor)
         rest.bookmarks = {}
         self._db.execute("UPDATE cursor SET saved = ?", (bytes(rest),))

@@ -9,6 +9,7 @@ import trio
 from mesh.node import Authority, Cursor, Entry, ExchangeResult, Retraction, open_node
 from mesh.node.map_store import MAPS_FILE
 from mesh.node.member import host_of
+from mesh.node.outbox import load_outbox
 from tests.ondisk.make_chained_mesh import read_member
 from tests.ondisk.make_library_mesh import HOST, KIND, describe, read
 from tests.support.deadline import DEADLINE_S
@@ -90,6 +91,19 @@ async def test_forwarding_resumes_with_the_unconfirmed_batch(mesh):
     retraction, *entries = sent
     assert retraction == Retraction("west", retraction.log_id, 1)
     assert [entry.body for entry in entries] == [b"unconfirmed", b"new", b"newer"]
+
+
+def test_outbox_migrates_whole_even_if_that_is_interrupted(mesh):
+    (released,) = (mesh / "north").glob("forward-*")
+    data = released.read_bytes()
+    first = load_outbox(mesh / "north", "archive")
+    assert first.pending and first.corrections and first.cursor.bookmarks
+    released.write_bytes(data)
+    for _ in range(2):
+        outbox = load_outbox(mesh / "north", "archive")
+        assert not released.exists()
+        assert (outbox.pending, outbox.corrections) == (first.pending, first.corrections)
+        assert vars(outbox.cursor) == vars(first.cursor)
 
 
 async def test_map_continues_through_the_folder(mesh):

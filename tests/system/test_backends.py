@@ -14,13 +14,15 @@ import pytest
 
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE
 from gateway.backends.secret import SECRET_FILE
+from mesh.core.kinds import Role
 from tests.support.backends.example_receiver import BAR, Bar, Shop, reserved_port, shop
 from tests.support.backends.gateway import gateway, secret_of, until_delivered
+from tests.support.devices.replicas import damage_entries
 from tests.support.hardware.nfc_reader import band, outcome, venue
 from tests.support.hardware.nfc_reader import bar as reader_bar
 from tests.support.processes.commands import GATEWAY, NODE, SETTLEMENT, STATUS
 from tests.support.processes.deployment import Reader, enrol, ledger_report
-from tests.support.processes.nodes import LOOPBACK, own_venue, until_in_sync
+from tests.support.processes.nodes import LOOPBACK, Enrolled, own_venue, until_in_sync
 from tests.support.processes.programs import Program, run, unwrap
 
 __all__ = ["band", "reader_bar", "venue"]
@@ -177,3 +179,24 @@ def test_invalid_upstream_prevents_reader_startup(seller: Bar) -> None:
     assert done.returncode == 2
     assert "is not a supported upstream" in unwrap(done.stderr)
     assert "READY" not in done.stdout
+
+
+@pytest.mark.full
+def test_gateway_reports_a_damaged_log_and_settles_the_others(seller: Bar, tmp_path: Path) -> None:
+    seller.append((999, b"damaged later"), (999, b"last"))
+    seller.sell(bands=1, sales=2)
+    service = Enrolled(seller.venue, tmp_path, "Settlement", Role.SETTLEMENT)
+    with ExitStack() as stack:
+        with reserved_port() as port:
+            program = stack.enter_context(gateway(seller, f"https://127.0.0.1:{port}"))
+            program.until("unreachable")
+            damage_entries(seller.directory / "own.db", b"damaged later")
+        stack.enter_context(
+            Program(SETTLEMENT, "run", "--dir", service.directory, "--listen", f"127.0.0.1:{port}", "--json")
+        )
+        while program.until("forwarded")["remaining"]:
+            pass
+        warnings = json.loads(run(STATUS, "--dir", seller.directory, "--json").stdout)["warnings"]
+        assert "store_damaged" in [warning["code"] for warning in warnings]
+        assert len(program.request("status", "status")["refused"]) == 1
+        program.quit()

@@ -39,7 +39,7 @@ from mesh.payments.service.program import UnknownZone, choose_zone, clock_warnin
 from mesh.payments.service.settings import SETTINGS_FILE
 from mesh.payments.service.status_socket import NoStatusResponse, NotRunning, connect_status
 from mesh.payments.service.status_text import format_duration, format_size
-from mesh.payments.storage.stores import find_lost_entries
+from mesh.payments.storage.stores import check_store, find_lost_entries
 from mesh.shell.identity.enrolment import REQUEST_FILE
 from mesh.shell.identity.keys import CERTIFICATE_FILE, Identity
 from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage, require_not_lost
@@ -130,7 +130,7 @@ def check_settings(device: ExaminedDevice) -> list[Diagnosis]:
 
 
 def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
-    """Run SQLite's integrity check on both stores, and report any error in reading their contents."""
+    """Check the pages and hash chains of both stores, and report any error in reading their contents."""
     checks = []
     for name, explain_damage in ((OWN_FILE, explain_own_damage), (REPLICA_FILE, explain_replica_damage)):
         path = device.directory / name
@@ -140,7 +140,7 @@ def check_stores(device: ExaminedDevice) -> list[Diagnosis]:
             if not os.path.lexists(path):
                 continue
             with explain_damage(path), closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
-                store.check()
+                check_store(path)
                 if name == OWN_FILE and not isinstance(device.identity, TapmeshError):
                     require_own_store(store, device.identity.certificate, device.identity.root)
                 entries, size = store.size()

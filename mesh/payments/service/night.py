@@ -13,7 +13,7 @@ from mesh.core.kinds import Role
 from mesh.payments.entries.health import disk_faults
 from mesh.payments.service.status_socket import live_status
 from mesh.payments.storage.stored_state import StoredState, open_stored_state, read_surviving_state
-from mesh.payments.storage.stores import DAMAGE_ADVICE, DAMAGE_CODE
+from mesh.payments.storage.stores import DAMAGE_ADVICE
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.backend_status import BackendStatus
 from mesh.payments.views.night.backends import BackendsSection
@@ -22,6 +22,7 @@ from mesh.payments.views.night.presence import presence_section
 from mesh.payments.views.night.report import NightReport, Problem, Severity
 from mesh.payments.views.night.scope import NightChoice
 from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.storage.damage import DAMAGE_CODE
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, unix_ms
 
 

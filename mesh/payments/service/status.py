@@ -26,7 +26,7 @@ from mesh.payments.running.device import Device
 from mesh.payments.service.catch_up import backlog_alert, backlog_fields
 from mesh.payments.service.notice_text import author_name, roles
 from mesh.payments.storage.stored_state import StoredState, read_surviving_state
-from mesh.payments.storage.stores import DAMAGE_ADVICE, DAMAGE_CODE
+from mesh.payments.storage.stores import DAMAGE_ADVICE
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.monitoring.money_at_risk import MoneyAtRisk, sum_money_at_risk
 from mesh.payments.views.night.liveness import Liveness
@@ -36,7 +36,9 @@ from mesh.replication.frontier import Segment
 from mesh.replication.ingest import OWN_BRANCH
 from mesh.replication.progress import IncompleteLog, NodeStatus, PeerProgress
 from mesh.shell.identity.keys import Identity, read_device_certificates
+from mesh.shell.storage.damage import DAMAGE_CODE
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore
+from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.alerts import Alert, alerts_json
 from mesh.shell.system.output import Json
 from mesh.shell.system.standard_output import output_alerts
@@ -201,7 +203,10 @@ def status_without_mesh(identity: Identity, now_ms: int) -> dict[str, Json]:
 
 
 def _sum_segment(store: BatchStore, *, log_id: bytes, segment: Segment) -> MoneyAtRisk:
-    return sum_money_at_risk(store.read_entries(log_id, segment))
+    try:
+        return sum_money_at_risk(store.read_entries(log_id, segment))
+    except StoreDamaged:  # The status warns of it. Leaving these sales out would suggest that they are safe.
+        return sum_money_at_risk(store.read_around(log_id, segment.first_seq, segment.last_seq))
 
 
 def _header(root: VenueRoot, certificate: DeviceCertificate, now_ms: int, *, running: bool) -> dict[str, Json]:

@@ -31,9 +31,8 @@ from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.wal import wal_bytes
 
 STORE_FILES: Final = (OWN_FILE, REPLICA_FILE)
-DAMAGE_CODE: Final = "store_damaged"
 DAMAGE_ADVICE: Final = "Keep a copy of the device's files, and run 'tapmesh doctor' on it."
-"""The code and the remedy of the warning in `status` and `night`."""
+"""The remedy of the warning in `status` and `night`."""
 _CHECKED_BYTES_MAX: Final = 8 << 20
 """Up to this size, checking every page takes milliseconds. In a larger file, damage shows where it is read."""
 _REPLAYED_BYTES_MAX: Final = 1 << 20
@@ -113,7 +112,7 @@ def require_store(directory: Path) -> None:
         )
 
 
-def check_store(path: Path, root: VenueRoot) -> None:
+def check_store(path: Path, root: VenueRoot | None = None) -> None:
     """Read a whole store. Raise `StoreDamaged` unless all its pages and hash chains are valid."""
     with closing(_CheckedStore(path)) as store:
         store.check()

@@ -33,7 +33,7 @@ from mesh.shell.devices.tap_priority import TapPriority
 from mesh.shell.devices.verifier import Verifier
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.checkpoint_file import CheckpointFile, CheckpointUnusable
-from mesh.shell.storage.damage import explain_own_damage, explain_replica_damage
+from mesh.shell.storage.damage import DamageAlerts, explain_own_damage, explain_replica_damage
 from mesh.shell.storage.device_files import DeviceFiles, open_device_files
 from mesh.shell.storage.loading import load_stores
 from mesh.shell.storage.own_logs import AppendResult, LogWriter, OwnLogs
@@ -86,6 +86,9 @@ class Host(ABC):
         self.alerts = Alerts()
         """Sources of warnings for the operator."""
         self.alerts.add_source(self.checkpoints.alerts)
+        self.damage = DamageAlerts()
+        self.alerts.add_source(self.damage.current)
+        own_reader.on_damage = replica.reader.on_damage = self.damage.record
         self._connected_peers: dict[int, tuple[DeviceCertificate, float]] = {}
         """Link number -> peer and time of connection."""
         self._reported_in_sync: set[int] = set()  # Links that were in sync, with only telemetry added since.
@@ -185,9 +188,14 @@ class Host(ABC):
         if log_id in self.own_logs:
             await self._flush_fork_writes()
             with explain_own_damage(self.identity.directory / OWN_FILE):
-                return await self.read_own(work)
-        with explain_replica_damage(self.identity.directory / REPLICA_FILE):
-            return await self.replica.read(work, hurry=hurry)
+                result = await self.read_own(work)
+        else:
+            with explain_replica_damage(self.identity.directory / REPLICA_FILE):
+                result = await self.replica.read(work, hurry=hurry)
+        while self.damage.unannounced:
+            alert = self.damage.unannounced.pop()
+            self.notify(notices.OperatorNote(f"{alert.text}. {alert.todo}"))
+        return result
 
     async def read_entries(self, log_id: bytes, segments: Sequence[Segment]) -> list[bytes]:
         """Return the encoded entries of consecutive segments of a log."""

@@ -15,6 +15,7 @@ from typing import Final
 import trio
 
 from mesh.core.chain import first_bad_signature, validate_batch
+from mesh.shell.storage.damage import explain_replica_damage
 from mesh.shell.storage.replica import Replica
 from mesh.shell.system.runtime import Runtime
 
@@ -80,7 +81,8 @@ class Verifier:
             await trio.sleep_until(self._bulk_at + _QUIET_S)
 
     async def _verify_next(self) -> bool:
-        batches = await self._replica.read(lambda store: store.unverified(self._cursor, _BATCHES_PER_READ))
+        with explain_replica_damage(self._replica.reader.path):
+            batches = await self._replica.read(lambda store: store.unverified(self._cursor, _BATCHES_PER_READ))
         valid_rows: list[int] = []
 
         async def verify(number: int, log_id: bytes, entries: list[bytes]) -> None:

@@ -13,15 +13,35 @@ from pathlib import Path
 from typing import Final
 
 from mesh.advice import Advice
-from mesh.shell.storage.store import BatchStore, Durability
+from mesh.shell.storage.store import OWN_FILE, BatchStore, Durability
 from mesh.shell.storage.store_file import StoreDamaged
+from mesh.shell.system.alerts import Alert
 from mesh.shell.system.files import write_new_file
 
 MARKER_SUFFIX: Final = ".made"
+DAMAGE_CODE: Final = "store_damaged"
 
 
 class StoreMissing(StoreDamaged):
     """own.db existed before, but is now missing or empty."""
+
+
+class DamageAlerts:
+    """The first damage that a running node has found in each store. Any thread may record it."""
+
+    def __init__(self) -> None:
+        self._alerts: dict[Path, Alert] = {}
+        self.unannounced: list[Alert] = []
+
+    def record(self, path: Path, error: StoreDamaged) -> None:
+        advice = Advice.OWN_STORE_DAMAGED if path.name == OWN_FILE else Advice.REPLICA_DAMAGED
+        text = f"{error}. Damaged entries are not passed on"
+        alert = Alert(DAMAGE_CODE, text, advice.text(directory=path.parent), blocking=True)
+        if self._alerts.setdefault(path, alert) is alert:
+            self.unannounced.append(alert)
+
+    def current(self) -> list[Alert]:
+        return list(self._alerts.values())
 
 
 def require_not_lost(path: Path) -> None:

@@ -41,7 +41,7 @@ class Replica:
         self, writer: BatchStore, reader: BatchStore, in_thread: ThreadRunner = SYSTEM_RUNTIME.in_thread
     ) -> None:
         self._writer = writer
-        self._reader = reader
+        self.reader = reader
         self._in_thread = in_thread
         self._read_limiter = trio.CapacityLimiter(1)
         self._queue: list[tuple[Callable[[BatchStore], None], int]] = []
@@ -108,7 +108,7 @@ class Replica:
     async def read(self, work: Callable[[BatchStore], _Result], *, hurry: bool = True) -> _Result:
         """Run `work` in a thread on the reading connection, after :meth:`flushed`."""
         await self.flushed(hurry=hurry)
-        return await self._in_thread(partial(work, self._reader), limiter=self._read_limiter)
+        return await self._in_thread(partial(work, self.reader), limiter=self._read_limiter)
 
     async def run(
         self,
@@ -207,5 +207,5 @@ class Replica:
         if self._queue and not self._failed:
             self._write([write for write, _ in self._queue])
             self._queue.clear()
-        self._reader.close()
+        self.reader.close()
         self._writer.close()

@@ -19,7 +19,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from mesh.core.chain import EntryBatch, PackedBatch, encode_batch, split_batch
+from mesh.core.chain import EntryBatch, PackedBatch, encode_batch, require_intact, split_batch
 from mesh.core.entry import Position, entry_id
 from mesh.errors import LocalError, PeerError
 from mesh.limits import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
@@ -97,6 +97,8 @@ class BatchStore:
         passive: bool = False,
     ) -> None:
         self.path = path
+        self.on_damage: Callable[[Path, StoreDamaged], None] | None = None
+        """Is told of the damage that reading entries finds. See :meth:`read_batch`."""
         self._log_numbers: dict[bytes, int] = {}
         self._known_branches: set[tuple[bytes, int]] = set()
         self._pending_rows: list[tuple[object, ...]] = []
@@ -218,27 +220,63 @@ class BatchStore:
         """Read as many whole batches from the start of `segment` as fit into one frame; None if there are none.
 
         The result ends with a stored batch, whose last signature was verified, or at the end of the segment.
+        Damage raises `StoreDamaged`. With `on_damage`, the result is None instead, so a sender goes on to other logs.
         """
-        sql = f"SELECT first_seq, last_seq, entries {_OVERLAPPING} ORDER BY first_seq"
-        values = self._segment_values(log_id, segment)
+        try:
+            return self._read_intact(log_id, segment)
+        except StoreDamaged:
+            if self.on_damage is None:
+                raise
+            return None
+
+    def _read_intact(self, log_id: bytes, segment: Segment) -> Chunk | None:
+        try:
+            return self._join_rows(log_id, segment)
+        except StoreDamaged as error:
+            if self.on_damage is not None:
+                self.on_damage(self.path, error)
+            raise
+
+    def _join_rows(self, log_id: bytes, segment: Segment) -> Chunk | None:
+        if segment.first_seq > segment.last_seq:
+            return None
+        sql = f"SELECT first_seq, last_seq, entries, tip {_OVERLAPPING} ORDER BY first_seq"
+        rows: Iterator[Any] = self._execute(sql, self._segment_values(log_id, segment))
         blobs: list[bytes] = []
+        chunk_tip = b""
         count, size, next_seq, truncated = 0, 0, segment.first_seq, False
-        for first, batch_last, stored in self._execute(sql, values):
-            assert isinstance(first, int) and isinstance(batch_last, int) and isinstance(stored, bytes)
+        for first, batch_last, stored, row_tip in rows:
             if first > next_seq:
                 if count:
                     raise self._missing(log_id, next_seq)
                 break  # The segment's branch was merged, and its number has been used again.
             last, blob = min(batch_last, segment.last_seq), stored
+            tip = row_tip
             if first < segment.first_seq or batch_last > segment.last_seq:
-                entries = split_batch(batch_last - first + 1, stored)
-                blob = encode_batch(entries[max(0, segment.first_seq - first) : last - first + 1])
+                remaining = self._split_intact(log_id, batch_last - first + 1, stored, row_tip, start=next_seq - first)
+                entries = remaining[: last - next_seq + 1]
+                blob = encode_batch(entries)
+                tip = entry_id(entries[-1])
             added = last - next_seq + 1
             if count and (count + added > BATCH_ENTRIES_MAX or size + len(blob) > BATCH_BYTES_MAX):
                 break
             blobs.append(blob)
+            chunk_tip = tip
             count, size, next_seq, truncated = count + added, size + len(blob), last + 1, last < batch_last
-        return Chunk(count, b"".join(blobs), next_seq, truncated) if count else None
+        if not count:
+            return None
+        chunk = Chunk(count, b"".join(blobs), next_seq, truncated)
+        self._split_intact(log_id, count, chunk.blob, chunk_tip)
+        return chunk
+
+    def _split_intact(self, log_id: bytes, count: int, blob: bytes, tip: bytes, *, start: int = 0) -> list[bytes]:
+        """Return a batch's entries from index `start` on. SQLite has no checksums, so their hashes are checked."""
+        try:
+            entries = split_batch(count, blob)[start:]
+            require_intact(entries, tip)
+        except PeerError as error:
+            raise StoreDamaged(f"{self.path} has a damaged entry in log {log_id.hex()} ({error})") from error
+        return entries
 
     def _missing(self, log_id: bytes, seq: int) -> StoreDamaged:
         return StoreDamaged(f"{self.path}: log {log_id.hex()} is missing the entry at seq {seq}")
@@ -249,7 +287,7 @@ class BatchStore:
     def read_entries(self, log_id: bytes, segment: Segment) -> list[bytes]:
         entries: list[bytes] = []
         while segment.first_seq <= segment.last_seq:
-            chunk = self.read_batch(log_id, segment)
+            chunk = self._read_intact(log_id, segment)
             if chunk is None:
                 raise self._missing(log_id, segment.first_seq)
             entries += split_batch(chunk.count, chunk.blob)
@@ -262,7 +300,7 @@ class BatchStore:
         found: list[bytes] = []
         for (branch,) in branches:
             assert isinstance(branch, int)
-            if (chunk := self.read_batch(log_id, Segment(branch, seq, seq))) is not None:
+            if (chunk := self._read_intact(log_id, Segment(branch, seq, seq))) is not None:
                 found += split_batch(chunk.count, chunk.blob)
         return found
 
@@ -345,15 +383,13 @@ class BatchStore:
     def unverified(self, after: int, limit: int) -> list[tuple[int, bytes, list[bytes]]]:
         """Return (row number, log id, entries) for up to `limit` unverified batches after row `after`."""
         sql = (
-            "SELECT run.number, log_id, last_seq - first_seq + 1, entries FROM run JOIN log ON log.number = run.log "
-            "WHERE verified = 0 AND run.number > ? ORDER BY run.number LIMIT ?"
+            "SELECT run.number, log_id, last_seq - first_seq + 1, entries, tip FROM run "
+            "JOIN log ON log.number = run.log WHERE verified = 0 AND run.number > ? ORDER BY run.number LIMIT ?"
         )
-        found = []
-        for number, log_id, count, blob in self._execute(sql, (after, limit)):
-            assert isinstance(number, int) and isinstance(log_id, bytes)
-            assert isinstance(count, int) and isinstance(blob, bytes)
-            found.append((number, log_id, split_batch(count, blob)))
-        return found
+        rows: Iterator[Any] = self._execute(sql, (after, limit))
+        return [
+            (number, log_id, self._split_intact(log_id, count, blob, tip)) for number, log_id, count, blob, tip in rows
+        ]
 
     # -- Intents and evidence (own.db) -----------------------------------------------------------------------------
 

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
+import apsw
+
 from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Role
 from mesh.limits import BATCH_ENTRIES_MAX
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
+from mesh.shell.storage.store_file import BUSY_TIMEOUT_MS
 from tests.support.devices.office import write_office
 from tests.support.factory import LogWriter
 from tests.support.histories.clone_case import BARS, TILL, VENUE
@@ -42,3 +47,19 @@ def put(store: BatchStore, log: LogWriter, first: int, last: int, branch: int = 
     prev = log.ids[first - 1] if first else NO_PREV
     store.add_branch(log.log_id, branch, first, prev, parent=parent, attached=branch == 0 or parent is not None)
     store.append_batch(batch, branch, verified=branch == 0)
+
+
+def flip_bit(path, content):
+    """Damage every copy of `content` in a file."""
+    data = path.read_bytes()
+    assert content in data
+    path.write_bytes(data.replace(content, content[:-1] + bytes([content[-1] ^ 1])))
+
+
+def damage_entries(path, content):
+    """Zero `content` in the entries of a store, which may be in use."""
+    with closing(apsw.Connection(str(path))) as db:
+        db.set_busy_timeout(BUSY_TIMEOUT_MS)
+        db.create_scalar_function("damage", lambda blob: blob.replace(content, bytes(len(content))))
+        db.execute("UPDATE run SET entries = damage(entries) WHERE instr(entries, ?)", (content,))
+        assert db.changes()

@@ -1,6 +1,5 @@
 """A receiver that follows the manual ends up with exactly the trusted entries."""
 
-import runpy
 import shutil
 
 import pytest
@@ -8,9 +7,11 @@ import trio
 
 from mesh.errors import LocalError
 from mesh.node import Entry, Retraction, forwarding
+from mesh.node.cursor import Bookmark
 from mesh.node.member import host_of
 from tests.support.deadline import DEADLINE_S
-from tests.support.library import forge, save_programs
+from tests.support.devices.replicas import flip_bit
+from tests.support.library import forge
 from tests.support.library_mesh import Mesh, carry
 
 
@@ -133,13 +134,20 @@ async def test_entries_that_only_a_stolen_forwarder_sent_are_retracted_by_anothe
     assert (receiver.entries, len(receiver.batches)) == (set(honest), 2)
 
 
-async def test_damaged_progress_starts_again(mesh, tmp_path, caplog):
+@pytest.mark.parametrize("part", ["header", "log", "bookmark", "cursor", "released file"])
+async def test_damaged_progress_starts_again(mesh, tmp_path, caplog, part):
     receiver = Receiver()
     async with mesh.open("a") as a:
         entries = await write(a, 2)
         await receiver.drain(a)
         (path,) = (tmp_path / "a").glob("forward-*")
-        path.write_bytes(path.read_bytes()[:-1])
+        if part == "released file":
+            path.with_suffix("").write_bytes(bytes(40))
+        else:
+            mesh_id = host_of(a).root.venue_id
+            parts = {"header": b"SQLite", "log": entries[1].log_id, "bookmark": entries[1].id, "cursor": mesh_id}
+            flip_bit(path, parts[part])
+        await receiver.drain(a)
         await receiver.drain(a)
     assert receiver.batches == [entries, entries] and "forwarded to erp again" in caplog.text
 
@@ -302,18 +310,36 @@ async def test_correction_that_is_ahead_of_restored_logs_is_made_again(mesh, tmp
     assert receiver.entries == set(entries)
 
 
-async def test_manuals_advice_skips_only_the_refused_entry_and_each_retry_halves_the_batch(mesh, tmp_path):
-    save_programs("docs/LIBRARY.md", tmp_path)
-    skip_refused = runpy.run_path(tmp_path / "skipping.py")["skip_refused"]
-    receiver, refused_sizes = Receiver(), []
+async def test_outage_skips_nothing_and_each_retry_halves_the_batch(mesh):
+    receiver = Receiver()
+    failed_sizes = []
 
     async def send(batch):
-        if entries[1] in batch:
-            refused_sizes.append(len(batch))
-            raise ValueError("status 422")
+        if len(failed_sizes) < 6:
+            failed_sizes.append(len(batch))
+            raise OSError("status 503")
         await receiver.send(batch)
 
     async with mesh.open("a") as a:
         entries = await write(a, 8)
-        await a.forward("erp", skip_refused(send, ValueError), batch_size=10_000, follow=False)
-    assert (receiver.entries, refused_sizes) == (set(entries) - {entries[1]}, [8, 4, 2, 2, 1])
+        await a.forward("erp", send, batch_size=10_000, follow=False)
+    assert (receiver.entries, failed_sizes) == (set(entries), [8, 4, 2, 1, 1, 1])
+
+
+async def test_batch_saves_only_the_bookmarks_that_moved(mesh, monkeypatch):
+    for _ in range(3):
+        async with mesh.open("a") as a:
+            await write(a, 1)
+    saved_ids = []
+    as_value = Bookmark.as_value
+
+    def record(bookmark):
+        saved_ids.append(bookmark.id)
+        return as_value(bookmark)
+
+    async with mesh.open("a") as a:
+        await Receiver().drain(a)
+        (entry,) = await write(a, 1)
+        monkeypatch.setattr(Bookmark, "as_value", record)
+        await Receiver().drain(a)
+    assert saved_ids == [entry.id]

@@ -16,6 +16,8 @@ from mesh.cli import main
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Role
 from mesh.errors import PeerError
+from mesh.payments.doctor.checks import ExaminedDevice
+from mesh.payments.doctor.device import check_stores
 from mesh.payments.running.device import open_device
 from mesh.payments.storage import stores
 from mesh.payments.storage.high_water import HighWaterFile
@@ -24,7 +26,7 @@ from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from mesh.shell.storage.replay import LogReplay
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
-from tests.support.devices.replicas import put, store_logs
+from tests.support.devices.replicas import flip_bit, put, store_logs
 from tests.support.devices.stored_logs import inspect_directory
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.paths import TREE
@@ -345,3 +347,15 @@ def test_ledger_with_a_damaged_store_reports_but_writes_no_archive(tmp_path):
     assert tapmesh("night", "show", gateway)[0] == 6
     assert tapmesh("night", "close", gateway, "--incomplete", "--out", tmp_path / "night.zip")[0] == 4
     assert not (tmp_path / "night.zip").exists()
+
+
+def test_doctor_names_a_changed_entry_in_a_large_store(tmp_path, monkeypatch):
+    monkeypatch.setattr(stores, "_CHECKED_BYTES_MAX", 0)
+    venue = Venue()
+    log = LogWriter(venue.device("Bar", Role.READER))
+    log.append(999, b"damaged later")
+    gateway = venue.device("Gateway", Role.GATEWAY).write_directory(tmp_path / "gateway")
+    store_logs(gateway, log)
+    flip_bit(gateway / REPLICA, b"damaged later")
+    (diagnosis,) = check_stores(ExaminedDevice(gateway, None, 0))
+    assert "is corrupt" in diagnosis.found and "none of this device's own entries" in diagnosis.found

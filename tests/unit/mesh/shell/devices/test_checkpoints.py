@@ -243,7 +243,10 @@ def test_a_row_lost_below_the_checkpoint_is_reported_when_it_is_read(bar):
             use_advice(PAYMENT_ADVICE),
             pytest.raises(StoreDamaged, match=r"missing the entry at seq 10.*tapmesh device set-aside"),
         ):
-            await device.read_store(log.log_id, lambda store: store.read_batch(log.log_id, Segment(0, 0, 30)))
+            await device.read_entries(log.log_id, [Segment(0, 0, 30)])
+        assert not await device.read_store(log.log_id, lambda store: store.read_batch(log.log_id, Segment(0, 0, 30)))
+        (alert,) = device.alerts.current()
+        assert "missing the entry at seq 10" in alert.text and "tapmesh device set-aside" in alert.todo
 
     bar.run(receive)
     with closing(apsw.Connection(str(bar.directory / REPLICA_FILE))) as db:

@@ -17,6 +17,7 @@ from mesh.replication.events import Accepted, Attached, Relabel
 from mesh.replication.frontier import Frontier, Segment
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.storage.store_file import APPLICATION_ID, SCHEMA_VERSION, StoreDamaged
+from tests.support.devices.replicas import damage_entries
 from tests.support.factory import LogWriter, Venue
 from tests.support.replication.network import MemoryHost, Puppet, World, runs_of
 from tests.support.tiers import examples
@@ -395,3 +396,18 @@ def test_store_that_is_being_created_reads_as_empty(tmp_path, open_store, statem
         assert early.logs() == [] and not list(early.statements())
     store_range(open_store("own.db", Durability.POWER_CUT), LOG, 0, LOG.head_seq)
     assert [log.log_id for log in open_store("own.db", Durability.PROCESS, read_only=True).logs()] == [LOG.log_id]
+
+
+@pytest.mark.parametrize("damaged_seq", [2, 3])
+def test_changed_entry_is_neither_read_nor_blamed_on_its_author(store, damaged_seq):
+    log = LogWriter(Venue().device("Bar", Role.READER))
+    for seq in range(1, 4):
+        log.append(999, b"entry %d" % seq)
+    store_range(store, log, 0, 3)
+    damage_entries(store.path, b"entry %d" % damaged_seq)
+    with pytest.raises(StoreDamaged, match="has a damaged entry"):
+        store.read_batch(log.log_id, Segment(0, 0, 3))
+    with pytest.raises(StoreDamaged, match="has a damaged entry"):
+        store.read_at(log.log_id, damaged_seq)
+    with pytest.raises(StoreDamaged, match="has a damaged entry"):
+        store.unverified(0, 1)
