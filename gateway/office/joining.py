@@ -11,8 +11,9 @@ import trio
 from gateway.office.progress import describe_failure
 from mesh.errors import TapmeshError
 from mesh.office.hosted import LEDGER_DIRECTORY, HostedState, read_hosted_state
-from mesh.office.join_server import JoinServerOptions, TooManyWrongCodes, serve_joins, unused_codes
+from mesh.office.join_server import JoinServerOptions, serve_joins, unused_codes
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
+from mesh.shell.join.server import TooManyWrongCodes
 from mesh.shell.system.output import Output
 
 POLL_S: Final = 1.0

@@ -12,8 +12,8 @@ import click
 from mesh.commands.options import DIRECTORY, interface_option, signer_option
 from mesh.commands.output import echo
 from mesh.commands.running import run_interruptible
+from mesh.core.join_code import parse_code
 from mesh.core.kinds import Role
-from mesh.payments.formats.join_code import parse_code
 from mesh.payments.formats.programs import program_for
 from mesh.payments.formatting.labels import describe_device, format_entries
 from mesh.payments.join.client import join_venue

@@ -17,28 +17,23 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from cryptography import x509
-
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import same_device_name
-from mesh.errors import LocalError
-from mesh.limits import JOIN_SHEET_BYTES_MAX, JOIN_SHEETS_MAX
-from mesh.payments.formats import join
-from mesh.payments.formats.join_code import (
+from mesh.core.join_code import (
     SECRET_BYTES,
     JoinCode,
-    issue_welcome,
     secret_digest,
     welcome_pin,
     welcome_venue,
 )
+from mesh.errors import LocalError
+from mesh.limits import JOIN_SHEET_BYTES_MAX, JOIN_SHEETS_MAX
+from mesh.payments.formats import join
 from mesh.payments.remedies import Refusal, option
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, Authority, open_authority
-from mesh.shell.identity.keys import create_key_file, load_private_key, read_certificate, write_certificate
+from mesh.shell.join.welcome import WELCOME_FILE, ensure_welcome
 from mesh.shell.system.files import AlreadyExists, CannotRead, read_file, write_new_file
 
-WELCOME_KEY_FILE: Final = "welcome.key"
-WELCOME_FILE: Final = "welcome.pem"
 SHEETS_DIRECTORY: Final = "sheets"
 
 
@@ -189,15 +184,7 @@ def open_office(venue: Path) -> JoinOffice:
     """Open the office, creating its welcome key on first use. Raises the errors of `open_authority`."""
     authority = open_authority(venue / AUTHORITY_DIRECTORY)
     directory, venue_id = authority.directory, authority.root.venue_id
-    if not (directory / WELCOME_FILE).exists():
-        # A key left by a crash is not pinned by any code yet, and can be reused.
-        if not (directory / WELCOME_KEY_FILE).exists():
-            create_key_file(directory / WELCOME_KEY_FILE)
-        certificate = issue_welcome(
-            load_private_key(directory / WELCOME_KEY_FILE), venue_id, serial=x509.random_serial_number()
-        )
-        write_certificate(directory / WELCOME_FILE, certificate)
-    welcome = read_certificate(directory / WELCOME_FILE, "the join server's certificate")
+    welcome = ensure_welcome(directory, venue_id)
     if welcome_venue(welcome) != venue_id:
         raise CannotRead(f"{directory / WELCOME_FILE} belongs to another event; restore the authority's own files")
     return JoinOffice(authority, welcome)

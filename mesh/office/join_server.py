@@ -17,20 +17,21 @@ import trio
 from mesh import limits
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.enrolment import EnrolmentRequest, parse_request
+from mesh.core.join_messages import encode_refusal
 from mesh.core.kinds import Role
-from mesh.errors import LocalError, PeerError, StorageError
+from mesh.errors import LocalError
 from mesh.office.hosted import LEDGER_DIRECTORY, MOVED_FILE, HostedState, read_hosted_state
-from mesh.office.join_codes import WELCOME_FILE, WELCOME_KEY_FILE, JoinOffice, open_office, read_code_records
+from mesh.office.join_codes import JoinOffice, open_office, read_code_records
 from mesh.office.venue import enrol, repeat_response
 from mesh.payments.formats import join
-from mesh.payments.formats.join_guard import GuardAction, JoinGuard
-from mesh.payments.join.discovery import announce_office
-from mesh.payments.join.ledger_transfer import receive_confirmation, send_confirmation, send_ledger
-from mesh.payments.join.stream import ConnectionLost, JoinStream, office_context
+from mesh.payments.join.ledger_transfer import send_ledger
+from mesh.payments.join.protocols import LEDGER_PROTOCOL, PROTOCOLS, PROTOCOLS_WITH_CLOCK
 from mesh.payments.remedies import Refusal, option
 from mesh.payments.running.clock import read_time_zone
 from mesh.shell.identity.authority import Authority
-from mesh.shell.net.connection import ConnectionGuard
+from mesh.shell.join.discovery import announce_server
+from mesh.shell.join.server import JoinAcceptor
+from mesh.shell.join.stream import ConnectionLost, JoinStream, receive_confirmation, send_confirmation, server_context
 from mesh.shell.net.listeners import open_dual_stack_listeners
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import replace_file
@@ -44,10 +45,6 @@ _RESPONSE_S_MAX: Final = 600.0
 
 ReleaseLedger: TypeAlias = Callable[[Path, str], Awaitable[Path]]
 """Ends an event's hosted ledger in favour of the named device, and returns its final backup."""
-
-
-class TooManyWrongCodes(LocalError):
-    """The server stops because of a suspected brute-force attack."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +63,7 @@ class JoinServer:
     venue: Path
     office: JoinOffice
     output: Output
-    guard: JoinGuard = field(default_factory=JoinGuard)
+    acceptor: JoinAcceptor
     changed: trio.Event = field(default_factory=trio.Event)
     """Set when a request has been answered, or has failed."""
     answering: int = 0
@@ -74,31 +71,14 @@ class JoinServer:
     release_ledger: ReleaseLedger | None = None
     _issuing: trio.Lock = field(default_factory=trio.Lock)
 
-    async def serve(self, stream: trio.SSLStream[trio.SocketStream]) -> None:
-        address: str = stream.transport_stream.socket.getpeername()[0]
-        connection = JoinStream(stream)
-        try:
-            if self.guard.admit(address):
-                try:
-                    await connection.open()
-                    await self._join(connection, address)
-                finally:
-                    self.guard.leave(address)
-        except PeerError as error:
-            text = f"a join attempt from {address} failed: {error}"
-            self.output.emit("failed", text, address=address, reason=str(error))
-        finally:
-            await connection.aclose()
-
     def waiting(self) -> list[str]:
         """Return the names that have a valid, unused code."""
         return [place.name for place in unused_codes(self.office.authority)]
 
-    async def _join(self, connection: JoinStream, address: str) -> None:
-        data = await connection.receive(bytes_max=limits.JOIN_ASK_BYTES_MAX, timeout_s=limits.JOIN_STEP_S_MAX)
-        assignment = await self._check_code(connection, join.parse_secret(data), address)
-        await connection.send(join.encode_assignment(assignment), timeout_s=limits.JOIN_STEP_S_MAX)
-        data = await connection.receive(bytes_max=limits.REQUEST_BYTES_MAX, timeout_s=limits.JOIN_STEP_S_MAX)
+    async def exchange(self, connection: JoinStream, secret: bytes, address: str) -> None:
+        assignment = await self._check_code(connection, secret, address)
+        await connection.send(join.encode_assignment(assignment))
+        data = await connection.receive(bytes_max=limits.REQUEST_BYTES_MAX)
         request = parse_request(data)
         self.answering += 1
         try:
@@ -123,13 +103,13 @@ class JoinServer:
         except LocalError as error:
             text = f"{assignment.name!r} at {address} was not enrolled: {error}"
             self.output.emit("refused", text, name=assignment.name, address=address, reason=str(error))
-            await connection.send(join.encode_refusal(str(error)), timeout_s=limits.JOIN_STEP_S_MAX)
+            await connection.send(encode_refusal(str(error)))
             return
         await connection.send(response, timeout_s=_RESPONSE_S_MAX)
-        if connection.carries_clock:
+        if connection.protocol in PROTOCOLS_WITH_CLOCK:
             clock = join.encode_clock(SYSTEM_RUNTIME.unix_ms(), read_time_zone(SYSTEM_RUNTIME))
-            await connection.send(clock, timeout_s=limits.JOIN_STEP_S_MAX)
-        if connection.carries_ledger and Role.SETTLEMENT in assignment.roles:
+            await connection.send(clock)
+        if connection.protocol == LEDGER_PROTOCOL and Role.SETTLEMENT in assignment.roles:
             await send_ledger(connection, ledger)
         if ledger is not None:
             await receive_confirmation(connection)
@@ -151,7 +131,7 @@ class JoinServer:
             )
         if self.release_ledger is None:
             raise LocalError("only 'tapmesh office' can hand over the ledger that it keeps. Start it, and try again")
-        if not connection.carries_ledger:
+        if connection.protocol != LEDGER_PROTOCOL:
             raise LocalError("this version of tapmesh cannot take over the office's ledger. Upgrade it, and try again")
         return await self.release_ledger(self.venue, assignment.name)
 
@@ -166,23 +146,15 @@ class JoinServer:
             return record.place
         assert reason is not None
         if record is None:
-            verdict = self.guard.wrong_code(address)
-            text = f"WRONG CODE from {address}, {self.guard.wrong} so far: {verdict.value}"
-            self.output.emit("wrong_code", text, address=address, wrong=self.guard.wrong, verdict=verdict.name)
-            if verdict is GuardAction.CLOSE:
-                raise TooManyWrongCodes(
-                    f"somebody on this network is guessing codes: {self.guard.wrong} wrong codes. No guess succeeded. "
-                    "Join the remaining devices on another network, or enrol them by file"
-                )
-            await trio.sleep(limits.JOIN_WRONG_CODE_PAUSE_S)
-        await connection.send(join.encode_refusal(reason), timeout_s=limits.JOIN_STEP_S_MAX)
+            await self.acceptor.penalise_wrong_code(address)
+        await connection.send(encode_refusal(reason))
         raise ConnectionLost(reason)
 
     def _check_request(self, assignment: join.DeviceAssignment, request: EnrolmentRequest) -> DeviceCertificate | None:
         """Return the certificate that this request already has, if any. Raises `LocalError` to refuse."""
         holder = join.find_name_holder(assignment, self.office.authority.active_devices())
         reason = join.request_refusal(assignment, request, holder)
-        if reason is None and not self.guard.may_answer(request.log_key):
+        if reason is None and not self.acceptor.guard.may_answer(request.log_key):
             reason = (
                 f"{assignment.name!r} requested its enrolment response too many times; restart 'tapmesh venue welcome' "
                 "to allow another attempt"
@@ -234,22 +206,14 @@ async def serve_joins(
     """Serve until cancelled or, with `until_all_joined`, until no unused code remains. Reports its port."""
     office = open_office(venue)
     office.authority.require_up_to_date()
-    server = JoinServer(venue, office, output, release_ledger=options.release_ledger)
-    context = office_context(office.authority.directory / WELCOME_FILE, office.authority.directory / WELCOME_KEY_FILE)
+    acceptor = JoinAcceptor(server_context(office.authority.directory, PROTOCOLS), output.emit)
+    server = JoinServer(venue, office, output, acceptor, release_ledger=options.release_ledger)
     listeners = await _listen(options.listen, options.interface)
     port: int = listeners[0].socket.getsockname()[1]
     async with trio.open_nursery() as nursery:
-
-        async def accept(stream: trio.SocketStream) -> None:
-            with ConnectionGuard(
-                lambda text: output.emit("note", text, text=text), propagate=(StorageError, TooManyWrongCodes)
-            ):
-                await server.serve(trio.SSLStream(stream, context, server_side=True))
-
-        nursery.start_soon(trio.serve_listeners, accept, listeners)
+        nursery.start_soon(acceptor.serve, listeners, server.exchange)
         if options.mdns:
-            hosts = [listener.socket.getsockname()[0] for listener in listeners]
-            nursery.start_soon(_announce, office.welcome, hosts, port, options.interface, output)
+            nursery.start_soon(_announce, office.welcome, listeners, port, options.interface, output)
         waiting = server.waiting()
         text = f"READY to enrol devices on port {port}. Waiting for: {', '.join(waiting) or 'none (no unused codes)'}"
         output.emit("ready", text, port=port, waiting=waiting)
@@ -271,8 +235,10 @@ async def _wait_until_done(server: JoinServer, *, all_joined: bool) -> None:
         server.changed = trio.Event()
 
 
-async def _announce(welcome: bytes, hosts: list[str], port: int, interface: str | None, output: Output) -> None:
-    async with announce_office(welcome, hosts, port, interface) as problem:
+async def _announce(
+    welcome: bytes, listeners: list[trio.SocketListener], port: int, interface: str | None, output: Output
+) -> None:
+    async with announce_server(welcome, listeners, interface) as problem:
         if problem is not None:
             text = (
                 f"this office cannot be discovered automatically ({problem}): devices must join with --at "

@@ -9,8 +9,8 @@ from typing import Any, Final, TypeVar
 import click
 
 from mesh.commands.output import EXIT_LOCAL, echo
+from mesh.core.join_code import parse_code
 from mesh.limits import ZONE_CHARS_MAX
-from mesh.payments.formats.join_code import parse_code
 from mesh.payments.service.program import EndpointType
 from mesh.shell.net.network import Endpoint
 from mesh.translations import LANGUAGES

@@ -14,16 +14,16 @@ from typing import Final
 
 from mesh.commands.output import most_severe_error
 from mesh.commands.running import run_interruptible
+from mesh.core.join_code import JoinCode
 from mesh.errors import TapmeshError
 from mesh.payments.doctor.settings import default_zone
 from mesh.payments.formats.join import CodeAlreadyUsed
-from mesh.payments.formats.join_code import JoinCode
 from mesh.payments.formats.programs import needs_zone
 from mesh.payments.join.client import DeviceMismatch, join_venue
-from mesh.payments.join.stream import ConnectionLost
 from mesh.payments.service.settings import SETTINGS_FILE, read_settings_file
 from mesh.shell.identity.enrolment import REQUEST_FILE, VenueMismatch
 from mesh.shell.identity.keys import CERTIFICATE_FILE, read_device_certificates
+from mesh.shell.join.stream import ConnectionLost
 from mesh.shell.net.network import Endpoint
 from mesh.shell.storage.bootstrap import SAVED_BOOTSTRAP_FILE
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE

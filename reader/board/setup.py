@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
+from mesh.core.join_code import JoinCode
 from mesh.core.kinds import SELLING, Role
 from mesh.payments.doctor.checks import ExaminedDevice, StoreSummary
-from mesh.payments.formats.join_code import JoinCode
 from mesh.payments.service.notice_text import roles_text
 from mesh.payments.service.program import ACCESS_POINT
 from mesh.shell.identity.keys import read_device_certificates

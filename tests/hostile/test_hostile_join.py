@@ -10,14 +10,14 @@ import pytest
 import trio
 from cryptography import x509
 
+from mesh.core.join_code import JoinCode, issue_welcome
+from mesh.core.join_messages import JoinRefused, encode_secret
 from mesh.core.kinds import Role
 from mesh.limits import JOIN_WRONG_CODES_PER_ADDRESS_MAX
 from mesh.office.join_codes import open_office
-from mesh.payments.formats.join import JoinRefused, encode_secret
-from mesh.payments.formats.join_code import JoinCode, issue_welcome
-from mesh.payments.join.client import WrongOffice
-from mesh.payments.join.stream import ConnectionLost, JoinStream, device_context
+from mesh.payments.join.client import WrongOffice, device_context
 from mesh.shell.identity.keys import create_key_file, load_identity, load_private_key, write_certificate
+from mesh.shell.join.stream import ConnectionLost, JoinStream
 from mesh.shell.net.network import Endpoint
 from tests.support.deadline import DEADLINE_S
 from tests.support.devices.joining import LOOPBACK, impostor, make_event, open_for_joining, wire_to

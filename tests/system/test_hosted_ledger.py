@@ -16,6 +16,7 @@ from gateway.office.pages.exports import export_backup
 from gateway.office.pages.this_computer import host_ledger
 from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.file_store import FileStore
+from mesh.core.join_code import parse_code
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import LocalError
 from mesh.office import join_server
@@ -26,13 +27,13 @@ from mesh.office.state import load_office
 from mesh.office.venue import enrol_locally
 from mesh.payments.formats.approval import Approval, tap_digest
 from mesh.payments.formats.join import JoinRefused
-from mesh.payments.formats.join_code import parse_code
 from mesh.payments.formats.online_check import CheckRequest, Limit
 from mesh.payments.join import client
-from mesh.payments.join.stream import CLOCK_PROTOCOL, ConnectionLost, device_context
+from mesh.payments.join.protocols import CLOCK_PROTOCOL
 from mesh.payments.running.device import open_device
 from mesh.shell.identity.authority import open_authority
 from mesh.shell.identity.keys import CERTIFICATE_FILE
+from mesh.shell.join.stream import ConnectionLost
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.lock import is_locked, read_lock_owner
 from tests.support.devices.joining import make_event
@@ -182,7 +183,7 @@ def test_move_resumes_after_each_step_and_keeps_open_approvals(venue, tmp_path, 
             eventually(lambda: open_approvals(venue) == [approval])
         restored = restore(browser.get("/backup/download").body, tmp_path / "restored")
         code = add_server(browser)
-        released_context = device_context()
+        released_context = client.device_context()
         released_context.set_alpn_protocols([CLOCK_PROTOCOL])
         with (
             patch.object(client, "device_context", lambda: released_context),

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 import trio
 
+from mesh.core.join_code import parse_code
 from mesh.errors import PeerError
 from mesh.office.devices import retire
 from mesh.payments.formats.join import JoinRefused
-from mesh.payments.formats.join_code import parse_code
 from mesh.payments.join.client import DeviceMismatch, NoOffice
 from mesh.payments.running.device import open_device
 from mesh.shell.identity.keys import load_identity

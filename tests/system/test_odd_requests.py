@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from mesh.payments.join.stream import device_context
+from mesh.payments.join.client import device_context
 from mesh.payments.service.status_socket import SOCKET_FILE, connect_status
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.tls import client_context

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from html import escape
 from typing import Final
 
+from mesh.core.join_code import JoinCode
 from mesh.payments.formats.join import DeviceAssignment
-from mesh.payments.formats.join_code import JoinCode
 from mesh.web.qr import qr_svg
 
 _STYLE: Final = """

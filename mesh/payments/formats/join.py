@@ -2,11 +2,10 @@
 
 ::
 
-    secret     = [1, secret(7)]                        device -> office, once the TLS certificate matches the code's pin
+    secret, refusal                                    as in mesh.core.join_messages
     assignment = [1, name, [role, ...], zone or null]  office -> device
     request, response                                  as in mesh.core.enrolment
     clock      = [Unix ms, time zone or null]          office -> device, after the response, if both ends support it
-    refusal    = [0, reason]                           office -> device, in place of an assignment or response
 
 Each message is deterministic CBOR with a 4-byte length prefix. Codes are issued in *sheets*. A code is accepted if:
 
@@ -31,29 +30,18 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import decode_array, encode
 from mesh.core.device_name import check_device_name, same_device_name
 from mesh.core.enrolment import EnrolmentRequest
+from mesh.core.join_code import secret_digest
+from mesh.core.join_messages import JOIN_VERSION, BadJoinMessage, JoinRefused, parse_refusal
 from mesh.core.kinds import SELLING, Role
-from mesh.core.text import printable
 from mesh.core.zone import plain_zone
 from mesh.errors import PeerError
-from mesh.payments.formats.join_code import SECRET_BYTES, secret_digest
 
-JOIN_VERSION: Final = 1
 SHEET_VERSION: Final = 1
-_REFUSED: Final = 0
-_REASON_CHARS_MAX: Final = 1000
 _ALREADY_USED: Final = "was already used by a device"
 """A refusal has no type on the wire, so devices recognise this phrase."""
 _DIGEST_BYTES: Final = 32
 _TIME_ZONE: Final = re.compile(r"[A-Za-z][A-Za-z0-9_+-]{0,31}(/[A-Za-z0-9_+-]{1,32}){0,2}")
 _ROLES: Final = {role.value: role for role in Role}
-
-
-class BadJoinMessage(PeerError):
-    """A message of the join protocol is malformed."""
-
-
-class JoinRefused(PeerError):
-    """The office refused the device. The message includes the office's reason."""
 
 
 class CodeAlreadyUsed(JoinRefused):
@@ -95,21 +83,6 @@ class JoinCodeStatus(Enum):
 # -- Messages ----------------------------------------------------------------------------------------------------------
 
 
-def encode_secret(secret: bytes) -> bytes:
-    return encode([JOIN_VERSION, secret])
-
-
-def parse_secret(data: bytes) -> bytes:
-    """Return the secret in a device's first message, or raise :class:`PeerError`."""
-    match decode_array(data, bytes_max=limits.JOIN_ASK_BYTES_MAX):
-        case [int(version), bytes(secret)] if version is not True and len(secret) == SECRET_BYTES:
-            if version == JOIN_VERSION:
-                return secret
-        case _:
-            pass
-    raise BadJoinMessage("expected [1, secret]: the client is another version or another program")
-
-
 def encode_assignment(place: DeviceAssignment) -> bytes:
     """Encode an assignment with the zone's ASCII name, because earlier versions advertise it verbatim."""
     zone = None if place.zone is None else plain_zone(place.zone)
@@ -142,18 +115,10 @@ def parse_clock(data: bytes) -> tuple[int, str | None]:
             raise BadJoinMessage("expected the office's clock: [Unix milliseconds, time zone or null]")
 
 
-def encode_refusal(sentence: str) -> bytes:
-    return encode([_REFUSED, sentence[:_REASON_CHARS_MAX]])
-
-
 def raise_refusal(fields: Sequence[object]) -> None:
     """Raise :class:`JoinRefused` if these are the fields of a refusal."""
-    match fields:
-        case [int(refused), str(sentence)] if refused is not False and refused == _REFUSED:
-            reason = printable(sentence[:_REASON_CHARS_MAX])
-            raise (CodeAlreadyUsed if _ALREADY_USED in reason else JoinRefused)(f"the office says: {reason}")
-        case _:
-            return
+    if (reason := parse_refusal(fields)) is not None:
+        raise (CodeAlreadyUsed if _ALREADY_USED in reason else JoinRefused)(f"the office says: {reason}")
 
 
 # -- Sheets ------------------------------------------------------------------------------------------------------------

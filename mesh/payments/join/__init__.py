@@ -1,1 +1,1 @@
-"""Enrolment over an untrusted network with a one-time code (docs/spec/join.md). Start with `client`."""
+"""What a venue sends over :mod:`mesh.shell.join`: roles, configuration, clock and ledger. Start with `client`."""

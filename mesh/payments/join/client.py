@@ -11,10 +11,8 @@ Each step is durable before the next, so repeating the command resumes after a c
 
 from __future__ import annotations
 
-import secrets
-import shutil
+import ssl
 from collections.abc import Callable
-from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
@@ -24,29 +22,33 @@ import trio
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.codec import decode_array
 from mesh.core.enrolment import EnrolmentResponse, parse_response
+from mesh.core.join_code import JoinCode, welcome_venue
+from mesh.core.join_messages import encode_secret
 from mesh.core.kinds import Role
 from mesh.core.zone import plain_zone
 from mesh.errors import LocalError, PeerError
-from mesh.limits import ENROLMENT_BYTES_MAX, HANDSHAKE_S_MAX, JOIN_REPLY_BYTES_MAX, JOIN_STEP_S_MAX, REQUEST_BYTES_MAX
-from mesh.payments.formats.join import DeviceAssignment, encode_secret, parse_assignment, parse_clock, raise_refusal
-from mesh.payments.formats.join_code import JoinCode, welcome_pin, welcome_venue
-from mesh.payments.join.discovery import discover_offices
-from mesh.payments.join.ledger_transfer import receive_confirmation, receive_ledger, send_confirmation
-from mesh.payments.join.stream import ConnectionLost, JoinStream, device_context
+from mesh.limits import ENROLMENT_BYTES_MAX, JOIN_REPLY_BYTES_MAX
+from mesh.payments.formats.join import DeviceAssignment, parse_assignment, parse_clock, raise_refusal
+from mesh.payments.join.ledger_transfer import receive_ledger
+from mesh.payments.join.protocols import LEDGER_PROTOCOL, PROTOCOLS, PROTOCOLS_WITH_CLOCK
 from mesh.payments.service.bootstrap_import import verify_bootstrap
 from mesh.payments.service.settings import SETTINGS_FILE, write_initial_settings
 from mesh.payments.storage.salvage import LEDGER_FILE
 from mesh.payments.views.device_views import DeviceViews
 from mesh.shell.identity import keys
-from mesh.shell.identity.enrolment import REQUEST_FILE, VenueMismatch, install_certificate, make_device, read_request
+from mesh.shell.identity.enrolment import (
+    VenueMismatch,
+    ensure_device,
+    install_certificate,
+    read_own_request,
+)
 from mesh.shell.identity.pkcs11_uri import TokenUri
+from mesh.shell.join.client import JoinClient, WrongServer
+from mesh.shell.join.stream import JoinStream, client_context, receive_confirmation, send_confirmation
 from mesh.shell.net.network import Endpoint
 from mesh.shell.storage.bootstrap import import_bootstrap
-from mesh.shell.system.files import CannotRead, read_file, rename_into_place
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
-SEARCH_S: Final = 20.0
-"""Timeout for discovering the office."""
 _RESPONSE_S_MAX: Final = 120.0
 """Generous, because the office signs one request at a time and forty devices may be queued."""
 _OFFICE_COMMANDS: Final = "'tapmesh office' or 'tapmesh venue welcome'"
@@ -96,27 +98,24 @@ async def join_venue(
 
     With `token`, the log key is generated inside that token.
     """
-    if at is not None:
-        result = await _try_endpoint(at, code, directory, token, report)
-        if result is None:
-            raise NoOffice(f"cannot connect to {at}: is {_OFFICE_COMMANDS} running there? Nothing was sent")
+    client = JoinClient(
+        code,
+        device_context(),
+        exchange=lambda stream: _join(stream, code, directory, token, report),
+        on_contact=lambda endpoint: report(f"Contacting the office at {endpoint}"),
+    )
+    try:
+        result = await client.run(at, interface)
+    except WrongServer as error:
+        raise WrongOffice(
+            "the server is not the office that issued this code, so nothing was sent to it. It belongs to another "
+            "event or is an impostor, or the code was mistyped. Check the code; if it is correct, join over a cable to "
+            "the office machine"
+        ) from error
+    if result is not None:
         return result
-    last_error: PeerError | None = None
-    async with discover_offices(interface) as announced:
-        deadline = trio.current_time() + SEARCH_S
-        while True:
-            with trio.move_on_at(deadline) as search:
-                endpoints = await announced.receive()
-            if search.cancelled_caught:
-                break
-            for endpoint in endpoints:
-                try:
-                    if result := await _try_endpoint(endpoint, code, directory, token, report):
-                        return result
-                except (WrongOffice, ConnectionLost) as error:
-                    last_error = error
-    if last_error is not None:
-        raise last_error
+    if at is not None:
+        raise NoOffice(f"cannot connect to {at}: is {_OFFICE_COMMANDS} running there? Nothing was sent")
     raise NoOffice(
         f"cannot find the venue's office on this network; nothing was sent. Run {_OFFICE_COMMANDS} on the office "
         "machine, and connect both machines to the same network. If that does not help, the network blocks discovery: "
@@ -124,35 +123,23 @@ async def join_venue(
     )
 
 
-async def _try_endpoint(
-    endpoint: Endpoint, code: JoinCode, directory: Path, token: TokenUri | None, report: Callable[[str], None]
-) -> JoinResult | None:
-    """Join through one address, or return None if it is unreachable."""
-    report(f"Contacting the office at {endpoint}")
-    try:
-        with trio.fail_after(HANDSHAKE_S_MAX):
-            connection = await trio.open_tcp_stream(endpoint.host, endpoint.port)
-    except (OSError, trio.TooSlowError):
-        return None
-    async with aclosing(JoinStream(trio.SSLStream(connection, device_context()))) as stream:
-        await stream.open()
-        return await _join(stream, code, directory, token, report)
+def device_context() -> ssl.SSLContext:
+    return client_context(PROTOCOLS)
 
 
 async def _join(
     stream: JoinStream, code: JoinCode, directory: Path, token: TokenUri | None, report: Callable[[str], None]
 ) -> JoinResult:
-    venue_id = await _verify_office(stream, code)
+    venue_id = welcome_venue(stream.certificate)
     _require_no_other_venue(directory, venue_id)
-    await stream.send(encode_secret(code.secret), timeout_s=JOIN_STEP_S_MAX)
-    assignment = parse_assignment(await stream.receive(bytes_max=JOIN_REPLY_BYTES_MAX, timeout_s=JOIN_STEP_S_MAX))
+    await stream.send(encode_secret(code.secret))
+    assignment = parse_assignment(await stream.receive(bytes_max=JOIN_REPLY_BYTES_MAX))
     await trio.to_thread.run_sync(_prepare_directory, directory, assignment, token)
-    request = read_file(directory / REQUEST_FILE, bytes_max=REQUEST_BYTES_MAX, meaning="this device's request")
-    await stream.send(request, timeout_s=JOIN_STEP_S_MAX)
+    await stream.send(read_own_request(directory))
     data = await stream.receive(bytes_max=ENROLMENT_BYTES_MAX, timeout_s=_RESPONSE_S_MAX)
     response = await trio.to_thread.run_sync(_validate_response, data, directory, assignment, venue_id)
-    clock = await _receive_clock(stream) if stream.carries_clock else None
-    may_take_ledger = stream.carries_ledger and Role.SETTLEMENT in assignment.roles
+    clock = await _receive_clock(stream) if stream.protocol in PROTOCOLS_WITH_CLOCK else None
+    may_take_ledger = stream.protocol == LEDGER_PROTOCOL and Role.SETTLEMENT in assignment.roles
     takes_ledger = may_take_ledger and await receive_ledger(stream, directory / LEDGER_FILE)
     result = await trio.to_thread.run_sync(_install, directory, response, assignment)
     if takes_ledger:
@@ -163,20 +150,8 @@ async def _join(
 
 
 async def _receive_clock(stream: JoinStream) -> OfficeClock:
-    unix_ms, zone = parse_clock(await stream.receive(bytes_max=JOIN_REPLY_BYTES_MAX, timeout_s=JOIN_STEP_S_MAX))
+    unix_ms, zone = parse_clock(await stream.receive(bytes_max=JOIN_REPLY_BYTES_MAX))
     return OfficeClock(unix_ms - SYSTEM_RUNTIME.since_start()[1], zone)
-
-
-async def _verify_office(stream: JoinStream, code: JoinCode) -> bytes:
-    """Check the server's certificate against the code's pin, and return its venue id."""
-    certificate = stream.certificate
-    if not certificate or await trio.to_thread.run_sync(welcome_pin, certificate) != code.pin:
-        raise WrongOffice(
-            "the server is not the office that issued this code, so nothing was sent to it. It belongs to another "
-            "event or is an impostor, or the code was mistyped. Check the code; if it is correct, join over a cable to "
-            "the office machine"
-        )
-    return welcome_venue(certificate)
 
 
 def _require_no_other_venue(directory: Path, venue_id: bytes) -> None:
@@ -189,20 +164,7 @@ def _require_no_other_venue(directory: Path, venue_id: bytes) -> None:
 
 def _prepare_directory(directory: Path, assignment: DeviceAssignment, token: TokenUri | None) -> None:
     """Make the device's keys and request, unless an earlier try did."""
-    if not directory.exists():
-        directory.parent.mkdir(parents=True, exist_ok=True)
-        partial = directory.with_name(f".{directory.name}.{secrets.token_hex(8)}.partial")
-        try:
-            make_device(partial, assignment.name, token=token)
-            rename_into_place(partial, directory)
-        finally:
-            shutil.rmtree(partial, ignore_errors=True)
-    if not (directory / REQUEST_FILE).exists():
-        raise CannotRead(
-            f"{directory} exists but contains no device awaiting enrolment; nothing was changed. Choose a directory "
-            "that does not exist yet"
-        )
-    name = read_request(directory / REQUEST_FILE).name
+    name = ensure_device(directory, assignment.name, token=token).name
     if name != assignment.name:
         raise DeviceMismatch(
             f"{directory} contains the device {name!r}, but this code is for {assignment.name!r}: use that device's "

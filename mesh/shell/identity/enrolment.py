@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import secrets
+import shutil
 from pathlib import Path
 from typing import Final
 
@@ -13,7 +15,14 @@ from mesh.errors import LocalError
 from mesh.limits import REQUEST_BYTES_MAX
 from mesh.shell.identity import keys
 from mesh.shell.identity.pkcs11_uri import TokenUri
-from mesh.shell.system.files import AlreadyExists, CannotRead, make_new_directory, read_file, write_new_file
+from mesh.shell.system.files import (
+    AlreadyExists,
+    CannotRead,
+    make_new_directory,
+    read_file,
+    rename_into_place,
+    write_new_file,
+)
 
 REQUEST_FILE: Final = "request.cbor"
 
@@ -49,6 +58,28 @@ def make_device(directory: Path, name: str, *, token: TokenUri | None = None) ->
     data = make_request(name, link.public_key, log.public_key, sign_link=link.sign, sign_log=log.sign)
     write_new_file(directory / REQUEST_FILE, data)
     return parse_request(data)
+
+
+def ensure_device(directory: Path, name: str, *, token: TokenUri | None = None) -> EnrolmentRequest:
+    """Like :func:`make_device`, but atomic. Return an earlier attempt's request, whatever its name, if there is one."""
+    if not directory.exists():
+        directory.parent.mkdir(parents=True, exist_ok=True)
+        partial = directory.with_name(f".{directory.name}.{secrets.token_hex(8)}.partial")
+        try:
+            make_device(partial, name, token=token)
+            rename_into_place(partial, directory)
+        finally:
+            shutil.rmtree(partial, ignore_errors=True)
+    if not (directory / REQUEST_FILE).exists():
+        raise CannotRead(
+            f"{directory} exists but contains no device awaiting enrolment; nothing was changed. Choose a directory "
+            "that does not exist yet"
+        )
+    return read_request(directory / REQUEST_FILE)
+
+
+def read_own_request(directory: Path) -> bytes:
+    return read_file(directory / REQUEST_FILE, bytes_max=REQUEST_BYTES_MAX, meaning="this device's request")
 
 
 def read_request(path: Path) -> EnrolmentRequest:

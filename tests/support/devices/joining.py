@@ -12,14 +12,14 @@ from typing import Any, Final
 
 import trio
 
+from mesh.core.join_code import JoinCode
 from mesh.core.kinds import Role
 from mesh.office.join_codes import open_office
 from mesh.office.join_server import JoinServerOptions, run_join_server
 from mesh.office.venue import create_venue
 from mesh.payments.formats.join import DeviceAssignment
-from mesh.payments.formats.join_code import JoinCode
 from mesh.payments.join.client import JoinResult, join_venue
-from mesh.payments.join.stream import APPLICATION_PROTOCOL
+from mesh.payments.join.protocols import APPLICATION_PROTOCOL
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.output import Output
 from tests.support.deadline import DEADLINE_S

@@ -6,7 +6,8 @@ import pytest
 
 from mesh.core.kinds import Role
 from mesh.office import join_server
-from mesh.payments.join import stream
+from mesh.payments.join import client
+from mesh.payments.join.protocols import APPLICATION_PROTOCOL
 from mesh.payments.running.clock import CLOCK_SOCKET, TIMESYNCD_MARKER
 from reader.board import clock
 from reader.board.device import find_device
@@ -72,7 +73,7 @@ def test_container_gets_the_zone_and_a_note(join):
 
 
 def test_join_without_the_extension_changes_nothing(join, monkeypatch):
-    monkeypatch.setattr(stream.JoinStream, "carries_clock", False)
+    monkeypatch.setattr(client, "PROTOCOLS", [APPLICATION_PROTOCOL])
     machine, board, device = join(Role.READER)
     assert device.is_enrolled and "changed" not in set_up(machine, board, device)
 

@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 from mesh import limits
 from mesh.core.codec import TooLarge, decode_array, encode
 from mesh.core.enrolment import EnrolmentRequest
+from mesh.core.join_code import secret_digest
 from mesh.core.kinds import Role
 from mesh.errors import PeerError
 from mesh.payments.formats import join
-from mesh.payments.formats.join_code import secret_digest
 from tests.support.factory import Venue
 
 BAR = join.DeviceAssignment("Bar A", frozenset({Role.TILL, Role.READER}), "north")

@@ -16,15 +16,15 @@ async def test_server_outlasts_the_last_response_when_two_devices_join_at_once(t
     class SlowStream(server.JoinStream):
         has_sent_assignment = False
 
-        async def send(self, message, *, timeout_s):
+        async def send(self, message, **options):
             if self.has_sent_assignment and not is_delayed.is_set():
                 is_delayed.set()
                 await office.said.until("joined")
                 await trio.testing.wait_all_tasks_blocked()
             self.has_sent_assignment = True
-            await super().send(message, timeout_s=timeout_s)
+            await super().send(message, **options)
 
-    monkeypatch.setattr(server, "JoinStream", SlowStream)
+    monkeypatch.setattr("mesh.shell.join.server.JoinStream", SlowStream)
     options = server.JoinServerOptions(Endpoint(LOOPBACK, 0), mdns=False, interface=None, until_all_joined=True)
     async with trio.open_nursery() as nursery:
         office.port = await nursery.start(server.serve_joins, office.venue, options, office.said)

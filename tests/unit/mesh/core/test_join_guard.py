@@ -3,7 +3,7 @@
 import pytest
 
 from mesh import limits
-from mesh.payments.formats.join_guard import GuardAction, JoinGuard
+from mesh.core.join_guard import GuardAction, JoinGuard
 
 BAD, GOOD = "192.0.2.66", "192.0.2.7"
 

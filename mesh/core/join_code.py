@@ -1,13 +1,13 @@
-"""Join codes: printed one-time credentials that authenticate a device and the office to each other.
+"""Join codes: printed one-time credentials that authenticate a device and its authority to each other.
 
 ::
 
     code   = 25 characters of Crockford's base 32: 24 for pin(8) || secret(7), and a check character
-    pin    = scrypt(welcome certificate)[:8]                           pins the office's TLS certificate
+    pin    = scrypt(welcome certificate)[:8]                           pins the server's TLS certificate
     secret = 7 random bytes                                            authorises one device name
-    digest = SHA-256("tapmesh/join/secret/1" || venue id || secret)    stored by the office in place of the secret
+    digest = SHA-256("tapmesh/join/secret/1" || venue id || secret)    stored by a server in place of the secret
 
-The office's *welcome certificate* contains the venue id, so the pin also authenticates the venue. scrypt makes each
+The server's *welcome certificate* contains the venue id, so the pin also authenticates the venue. scrypt makes each
 second-preimage attempt cost 32 MB and 0.1 s. The secret is sent only over TLS to the pinned certificate, so an
 eavesdropper cannot guess it offline. See docs/spec/join.md.
 
@@ -51,7 +51,7 @@ class BadCode(LocalError):
 
 
 class BadWelcomeCertificate(PeerError):
-    """The server's certificate is not an office's welcome certificate."""
+    """The server's certificate is not a welcome certificate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ def secret_digest(venue_id: bytes, secret: bytes) -> bytes:
 
 
 def issue_welcome(key: Ed25519PrivateKey, venue_id: bytes, *, serial: int) -> bytes:
-    """Return the office's self-signed TLS certificate as DER, with the venue id as its common name."""
+    """Return the server's self-signed TLS certificate as DER, with the venue id as its common name."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, venue_id.hex())])
     builder = x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key())
     builder = builder.serial_number(serial).not_valid_before(NOT_BEFORE).not_valid_after(NOT_AFTER)
@@ -123,9 +123,9 @@ def welcome_venue(der: bytes) -> bytes:
         names = x509.load_der_x509_certificate(der).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         venue_id = bytes.fromhex(str(names[0].value)) if len(names) == 1 else b""
     except _LIBRARY_ERRORS as error:
-        raise BadWelcomeCertificate("the server's certificate is not that of 'tapmesh venue welcome'") from error
+        raise BadWelcomeCertificate("the server's certificate is not that of a join server") from error
     if len(venue_id) != hashlib.sha256().digest_size:
-        raise BadWelcomeCertificate("the certificate contains no venue id")
+        raise BadWelcomeCertificate("the certificate names no authority")
     return venue_id
 
 

@@ -13,9 +13,9 @@ from cryptography.x509.oid import NameOID
 from hypothesis import given
 from hypothesis import strategies as st
 
+from mesh.core import join_code
 from mesh.core.issuance import NOT_AFTER, NOT_BEFORE
 from mesh.limits import CERTIFICATE_BYTES_MAX
-from mesh.payments.formats import join_code
 
 POWERS = (2, 4, 8, 16, 5, 10, 20, 13, 26, 17, 7, 14, 28, 29, 31, 27, 19, 3, 6, 12, 24, 21, 15, 30)
 """x, x^2, ... x^24 in GF(32) with x^5 = x^2 + 1, worked out by hand."""
@@ -143,7 +143,7 @@ def test_welcome_certificate_is_self_signed_and_named_for_the_venue():
     "names", [(), (VENUE_ID.hex(), VENUE_ID.hex()), (VENUE_ID.hex()[:-2],), (VENUE_ID.hex()[:62], "x"), ("00",)]
 )
 def test_certificate_without_a_venue_id_is_refused(names):
-    with pytest.raises(join_code.BadWelcomeCertificate, match="no venue id"):
+    with pytest.raises(join_code.BadWelcomeCertificate, match="names no authority"):
         join_code.welcome_venue(self_signed(*names))
 
 
@@ -159,12 +159,12 @@ def test_certificate_without_a_venue_id_is_refused(names):
     ],
 )
 def test_malformed_welcome_certificate_is_refused(der):
-    with pytest.raises(join_code.BadWelcomeCertificate, match="not that of 'tapmesh venue welcome'"):
+    with pytest.raises(join_code.BadWelcomeCertificate, match="not that of a join server"):
         join_code.welcome_venue(der)
 
 
 def test_welcome_certificate_size_limit():
-    with pytest.raises(join_code.BadWelcomeCertificate, match="not that of 'tapmesh venue welcome'"):
+    with pytest.raises(join_code.BadWelcomeCertificate, match="not that of a join server"):
         join_code.welcome_venue(b"\x30" * CERTIFICATE_BYTES_MAX)
     with pytest.raises(join_code.BadWelcomeCertificate, match=f"{CERTIFICATE_BYTES_MAX + 1} bytes"):
         join_code.welcome_venue(b"\x30" * (CERTIFICATE_BYTES_MAX + 1))

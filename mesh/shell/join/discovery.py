@@ -32,16 +32,17 @@ class NoNetworkInterface(LocalError):
 
 
 @asynccontextmanager
-async def announce_office(
-    welcome: bytes, hosts: Sequence[str], port: int, interface: str | None
+async def announce_server(
+    welcome: bytes, listeners: Sequence[trio.SocketListener], interface: str | None
 ) -> AsyncIterator[str | None]:
-    """Announce a server bound to `hosts`, under a name derived from its certificate. Yields None, or an error."""
+    """Announce a server under a name derived from its certificate. Yields None, or an error."""
+    hosts = [listener.socket.getsockname()[0] for listener in listeners]
     addresses = served_addresses(hosts, _addresses(interface))
     name = hashlib.sha256(welcome).hexdigest()[:_NAME_DIGITS]
     info = ServiceInfo(
         JOIN_SERVICE_TYPE,
         f"{name}.{JOIN_SERVICE_TYPE}",
-        port=port,
+        port=listeners[0].socket.getsockname()[1],
         properties={"v": "1"},
         server=f"tapmesh-join-{name}.local.",
         addresses=[own.ip.packed for own in addresses],
@@ -60,7 +61,7 @@ async def announce_office(
 
 
 @asynccontextmanager
-async def discover_offices(interface: str | None) -> AsyncIterator[trio.MemoryReceiveChannel[list[Endpoint]]]:
+async def discover_servers(interface: str | None) -> AsyncIterator[trio.MemoryReceiveChannel[list[Endpoint]]]:
     """Yield a channel that delivers the addresses of each announced server. Raises :class:`NoNetworkInterface`."""
     send, receive = trio.open_memory_channel[list[Endpoint]](JOIN_OFFICES_MAX)
     token = trio.lowlevel.current_trio_token()
@@ -68,7 +69,7 @@ async def discover_offices(interface: str | None) -> AsyncIterator[trio.MemoryRe
     try:
         zeroconf = await trio.to_thread.run_sync(_open, _addresses(interface), interface)
     except MDNS_ERRORS as error:
-        raise NoNetworkInterface(f"no network available to discover the office ({error}); nothing was sent") from error
+        raise NoNetworkInterface(f"no network available for discovery ({error}); nothing was sent") from error
     try:
         async with trio.open_nursery() as nursery:
 

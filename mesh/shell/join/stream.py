@@ -7,22 +7,21 @@ are never resumed.
 from __future__ import annotations
 
 import ssl
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 import trio
 
+from mesh.core.join_messages import BadJoinMessage
 from mesh.errors import LocalError, PeerError
-from mesh.limits import HANDSHAKE_S_MAX, KEY_FILE_BYTES_MAX
+from mesh.limits import HANDSHAKE_S_MAX, JOIN_STEP_S_MAX, KEY_FILE_BYTES_MAX
+from mesh.shell.join.welcome import WELCOME_FILE, WELCOME_KEY_FILE
 from mesh.shell.system.files import read_private_file
 from mesh.shell.system.pem import load_cert_chain
 
-APPLICATION_PROTOCOL: Final = "tapmesh-join/1"
-CLOCK_PROTOCOL: Final = "tapmesh-join/1+clock"
-"""The same, and the office ends with its time and time zone."""
-LEDGER_PROTOCOL: Final = "tapmesh-join/1+clock+ledger"
-"""The same, and a settlement service then receives the office's ledger."""
-_PROTOCOLS: Final = (LEDGER_PROTOCOL, CLOCK_PROTOCOL, APPLICATION_PROTOCOL)
+STORE_S_MAX: Final = 600.0
+_STORED: Final = b"stored"
 _LENGTH_BYTES: Final = 4
 _READ_BYTES: Final = 64 * 1024
 
@@ -38,37 +37,37 @@ class JoinStream:
         self._stream = stream
 
     async def open(self) -> None:
-        """Perform the TLS handshake."""
+        """Perform the TLS handshake, and require a common application protocol."""
+        await self.handshake()
+        if self.protocol is None:
+            raise ConnectionLost("the peer does not speak the join protocol")
+
+    async def handshake(self) -> None:
         try:
             with trio.fail_after(HANDSHAKE_S_MAX):
                 await self._stream.do_handshake()
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             raise ConnectionLost("the TLS handshake failed") from error
-        if self._stream.selected_alpn_protocol() not in _PROTOCOLS:
-            raise ConnectionLost("the peer does not speak the join protocol")
 
     @property
-    def carries_clock(self) -> bool:
-        return self._stream.selected_alpn_protocol() in {LEDGER_PROTOCOL, CLOCK_PROTOCOL}
-
-    @property
-    def carries_ledger(self) -> bool:
+    def protocol(self) -> str | None:
+        """The application protocol that both ends agreed on (ALPN), if any."""
         protocol: str | None = self._stream.selected_alpn_protocol()
-        return protocol == LEDGER_PROTOCOL
+        return protocol
 
     @property
     def certificate(self) -> bytes:
         """The peer's DER certificate, or b"" if it presented none."""
         return self._stream.getpeercert(binary_form=True) or b""
 
-    async def send(self, message: bytes, *, timeout_s: float) -> None:
+    async def send(self, message: bytes, *, timeout_s: float = JOIN_STEP_S_MAX) -> None:
         try:
             with trio.fail_after(timeout_s):
                 await self._stream.send_all(len(message).to_bytes(_LENGTH_BYTES, "big") + message)
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             raise ConnectionLost("the connection was lost") from error
 
-    async def receive(self, *, bytes_max: int, timeout_s: float) -> bytes:
+    async def receive(self, *, bytes_max: int, timeout_s: float = JOIN_STEP_S_MAX) -> bytes:
         """Receive one message. `timeout_s` applies to each read, not to the whole message."""
         length = int.from_bytes(await self._receive_exactly(_LENGTH_BYTES, timeout_s), "big")
         if not 0 < length <= bytes_max:
@@ -94,7 +93,18 @@ class JoinStream:
         return bytes(data)
 
 
-def office_context(certificate_path: Path, key_path: Path) -> ssl.SSLContext:
+async def send_confirmation(stream: JoinStream) -> None:
+    await stream.send(_STORED)
+
+
+async def receive_confirmation(stream: JoinStream) -> None:
+    if await stream.receive(bytes_max=len(_STORED), timeout_s=STORE_S_MAX) != _STORED:
+        raise BadJoinMessage("expected the confirmation that everything was stored")
+
+
+def server_context(directory: Path, protocols: Sequence[str]) -> ssl.SSLContext:
+    certificate_path = directory / WELCOME_FILE
+    key_path = directory / WELCOME_KEY_FILE
     read_private_file(key_path, bytes_max=KEY_FILE_BYTES_MAX, meaning="the join server's key")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.num_tickets = 0
@@ -102,18 +112,18 @@ def office_context(certificate_path: Path, key_path: Path) -> ssl.SSLContext:
         load_cert_chain(context, certificate_path, key_path)
     except (ssl.SSLError, OSError) as error:
         raise LocalError(f"{certificate_path} and {key_path} do not match ({error}): restore them") from error
-    return _configure(context)
+    return _configure(context, protocols)
 
 
-def device_context() -> ssl.SSLContext:
+def client_context(protocols: Sequence[str]) -> ssl.SSLContext:
     """Return a client context without certificate verification. The caller must check the pin."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
-    return _configure(context)
+    return _configure(context, protocols)
 
 
-def _configure(context: ssl.SSLContext) -> ssl.SSLContext:
+def _configure(context: ssl.SSLContext, protocols: Sequence[str]) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.set_alpn_protocols(_PROTOCOLS)
+    context.set_alpn_protocols(protocols)
     return context
