@@ -11,11 +11,12 @@ Only trusted entries are delivered. If one loses that status later, a :class:`Re
 :mod:`mesh.errors`.
 """
 
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 from mesh.core.kinds import APPLICATION_KINDS
 from mesh.node.cursor import Cursor
-from mesh.node.events import Entry, Event, ExchangeResult, Fork, Retraction, Revocation
+from mesh.node.events import Entry, Event, ExchangeResult, Fork, Invitation, Retraction, Revocation
 from mesh.node.gaps import Gap
 from mesh.node.maps import Map, MapValue
 from mesh.node.member import Node
@@ -24,18 +25,23 @@ from mesh.node.status import PeerStatus, Status
 
 if TYPE_CHECKING:
     from mesh.node.authority import Authority
+    from mesh.node.joining import accept_approval, join, request_join
 else:
+    _LAZY_MODULES = {
+        "Authority": "authority",
+        "accept_approval": "joining",
+        "join": "joining",
+        "request_join": "joining",
+    }
 
     def __getattr__(name: str) -> object:
-        """Import `Authority` on first use, because most programs only run a member's node."""
-        if name != "Authority":
+        """Import a name on first use, because most programs only run a member's node."""
+        if name not in _LAZY_MODULES:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from mesh.node.authority import Authority  # noqa: PLC0415
-
-        return Authority
+        return getattr(import_module(f"{__name__}.{_LAZY_MODULES[name]}"), name)
 
     def __dir__() -> list[str]:
-        return [*globals(), "Authority"]
+        return [*globals(), *_LAZY_MODULES]
 
 
 __all__ = [
@@ -47,6 +53,7 @@ __all__ = [
     "ExchangeResult",
     "Fork",
     "Gap",
+    "Invitation",
     "Map",
     "MapValue",
     "Node",
@@ -54,5 +61,8 @@ __all__ = [
     "Retraction",
     "Revocation",
     "Status",
+    "accept_approval",
+    "join",
     "open_node",
+    "request_join",
 ]

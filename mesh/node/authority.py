@@ -3,29 +3,40 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, SignedQuota
 from mesh.core.device_name import check_device_name, same_device_name
-from mesh.core.enrolment import EnrolmentResponse
 from mesh.core.entry import Position, entry_id
-from mesh.core.kinds import Role
 from mesh.core.revocation import parse_revocation, sign_revocation
 from mesh.errors import LocalError, TapmeshError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX, SIGNED_QUOTA_BYTES_MAX, SIGNED_QUOTA_BYTES_MIN, SIGNED_QUOTA_LOGS_MAX
+from mesh.node.approvals import (
+    APPROVAL_SUFFIX,
+    approve_request,
+    find_request,
+    install_approval,
+    name_taken,
+    overwrite_file,
+    parse_approval,
+    transfer_path,
+)
 from mesh.node.cutoff import compress_cutoff
 from mesh.node.directories import mark_directory, require_directory
-from mesh.node.events import Entry
+from mesh.node.events import Entry, Invitation
 from mesh.node.host import IndexHost
 from mesh.node.index import APPLICATION_LANE
-from mesh.node.key_sharing import hand_over, publish_keys
+from mesh.node.key_sharing import publish_keys
 from mesh.node.last_errors import LOGGER
 from mesh.node.member import Node, host_of, run_and_merge
-from mesh.shell.identity.authority import ROOT_KEY_FILE, NameTaken, create_authority, open_authority
-from mesh.shell.identity.enrolment import install_certificate, make_device
+from mesh.node.opening import ALL_INTERFACES, open_from_any_loop, parse_endpoint
+from mesh.shell.identity.authority import ROOT_KEY_FILE, create_authority, open_authority
+from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.restore_detection import record_location
 
 _DEFAULT_QUOTA: Final = SignedQuota(logs=50_000, size_bytes=None)
@@ -70,8 +81,7 @@ class Authority:
             TypeError, ValueError: A quota is not an integer, or is out of range.
             LocalError: The name is invalid, or the directory cannot be created.
         """
-        if (problem := check_device_name(name)) is not None:
-            raise LocalError(f"invalid name {name!r}: {problem}")
+        _require_valid_name(name)
         create_authority(Path(directory), name, quota=_override_quota(_DEFAULT_QUOTA, quota_runs, quota_bytes))
         mark_directory(Path(directory), "authority")
         return cls(directory)
@@ -84,9 +94,10 @@ class Authority:
         quota_runs: int | None = None,
         quota_bytes: int | None = None,
     ) -> None:
-        """Create a member's keys and certificate. Move the directory to the member's machine; it is a secret.
+        """Create a member's keys and certificate. For another machine, prefer :meth:`invite` or :meth:`approve`.
 
-        Other members need not be told: they accept every certificate of their authority that is not revoked.
+        The directory is a secret. Other members need not be told: they accept every certificate of their authority
+        that is not revoked.
 
         Args:
             directory: The member's directory, for `open_node`. It must not exist, but its parent must.
@@ -98,30 +109,107 @@ class Authority:
             LocalError: The name is invalid or resembles a member's, the directory cannot be created, the authority
                 was copied (see `moved`), or the mesh is too old to set a quota. Nothing was changed.
         """
-        registry, path = self._registry, Path(directory)
-        if registry.is_restored:
-            raise LocalError(
-                f"{registry.directory} was copied or restored, so it may not know every member. If it does, and the "
-                "original is no longer used, open it with moved=True"
-            )
-        if (taken := self._find(name)) is not None:
-            raise LocalError(f"{taken.name!r} is already enrolled; choose another name")
-        quota = None
-        if quota_runs is not None or quota_bytes is not None:
-            if registry.root.quota is None:
-                raise LocalError("an earlier release created this mesh, so its quota is fixed; create a new mesh")
-            quota = _override_quota(registry.root.quota, quota_runs, quota_bytes)
+        path = Path(directory)
+        self._require_original()
+        if (holder := self._find(name)) is not None:
+            raise name_taken(holder.name)
+        quota = self._member_quota(quota_runs, quota_bytes)
         request = make_device(path, name)
         try:
-            certificate = registry.sign_request(request, frozenset({Role.READER}), quota)
-        except TapmeshError as error:
+            approval = approve_request(self._registry, request, quota)
+        except TapmeshError:
             shutil.rmtree(path)
-            if isinstance(error, NameTaken):  # By another process, just now.
-                raise LocalError(f"{name!r} is already enrolled; choose another name") from None
             raise
-        install_certificate(path, EnrolmentResponse(registry.root, certificate, ()))
-        hand_over(registry, certificate, path)
-        mark_directory(path, "member")
+        install_approval(path, parse_approval(approval, request))
+
+    @asynccontextmanager
+    async def invite(
+        self,
+        name: str,
+        *,
+        host: str = ALL_INTERFACES,
+        port: int = 0,
+        discover: bool = True,
+        expires_s: float = 3600,
+        quota_runs: int | None = None,
+        quota_bytes: int | None = None,
+    ) -> AsyncIterator[Invitation]:
+        """Let one member `join` over the network. Show the code in the block; leaving it waits for the member.
+
+        An exception or a cancellation withdraws the code. A member whose join was interrupted can be invited again.
+
+        Args:
+            name: The member's name, with 1 to 64 bytes.
+            host, port: Where to listen. The default is every interface, and any free port.
+            discover: Announce the invitation by mDNS, so that the member needs no address.
+            expires_s: How many seconds the code is valid for.
+            quota_runs, quota_bytes: As for :meth:`enrol`.
+
+        Raises:
+            TypeError, ValueError, LocalError: As for :meth:`enrol`, or the address cannot be listened on.
+            TimeoutError: The code expired before the member confirmed that it had joined.
+        """
+        from mesh.node.invitation import InvitationServer, unconfirmed_marker  # noqa: PLC0415 - it loads mDNS
+
+        listen = parse_endpoint((host, port), lowest_port=0)
+        _require_valid_name(name)
+        self._require_original()
+        holder = self._find(name)
+        if holder is not None and not unconfirmed_marker(self._registry, holder.log_key).exists():
+            raise name_taken(holder.name)
+        approve = partial(approve_request, self._registry, quota=self._member_quota(quota_runs, quota_bytes))
+        server = InvitationServer(self._registry, name, approve)
+        open_on_trio = partial(server.open, listen, discover=discover, expires_s=expires_s)
+        async with open_from_any_loop(open_on_trio) as (invitation, calls):
+            yield invitation
+            await calls.run(server.wait_joined)
+
+    def approve(
+        self,
+        folder: str | PathLike[str],
+        fingerprint: str,
+        *,
+        quota_runs: int | None = None,
+        quota_bytes: int | None = None,
+    ) -> str:
+        """Approve a request, and write the approval beside it. Repeating it gives the same certificate and quota.
+
+        Args:
+            folder: The folder that `request_join` wrote to.
+            fingerprint: What `request_join` returned. Ask the member for it: anybody may have written to the folder.
+            quota_runs, quota_bytes: As for :meth:`enrol`.
+
+        Returns:
+            The member's name.
+
+        Raises:
+            TypeError, ValueError, LocalError: As for :meth:`enrol`, or the request is missing, or its member left.
+            PeerError: The request is damaged or was replaced.
+        """
+        request = find_request(folder, fingerprint)
+        self._require_original()
+        approval = approve_request(self._registry, request, self._member_quota(quota_runs, quota_bytes))
+        overwrite_file(transfer_path(folder, fingerprint, APPROVAL_SUFFIX), approval)
+        return request.name
+
+    @property
+    def fingerprint(self) -> str:
+        """16 hexadecimal digits that identify this mesh, for `accept_approval`."""
+        return self._registry.root.fingerprint
+
+    def _require_original(self) -> None:
+        if self._registry.is_restored:
+            raise LocalError(
+                f"{self._registry.directory} was copied or restored, so it may not know every member. If it does, and "
+                "the original is no longer used, open it with moved=True"
+            )
+
+    def _member_quota(self, runs: int | None, size_bytes: int | None) -> SignedQuota | None:
+        if runs is None and size_bytes is None:
+            return None
+        if self._registry.root.quota is None:
+            raise LocalError("an earlier release created this mesh, so its quota is fixed; create a new mesh")
+        return _override_quota(self._registry.root.quota, runs, size_bytes)
 
     async def revoke(self, name: str, node: Node, *, keep: Iterable[Entry] | None = None) -> None:
         """Revoke a member for good. Each node that learns of it disconnects the member, and reports a `Revocation`.
@@ -194,6 +282,11 @@ class Authority:
 
     def _find(self, name: str) -> DeviceCertificate | None:
         return next((member for member in self._registry.issued() if same_device_name(name, member.name)), None)
+
+
+def _require_valid_name(name: str) -> None:
+    if (problem := check_device_name(name)) is not None:
+        raise LocalError(f"invalid name {name!r}: {problem}")
 
 
 def _override_quota(default: SignedQuota, runs: int | None, size_bytes: int | None) -> SignedQuota:

@@ -9,7 +9,7 @@ from typing import Final, Literal
 from mesh.errors import LocalError
 from mesh.shell.system.files import write_new_file
 
-_CREATORS: Final = {"authority": "Authority.create", "member": "Authority.enrol"}
+_CREATORS: Final = {"authority": "Authority.create", "member": "join(), accept_approval() or Authority.enrol"}
 
 
 def mark_directory(directory: Path, purpose: Literal["authority", "member"]) -> None:

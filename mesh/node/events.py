@@ -105,3 +105,13 @@ class ExchangeResult:
 
 
 Event: TypeAlias = Entry | Retraction | Fork | Revocation
+
+
+@dataclass(frozen=True, slots=True)
+class Invitation:
+    """An open invitation from `Authority.invite`."""
+
+    code: str
+    """The one-time code for `join`. Whoever uses it first becomes the member."""
+    port: int
+    """The TCP port, for joining by address."""

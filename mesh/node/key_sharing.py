@@ -1,11 +1,10 @@
-"""How grants (:mod:`.grants`) reach members: in the directory of a new one, and in control logs for the others."""
+"""How grants (:mod:`.grants`) reach members: in the approval of a new one, and in control logs for the others."""
 
 from __future__ import annotations
 
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 from typing import Final
 
 from mesh.core.certificate import DeviceCertificate
@@ -21,15 +20,6 @@ from mesh.shell.identity.authority import Authority as Registry
 from mesh.shell.system.files import write_new_file
 
 GRANT_SUFFIX: Final = ".grant"
-
-
-def hand_over(registry: Registry, member: DeviceCertificate, directory: Path) -> None:
-    """Give a new member every secret, and the published key entries, which it relays to members that lack them."""
-    for subject in {MEMBERSHIP, *(statement.serial for statement in registry.revocations())}:
-        (grant,) = sign_grants(registry.key, subject, [member], os.urandom)
-        write_new_file(directory / f"{subject:040x}{GRANT_SUFFIX}", grant)
-    for path in registry.directory.glob(f"*{ENTRIES_SUFFIX}"):
-        write_new_file(directory / path.name, path.read_bytes())
 
 
 async def publish_keys(host: IndexHost, registry: Registry, *new: RevocationStatement) -> None:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from os import PathLike
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import trio
 
@@ -25,11 +25,12 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
-_ALL_INTERFACES: Final = "0.0.0.0"
+_Result = TypeVar("_Result")
+ALL_INTERFACES: Final = "0.0.0.0"
 _PORT_MAX: Final = 65_535
 
 
-def _endpoint(address: object, *, lowest_port: int) -> Endpoint:
+def parse_endpoint(address: object, *, lowest_port: int) -> Endpoint:
     match address:
         case (str(host), int(port)) if host and lowest_port <= port <= _PORT_MAX:
             return Endpoint(host, port)
@@ -41,7 +42,7 @@ def _endpoint(address: object, *, lowest_port: int) -> Endpoint:
 async def open_node(
     directory: str | PathLike[str],
     *,
-    host: str = _ALL_INTERFACES,
+    host: str = ALL_INTERFACES,
     port: int = 0,
     peers: Iterable[tuple[str, int]] = (),
     discover: bool = False,
@@ -51,7 +52,7 @@ async def open_node(
     It works under trio and asyncio. Under asyncio, the node runs in a private thread.
 
     Args:
-        directory: A directory that `Authority.enrol` created. The node keeps its stores there, and locks it.
+        directory: A member's directory, such as `join` creates. The node keeps its stores there, and locks it.
         host: The address to listen on. The default is every interface.
         port: The TCP port to listen on. The default is any free one; see `Node.port`.
         peers: Hosts and ports to connect to, and to reconnect to after a failure. One end of a link is enough.
@@ -67,20 +68,14 @@ async def open_node(
             arrives in an `ExceptionGroup`.
     """
     settings = NetworkSettings(
-        _endpoint((host, port), lowest_port=0),
-        tuple(_endpoint(peer, lowest_port=1) for peer in peers),
+        parse_endpoint((host, port), lowest_port=0),
+        tuple(parse_endpoint(peer, lowest_port=1) for peer in peers),
         mdns=discover,
-        interfaces=None if host == _ALL_INTERFACES or not discover else (host,),
+        interfaces=None if host == ALL_INTERFACES or not discover else (host,),
     )
     open_on_trio = partial(_open_on_trio, require_directory(directory, "member"), settings)
-    if trio.lowlevel.in_trio_task():
-        opened = open_on_trio(Calls)
-    else:
-        from mesh.node.asyncio_bridge import open_in_thread  # noqa: PLC0415
-
-        opened = open_in_thread(open_on_trio)
     try:
-        async with opened as node:
+        async with open_from_any_loop(open_on_trio) as node:
             yield node
     except BaseExceptionGroup as group:
         if group.split(KeyboardInterrupt)[1] is None:  # Ctrl-C strikes in whichever task is running.
@@ -88,8 +83,19 @@ async def open_node(
         raise
 
 
+def open_from_any_loop(
+    open_on_trio: Callable[[MakeCalls], AbstractAsyncContextManager[_Result]],
+) -> AbstractAsyncContextManager[_Result]:
+    """Adapt a trio context manager to the caller's event loop. Under asyncio, it runs in a private thread."""
+    if trio.lowlevel.in_trio_task():
+        return open_on_trio(Calls)
+    from mesh.node.asyncio_bridge import open_in_thread  # noqa: PLC0415
+
+    return open_in_thread(open_on_trio)
+
+
 async def _import_handed_over(host: IndexHost) -> None:
-    """Import the key entries that `Authority.enrol` left in the directory."""
+    """Import the key entries that the member's approval left in the directory."""
     for path in sorted(host.identity.directory.glob(f"*{ENTRIES_SUFFIX}")):
         await import_entries_file(host, path)
         path.unlink()

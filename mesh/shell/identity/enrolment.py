@@ -18,6 +18,7 @@ from mesh.shell.identity.pkcs11_uri import TokenUri
 from mesh.shell.system.files import (
     AlreadyExists,
     CannotRead,
+    explain_write_errors,
     make_new_directory,
     read_file,
     rename_into_place,
@@ -63,7 +64,8 @@ def make_device(directory: Path, name: str, *, token: TokenUri | None = None) ->
 def ensure_device(directory: Path, name: str, *, token: TokenUri | None = None) -> EnrolmentRequest:
     """Like :func:`make_device`, but atomic. Return an earlier attempt's request, whatever its name, if there is one."""
     if not directory.exists():
-        directory.parent.mkdir(parents=True, exist_ok=True)
+        with explain_write_errors(directory):
+            directory.parent.mkdir(parents=True, exist_ok=True)
         partial = directory.with_name(f".{directory.name}.{secrets.token_hex(8)}.partial")
         try:
             make_device(partial, name, token=token)
