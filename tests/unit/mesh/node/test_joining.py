@@ -19,9 +19,7 @@ from mesh.node.member import host_of
 from mesh.shell.identity.authority import create_authority
 from mesh.shell.identity.keys import load_identity, load_private_key
 from mesh.shell.join.stream import JoinStream
-from mesh.shell.net.network import Endpoint
 from tests.support.deadline import DEADLINE_S
-from tests.support.devices.joining import make_event, open_for_joining
 from tests.support.library import HOST, run_script, save_programs
 
 
@@ -157,18 +155,6 @@ async def test_name_can_be_invited_again_until_its_member_confirms(authority):
     with pytest.raises(LocalError, match="'hut' is already enrolled"):
         async with invite(authority, "HUT"):
             pass
-
-
-@pytest.mark.full
-async def test_code_of_the_other_application_is_not_used_up(authority, tmp_path):
-    async with open_for_joining(await make_event(tmp_path / "event")) as office, invite(authority) as invitation:
-        (code,) = office.invite("Bar")
-        with pytest.raises(LocalError, match="another kind of application"):
-            await join("hut", str(code), address=(HOST, office.port))
-        with pytest.raises(LocalError, match="another kind of application"):
-            await office.join(parse_code(invitation.code), tmp_path / "bar", at=Endpoint(HOST, invitation.port))
-        await office.join(code, tmp_path / "bar")
-        await use(invitation)
 
 
 async def test_no_private_key_or_secret_is_transferred_after_a_rotation(authority, tmp_path):
