@@ -153,9 +153,14 @@ APPLICATION_KINDS: Final = range(1000, 2**16)
 MAP_KIND: Final = APPLICATION_KINDS.start - 1
 """A write to one of their replicated maps."""
 LIBRARY_KINDS: Final = range(MAP_KIND, APPLICATION_KINDS.stop)
-"""The kinds that they read."""
+DOCUMENT_KIND: Final = 997
+"""An edit to one of their documents, or a part of it."""
 KEY_GRANT_KIND: Final = 998
 """Their authority's signed distribution of a secret for folders and phones; control lane."""
+
+
+def is_read_by_applications(kind: int) -> bool:
+    return kind in LIBRARY_KINDS or kind == DOCUMENT_KIND
 
 
 class Lane(IntEnum):

@@ -1,4 +1,4 @@
-"""Replicated maps and signed logs for any application. docs/LIBRARY.md is the manual.
+"""Replicated maps, documents and signed logs for any application. docs/LIBRARY.md is the manual.
 
 An :class:`Authority` enrols members. Each member opens a :class:`Node`, appends entries, and reads everybody's entries
 as events. Nodes that have exchanged their logs agree on which entries are *trusted*:
@@ -25,10 +25,14 @@ from mesh.node.status import PeerStatus, Status
 
 if TYPE_CHECKING:
     from mesh.node.authority import Authority
+    from mesh.node.documents.document import Document
+    from mesh.node.documents.values import Text
     from mesh.node.joining import accept_approval, join, request_join
 else:
     _LAZY_MODULES = {
         "Authority": "authority",
+        "Document": "documents.document",
+        "Text": "documents.values",
         "accept_approval": "joining",
         "join": "joining",
         "request_join": "joining",
@@ -48,6 +52,7 @@ __all__ = [
     "APPLICATION_KINDS",
     "Authority",
     "Cursor",
+    "Document",
     "Entry",
     "Event",
     "ExchangeResult",
@@ -61,6 +66,7 @@ __all__ = [
     "Retraction",
     "Revocation",
     "Status",
+    "Text",
     "accept_approval",
     "join",
     "open_node",

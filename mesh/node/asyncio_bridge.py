@@ -159,6 +159,12 @@ class _AsyncioCalls(Calls):
     async def checkpoint_if_cancelled(self) -> None:
         """Do nothing: asyncio cancels a task only while it is suspended."""
 
+    def create_lock(self) -> AbstractAsyncContextManager[None]:
+        return asyncio.Lock()
+
+    def current_task(self) -> object:
+        return asyncio.current_task()
+
 
 class _NodeThread(threading.Thread, Generic[_Result]):
     """Keeps a trio context manager open. It is a daemon, so that an abandoned event loop cannot hang the process."""

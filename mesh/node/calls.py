@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractAsyncContextManager, contextmanager
 from typing import Protocol, TypeAlias, TypeVar, TypeVarTuple
 
 import trio
@@ -80,6 +80,13 @@ class Calls:
 
     async def checkpoint_if_cancelled(self) -> None:
         await trio.lowlevel.checkpoint_if_cancelled()
+
+    def create_lock(self) -> AbstractAsyncContextManager[None]:
+        """Return a lock for the application's tasks."""
+        return trio.Lock()
+
+    def current_task(self) -> object:
+        return trio.lowlevel.current_task()
 
     @contextmanager
     def track(self) -> Iterator[None]:

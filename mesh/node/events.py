@@ -16,7 +16,7 @@ class Entry:
         seq: Its position in that log, from 1.
         id: Its SHA-256 hash, which also covers all earlier entries of the log.
         time_ms: The author's clock, in Unix milliseconds. Nothing checks it.
-        kind: A number in `APPLICATION_KINDS`, or `Map.KIND` for a write to a map.
+        kind: A number in `APPLICATION_KINDS`, `Map.KIND` for a write to a map, or `Document.KIND` for an edit.
         body: The application's data.
     """
 

@@ -18,7 +18,7 @@ import trio
 
 from mesh.core.chain import validate_batch
 from mesh.core.entry import NO_PREV, Position, entry_id
-from mesh.core.kinds import LIBRARY_KINDS
+from mesh.core.kinds import is_read_by_applications
 from mesh.errors import LocalError
 from mesh.node.backlog import UnreadLogs
 from mesh.node.cursor import Bookmark, Cursor
@@ -126,7 +126,7 @@ class Feed:
         author = self._logs[entry.log_id].genesis.certificate
         self._cursor.bookmarks[entry.log_id] = Bookmark(entry.seq, entry.id, author.serial, author.name)
         self._cursor.unsaved_logs.add(entry.log_id)
-        return entry if entry.kind in LIBRARY_KINDS else None
+        return entry if is_read_by_applications(entry.kind) else None
 
     def _position(self, log_id: bytes) -> Bookmark | Position:
         return self._cursor.bookmarks.get(log_id, _START)

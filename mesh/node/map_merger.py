@@ -62,9 +62,12 @@ class MapMerger:
                 self._notify(name, partial(listener, contents))
         await self.catch_up()
 
+    def _create_store(self) -> MapStore:
+        return MapStore(self._host.identity.directory / MAPS_FILE)
+
     async def _open_store(self) -> MapStore:
         """A restore or a power cut can leave the file ahead of the logs, with values that no peer will ever have."""
-        store = await trio.to_thread.run_sync(MapStore, self._host.identity.directory / MAPS_FILE)
+        store = await trio.to_thread.run_sync(self._create_store)
         try:
             if await find_lost_logs(self._host, store.cursor):
                 await trio.to_thread.run_sync(store.reset)
@@ -126,8 +129,11 @@ class MapMerger:
         with closing(store):
             while True:
                 await self.catch_up()
-                if self._index_version == self._host.index.version:
+                if self._is_up_to_date():
                     await self._host.followers.park()
+
+    def _is_up_to_date(self) -> bool:
+        return self._index_version == self._host.index.version
 
     async def catch_up(self) -> None:
         """Merge the entries that are stored now. This ends even while others keep arriving."""

@@ -7,7 +7,7 @@ cursor's row has a checksum of all the others. Every method blocks.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from copy import copy
 from pathlib import Path
@@ -17,7 +17,6 @@ from zlib import crc32
 import apsw
 import cbor2
 
-from mesh.core.kinds import MAP_KIND
 from mesh.errors import LocalError, StorageError
 from mesh.node.cursor import Bookmark, Cursor
 from mesh.node.events import Entry, Event, Retraction
@@ -77,7 +76,8 @@ Contents: TypeAlias = dict[str, Sequence[Version]]
 class MapStore:
     """All maps of one node. After :meth:`apply`, the file reflects `cursor`."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, decode: Callable[[Entry], Write | None] = decode_write) -> None:
+        self._decode = decode
         self._path = path
         try:
             self._open()
@@ -145,7 +145,7 @@ class MapStore:
                 if isinstance(event, Retraction):
                     for name, key in self._retract(event):
                         changed.setdefault(name, {})[key] = ()
-                elif isinstance(event, Entry) and event.kind == MAP_KIND and (write := decode_write(event)):
+                elif isinstance(event, Entry) and (write := self._decode(event)):
                     self._insert(event, write)
                     changed.setdefault(write.map, {})[write.key] = ()
             self._save_cursor()

@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from mesh.core.kinds import MAP_KIND
 from mesh.node.events import Entry
 
 CLOCK_MAX: Final = 2**53 - 1
@@ -74,7 +75,9 @@ def encode_write(name: str, key: str, value: str | None, current: Sequence[Versi
 
 
 def decode_write(entry: Entry) -> Write | None:
-    """Return None for a malformed body, which every node ignores."""
+    """Return None for another kind, or for a malformed body, which every node ignores."""
+    if entry.kind != MAP_KIND:
+        return None
     try:
         match json.loads(entry.body.decode()):
             case {"map": name, "key": key, "clock": int(clock), "replaces": list(replaces), **rest} if (

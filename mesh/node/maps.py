@@ -61,7 +61,7 @@ class Map(Mapping[str, Any]):
         """The newest unfinished write of a key. It hides the stored versions, including any that arrive meanwhile."""
         self._winners: dict[str, str] = {}
         self._updates = 0
-        self._subscribers = WeakSet[_Changes]()
+        self._subscribers = WeakSet[ChangedKeys]()
 
     def __getitem__(self, key: str) -> Any:
         return json.loads(self._winners[key])
@@ -125,7 +125,7 @@ class Map(Mapping[str, Any]):
         A key that changes again before its turn comes once. The iterator needs no closing, and a cancelled step loses
         no key.
         """
-        changes = _Changes(self._calls, self._wait_for_update)
+        changes = ChangedKeys(self._calls, self._wait_for_update)
         self._subscribers.add(changes)
         return changes
 
@@ -180,7 +180,7 @@ def _decode(author: str, time_ms: int, value: str | None) -> MapValue:
     return MapValue(author, time_ms, json.loads(value or "null"), value is None)
 
 
-class _Changes(AsyncIterator[str]):
+class ChangedKeys(AsyncIterator[str]):
     def __init__(self, calls: Calls, wait_for_update: Callable[[], Awaitable[None]]) -> None:
         self._calls, self._wait_for_update = calls, wait_for_update
         self.pending = OrderedDict[str, None]()

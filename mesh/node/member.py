@@ -22,6 +22,8 @@ from mesh.node.status import Status, read_status
 from mesh.node.syncing import wait_replicated, wait_synced
 
 if TYPE_CHECKING:
+    from mesh.node.documents.document import Document
+    from mesh.node.documents.merger import DocumentMerger
     from mesh.node.folder import Folders
 
 _Result = TypeVar("_Result")
@@ -38,6 +40,8 @@ class Node:
         self._host, self._port = host, port
         self._merger = MapMerger(host)
         self._maps: dict[str, Map] = {}
+        self._document_merger: DocumentMerger | None = None
+        self._documents: dict[str, Document] = {}
         self._folders: Folders | None = None
         self._forwarding: set[str] = set()
         host.index.on_change = host.followers.unpark_all
@@ -129,6 +133,20 @@ class Node:
         """
         check_name(name, "a map's name")
         opened = self._maps.setdefault(name, Map(name, self._merger, self._host.calls))
+        await opened._open()  # noqa: SLF001
+        return opened
+
+    async def document(self, name: str) -> Document:
+        """Open the Automerge document of this name, which has at most 256 bytes. Every one exists, and starts empty.
+
+        It reflects all entries that this node has, and stays up to date while the node is open.
+        """
+        from mesh.node.documents.document import Document  # noqa: PLC0415
+        from mesh.node.documents.merger import DocumentMerger  # noqa: PLC0415
+
+        check_name(name, "a document's name")
+        self._document_merger = self._document_merger or DocumentMerger(self._host)
+        opened = self._documents.setdefault(name, Document(name, self._document_merger, self._host.calls))
         await opened._open()  # noqa: SLF001
         return opened
 
@@ -242,11 +260,12 @@ def host_of(node: Node) -> IndexHost:
 async def run_and_merge(
     node: Node, function: Callable[[*_Arguments], Awaitable[_Result]], *arguments: *_Arguments
 ) -> _Result:
-    """Run a call that changes the trusted entries, so that open maps reflect it when it returns."""
+    """Run a call that changes the trusted entries, so that open maps and documents reflect it when it returns."""
 
     async def call() -> _Result:
         result = await function(*arguments)
-        await node._merger.catch_up()  # noqa: SLF001
+        for merger in filter(None, [node._merger, node._document_merger]):  # noqa: SLF001
+            await merger.catch_up()
         return result
 
     return await host_of(node).calls.run(call)

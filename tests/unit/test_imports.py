@@ -394,6 +394,12 @@ def test_library_reaches_no_payment_code_or_its_dependencies():
     reachable = reachable_from(("mesh.node", "mesh.replication", "mesh.shell", "mesh.courier"))
     # Babel parses the courier page's translations, once a phone asks for them.
     importers = {name: by for name, by in reachable.items() if not covers("babel.messages", name) and name != "babel"}
+    # Automerge is loaded with the first document.
+    importers = {
+        name: by
+        for name, by in importers.items()
+        if not (covers("automerge", name) and covers("mesh.node.documents", by))
+    }
     assert {module: importer for module, importer in importers.items() if covered(PAYMENT_MODULES, module)} == {}
 
 

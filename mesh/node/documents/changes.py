@@ -1,0 +1,207 @@
+"""Decodes Automerge changes strictly, because the binding misreads malformed ones, or panics. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from enum import IntEnum
+from hashlib import sha256
+from itertools import islice
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from mesh.node.documents.columns import (
+    Column,
+    Reader,
+    decode_column,
+    encode_bytes,
+    encode_column,
+    encode_list,
+    encode_number,
+    require,
+)
+
+OperationId: TypeAlias = tuple[int, bytes]
+"""A counter and an actor. It also identifies the container or list item that the operation created."""
+ORIGIN: Final[OperationId] = (0, b"")
+"""The root map, or the position before a list's first item."""
+MAGIC: Final = bytes.fromhex("856f4a83")
+HASH_BYTES: Final = 32
+ACTOR_BYTES: Final = 20
+ROWS_MAX: Final = 2**21
+INTEGERS: Final = range(-(2**63), 2**63)
+_TIMESTAMPS_MS: Final = range(86_400_000, 32_000_000_000_000)
+"""What every system converts to a datetime."""
+_ROW_COLUMNS: Final = sorted(set(Column) - {Column.VALUE, Column.PREDECESSOR_ACTOR, Column.PREDECESSOR_COUNTER})
+
+
+class Action(IntEnum):
+    """Increments are missing, because the binding crashes on counters."""
+
+    MAKE_MAP = 0
+    SET = 1
+    MAKE_LIST = 2
+    DELETE = 3
+    MAKE_TEXT = 4
+    MARK = 7
+
+
+class ValueType(IntEnum):
+    NULL = 0
+    FALSE = 1
+    TRUE = 2
+    UNSIGNED = 3
+    INTEGER = 4
+    FLOAT = 5
+    STRING = 6
+    BYTES = 7
+    TIMESTAMP = 9
+
+
+class Operation(NamedTuple):
+    container: OperationId
+    key: str | OperationId
+    is_insert: bool
+    action: Action
+    is_text: bool
+    predecessors: list[OperationId]
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """A change's header. Its operations are decoded on demand, because they take much more memory."""
+
+    raw: bytes
+    hash: bytes
+    dependencies: list[bytes]
+    actor: bytes
+    seq: int
+    start_op: int
+    other_actors: list[bytes]
+    columns_at: int
+    is_shared: bool
+    """Its actor is the hash of its contents, so any member may write it."""
+
+
+def _wrap(contents: bytes) -> bytes:
+    chunk = b"\1" + encode_bytes(contents)
+    return MAGIC + sha256(chunk).digest()[:4] + chunk
+
+
+def _shared_actor(before_actor: bytes, after_actor: bytes) -> bytes:
+    return sha256(before_actor + after_actor).digest()[:ACTOR_BYTES]
+
+
+def _require_sorted(items: list[Any]) -> None:
+    require(items == sorted(set(items)), "a set is not in its canonical order")
+
+
+def decode_change(raw: bytes) -> Change:
+    """Decode the header of exactly one uncompressed change, or raise ValueError."""
+    contents = Reader(raw[9:]).sized()
+    require(_wrap(contents) == raw, "not an Automerge change")
+    reader = Reader(contents)
+    dependencies = [reader.take(HASH_BYTES) for _ in range(reader.number())]
+    _require_sorted(dependencies)
+    actor = reader.sized()
+    is_shared = actor == _shared_actor(encode_list(dependencies), contents[reader.tell() :])
+    seq = reader.number()
+    start_op = reader.number()
+    require(0 <= reader.number(signed=True) < _TIMESTAMPS_MS.stop, "the time is out of range")
+    reader.sized().decode()  # The commit message.
+    others = [reader.sized() for _ in range(reader.number())]
+    columns_at = len(raw) - reader.remaining()
+    return Change(raw, sha256(raw[8:]).digest(), dependencies, actor, seq, start_op, others, columns_at, is_shared)
+
+
+def decode_operations(change: Change) -> Iterator[Operation]:
+    """Yield a change's operations. This may raise ValueError even after the last."""
+    actors = dict(enumerate([change.actor, *change.other_actors]))
+    used: set[bytes] = set()
+
+    def identify(actor: int, counter: int) -> OperationId:
+        require(actor in actors and counter, "an operation's id is malformed")
+        used.add(actors[actor])
+        return counter, actors[actor]
+
+    columns, values = _decode_columns(change, ROWS_MAX)
+    replaced = map(identify, columns[Column.PREDECESSOR_ACTOR], columns[Column.PREDECESSOR_COUNTER])
+    is_in_mark = False
+    for row in zip(*(columns[column] for column in _ROW_COLUMNS), strict=True):
+        actor, counter, key_actor, key_counter, key, is_insert, action, value_type, count, expands, mark = row
+        container = ORIGIN if (actor, counter) == (None, None) else identify(actor, counter)
+        if key is None:
+            key = ORIGIN if (key_actor, key_counter) == (None, 0) else identify(key_actor, key_counter)
+        else:
+            require((key_actor, key_counter) == (None, None), "an operation has two keys")
+        ends_mark = action == Action.MARK and mark is None
+        require(ends_mark == is_in_mark, "a mark's end does not follow its start")
+        is_in_mark = mark is not None
+        require(action == Action.MARK or not (expands or is_in_mark), "an operation has a mark's fields")
+        require(action == Action.SET or is_in_mark or not value_type, "an operation has a needless value")
+        value = values.take(value_type >> 4)
+        _check_value(value_type & 15, value)
+        if predecessors := list(islice(replaced, count)):
+            _require_sorted(predecessors)
+        is_text = value_type & 15 == ValueType.STRING and bool(value)
+        yield Operation(container, key, is_insert, Action(action), is_text, predecessors)
+    require(not is_in_mark and not values.remaining(), "the operations end too early")
+    require(change.other_actors == sorted(used - {change.actor}), "the actors are not those of the operations")
+
+
+def count_rows(changes: Iterable[Change], rows_max: int) -> int:
+    """Add up the longest column of each change. Raise ValueError rather than expand more than `rows_max`."""
+    rows = 0
+    for change in changes:
+        columns, _ = _decode_columns(change, rows_max - rows)
+        rows += max(map(len, columns.values()))
+    return rows
+
+
+def _decode_columns(change: Change, rows_max: int) -> tuple[dict[Column, list[Any]], Reader]:
+    """Return the rows of each column, and the bytes of the values."""
+    reader = Reader(change.raw[change.columns_at :])
+    sizes = [(Column(reader.number()), reader.number()) for _ in range(reader.number())]
+    _require_sorted([column for column, _ in sizes])
+    encoded = {column: reader.take(size) for column, size in sizes}
+    require(all(encoded.values()) and not reader.remaining(), "the columns' sizes are wrong")
+    values = Reader(encoded.pop(Column.VALUE, b""))
+    columns = {column: decode_column(column, data, rows_max) for column, data in encoded.items()}
+    for column in (Column.INSERT, Column.ACTION, Column.VALUE_TYPE, Column.PREDECESSORS):
+        require(column in columns and None not in columns[column], "a required column is incomplete")
+    for column in (Column.PREDECESSOR_ACTOR, Column.PREDECESSOR_COUNTER):
+        require(len(columns.setdefault(column, [])) == sum(columns[Column.PREDECESSORS]), "predecessors are missing")
+    return dict.fromkeys(_ROW_COLUMNS, [None] * len(columns[Column.ACTION])) | columns, values
+
+
+def _check_value(value_type: int, value: bytes) -> None:
+    match value_type:
+        case ValueType.STRING:
+            value.decode()
+        case ValueType.NULL | ValueType.FALSE | ValueType.TRUE | ValueType.FLOAT:
+            require(len(value) == (8 if value_type == ValueType.FLOAT else 0), "a value has the wrong size")
+        case ValueType.UNSIGNED | ValueType.INTEGER | ValueType.TIMESTAMP:
+            reader = Reader(value)
+            number = reader.number(signed=value_type != ValueType.UNSIGNED)
+            valid = _TIMESTAMPS_MS if value_type == ValueType.TIMESTAMP else INTEGERS
+            require(number in valid and not reader.remaining(), "a number or date is out of range")
+        case _:
+            require(value_type == ValueType.BYTES, "counters and unknown types are not supported")
+
+
+def encode_creation(
+    parent: OperationId, key: str, action: Action, *, generation: int, dependencies: list[bytes], start_op: int
+) -> Change:
+    """Return the shared change that creates a container. Members that give the same arguments get the same one."""
+    row = {Column.KEY: key, Column.INSERT: False, Column.ACTION: action.value}
+    row |= {Column.VALUE_TYPE: 0, Column.PREDECESSORS: 0}
+    others = []
+    if parent != ORIGIN:
+        counter, actor = parent
+        row |= {Column.OBJECT_ACTOR: 1, Column.OBJECT_COUNTER: counter}
+        others.append(encode_bytes(actor))
+    columns = {column.value: encode_column(column, [row[column]]) for column in sorted(row)}
+    sizes = [encode_number(column) + encode_number(len(data)) for column, data in columns.items()]
+    header = encode_number(1) + encode_number(start_op) + encode_number(0) + encode_bytes(b"%d" % generation)
+    before = encode_list(dependencies)
+    after = header + encode_list(others) + encode_list(sizes) + b"".join(columns.values())
+    return decode_change(_wrap(before + encode_bytes(_shared_actor(before, after)) + after))

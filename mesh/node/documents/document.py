@@ -1,0 +1,178 @@
+"""A replicated document, as the application sees it. It changes only in the application's thread."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, ItemsView, Iterator, Mapping, MutableMapping, ValuesView
+from contextlib import asynccontextmanager, contextmanager, suppress
+from typing import Any, Final
+from weakref import WeakSet
+
+import trio
+from automerge import core
+from automerge.core import ROOT
+
+from mesh.core.kinds import DOCUMENT_KIND
+from mesh.node.calls import Calls
+from mesh.node.documents.drafts import MapDraft, Transaction
+from mesh.node.documents.entries import encode_edit
+from mesh.node.documents.history import History
+from mesh.node.documents.merger import DocumentMerger
+from mesh.node.documents.values import extract, find_conflicts
+from mesh.node.events import Entry
+from mesh.node.maps import ChangedKeys
+
+
+class Document(Mapping[str, Any]):
+    """An Automerge document that all members share; open it with `Node.document`.
+
+    Read it like a dict, and change it with :meth:`edit`. Each read returns a new copy of the value. As in a map, reads
+    show an edit before it is stored.
+
+    Attributes:
+        KIND: The kind of the entries that documents write. Their body is binary.
+    """
+
+    KIND: Final = DOCUMENT_KIND
+
+    def __init__(self, name: str, merger: DocumentMerger, calls: Calls) -> None:
+        self._name = name
+        self._merger = merger
+        self._calls = calls
+        self._history = History(merger.author)
+        self._lock = calls.create_lock()
+        self._editor: object = None
+        self._transaction: Transaction | None = None
+        self._arrived: list[Entry] = []
+        self._trust: dict[bytes, bool] = {}
+        self._subscribers = WeakSet[ChangedKeys]()
+        self._changed: trio.Event | None = None
+
+    @property
+    def _source(self) -> Any:
+        return self._transaction.binding if self._transaction else self._history.automerge
+
+    def __getitem__(self, key: str) -> Any:
+        if key not in self:
+            raise KeyError(key)
+        return extract(self._source, *self._source.get(ROOT, key))
+
+    def __contains__(self, key: object) -> bool:
+        return isinstance(key, str) and self._source.get(ROOT, key) is not None
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._source.keys(ROOT))
+
+    def __len__(self) -> int:
+        return int(self._source.length(ROOT))
+
+    def __repr__(self) -> str:
+        return f"<Document {self._name!r} {dict(self)!r}>"
+
+    def items(self) -> ItemsView[str, Any]:
+        """Return a snapshot of the keys and values."""
+        return dict(self).items()
+
+    def values(self) -> ValuesView[Any]:
+        """Return a snapshot of the values."""
+        return dict(self).values()
+
+    @asynccontextmanager
+    async def edit(self) -> AsyncIterator[MutableMapping[str, Any]]:
+        """Edit the document in a transaction: ``async with document.edit() as root``.
+
+        Other edits, local or remote, wait for the block. When it ends, the edit is stored as by `Node.append`, whose
+        errors it can raise. If that fails, or the block raises an exception, the whole edit is undone.
+
+        Yields:
+            The document as a mutable dict, whose dicts, lists and texts are edited in place. Assigning copies a value.
+            Members that put a dict, list or `Text` under the same new key get one container with all their contents.
+
+        Raises:
+            TypeError: A value is not a dict with str keys, list, `Text`, str, bytes, int, float, bool or None.
+            ValueError: The edit exceeds 4 MiB or two million operations, or nests values more than 64 levels deep.
+            RuntimeError: This task is already editing the document.
+        """
+        if self._editor is self._calls.current_task():
+            raise RuntimeError(f"this task is already editing {self._name!r}; use the root of that edit")
+        async with self._lock:
+            self._calls.require_open()
+            try:
+                with self._transact() as transaction:
+                    yield MapDraft(transaction, ROOT)
+                if changes := self._history.pending:
+                    await self._calls.run(self._merger.append, encode_edit(self._name, changes))
+            finally:
+                self._history.end_edit()
+                self._merge()
+
+    @contextmanager
+    def _transact(self) -> Iterator[Transaction]:
+        self._editor = self._calls.current_task()
+        transaction = self._transaction = Transaction(self._history)
+        try:
+            yield transaction
+            transaction.flush()
+        finally:
+            self._editor = self._transaction = None
+            transaction.close()
+
+    def changes(self) -> AsyncIterator[str]:
+        """Iterate for ever over the top-level keys under which something changes, like `Map.changes`."""
+        changes = ChangedKeys(self._calls, self._wait_for_change)
+        self._subscribers.add(changes)
+        return changes
+
+    def conflicts(self) -> dict[tuple[str | int, ...], list[Any]]:
+        """Return the values that a concurrent assignment or deletion has hidden, by the path of their key.
+
+        Assigning a new value to the key resolves them. This reads the whole document.
+        """
+        return dict(find_conflicts(self._flush(), self._history.graph, ROOT, ()))
+
+    def to_review(self) -> list[Entry]:
+        """Return the untrusted edits that stay because trusted ones depend on them, each as its last entry."""
+        return self._history.to_review()
+
+    def waiting(self) -> list[Entry]:
+        """Return the trusted edits that are not applied because one that they depend on is missing or rejected."""
+        return self._history.waiting()
+
+    def rejected(self) -> list[Entry]:
+        """Return the trusted edits with a malformed or unsupported change, which every node ignores."""
+        return self._history.rejected()
+
+    def save(self) -> bytes:
+        """Export the document and its history in Automerge's format, which its other implementations can load."""
+        return self._flush().save()
+
+    def _flush(self) -> core.Document:
+        if self._transaction:
+            self._transaction.flush()
+        return self._history.automerge
+
+    async def _open(self) -> None:
+        await self._calls.run(self._merger.open_document, self._name, self._receive)
+
+    def _receive(self, entries: list[Entry], trust: dict[bytes, bool]) -> None:
+        self._arrived += entries
+        self._trust |= trust
+        if not self._transaction:
+            self._merge()
+
+    def _merge(self) -> None:
+        self._history.update(self._arrived, self._trust)
+        self._arrived.clear()
+        self._trust.clear()
+        keys = dict.fromkeys(sorted(self._history.changed_keys))
+        self._history.changed_keys.clear()
+        for subscriber in self._subscribers:
+            subscriber.pending.update(keys)
+        if keys and self._changed is not None:
+            with suppress(trio.ClosedResourceError):
+                self._calls.run_sync(self._changed.set)
+            self._changed = None
+
+    async def _wait_for_change(self) -> None:
+        if self._changed is None:
+            self._changed = trio.Event()
+        await self._calls.run(self._changed.wait)

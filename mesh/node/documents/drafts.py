@@ -1,0 +1,274 @@
+"""A transaction, and the mutable views through which the application edits a document. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, MutableMapping, MutableSequence
+from itertools import takewhile
+from operator import eq
+from typing import Any, Self
+
+from automerge.core import ObjType
+
+from mesh.node.documents.changes import INTEGERS, Action, OperationId, decode_change
+from mesh.node.documents.columns import require
+from mesh.node.documents.graph import DEPTH_MAX
+from mesh.node.documents.history import History
+from mesh.node.documents.values import Text, extract, operation_id, scalar_type
+
+
+class Transaction:
+    """One edit. It consists of several changes if it creates shared containers."""
+
+    def __init__(self, history: History) -> None:
+        self._history = history
+        self._private: set[OperationId] = set()
+        """The containers that no other member can have yet."""
+        self._binding: Any = None
+        self._has_ended = False
+
+    @property
+    def binding(self) -> Any:
+        if self._has_ended:
+            raise RuntimeError("this edit has ended; read the document itself, or start another edit")
+        if self._binding is None:
+            self._heads = self._history.automerge.get_heads()
+            self._binding = self._history.automerge.transaction()
+        return self._binding
+
+    def flush(self) -> None:
+        """Turn the operations so far into a pending change."""
+        self.binding.commit()
+        self._binding = None
+        automerge = self._history.automerge
+        if automerge.get_heads() != self._heads and (change := automerge.get_last_local_change()) is not None:
+            self._history.add_pending(decode_change(change.raw_bytes))
+
+    def close(self) -> None:
+        """Discard the operations that were not flushed."""
+        self._has_ended = True
+        if self._binding is not None:
+            self._binding.rollback()
+            self._binding = None
+
+    def view(self, value: Any, handle: bytes) -> Any:
+        if not isinstance(value, ObjType):
+            return value[1]
+        if value == ObjType.Text:
+            return TextDraft(self, handle)
+        return ListDraft(self, handle) if value == ObjType.List else MapDraft(self, handle)
+
+    def write(self, parent: bytes, key: str | int, value: Any, *, insert: bool = False) -> None:
+        """Store a value that `_copy` has checked."""
+        match value:
+            case Text():
+                self._create(parent, key, ObjType.Text, Action.MAKE_TEXT, insert=insert).append(value)
+            case list():
+                self._create(parent, key, ObjType.List, Action.MAKE_LIST, insert=insert).extend(value)
+            case dict():
+                self._create(parent, key, ObjType.Map, Action.MAKE_MAP, insert=insert).update(value)
+            case _:
+                store = self.binding.insert if insert else self.binding.put
+                store(parent, key, scalar_type(value), value)
+
+    def _create(self, parent: bytes, key: str | int, kind: ObjType, action: Action, *, insert: bool) -> Any:
+        if isinstance(key, str) and operation_id(parent) not in self._private:
+            # Changes that were waiting for a shared container may delete it at once.
+            while self.binding.get(parent, key) is None:
+                self.flush()
+                self._history.add_pending(self._history.graph.creation(operation_id(parent), key, action))
+                if (created := self.binding.get(parent, key)) and created[0] == kind:
+                    return self.view(*created)
+        create = self.binding.insert_object if insert else self.binding.put_object
+        handle = create(parent, key, kind)
+        self._private.add(operation_id(handle))
+        return self.view(kind, handle)
+
+
+def _copy(value: Any, levels_left: int = DEPTH_MAX) -> Any:
+    """Check a whole value before any of it is written, and detach it from the document."""
+    require(levels_left, f"the value contains itself, or is nested more than {DEPTH_MAX} levels deep")
+    match value:
+        case _Draft():
+            return _copy(value.copy(), levels_left)
+        case Mapping():
+            return {_check_key(key): _copy(item, levels_left - 1) for key, item in value.items()}
+        case list() | tuple():
+            return [_copy(item, levels_left - 1) for item in value]
+        case int():
+            require(int(value) in INTEGERS, "an integer in a document must fit in 64 bits, with its sign")
+        case str():
+            value.encode()  # Raises for a lone surrogate.
+        case _:
+            scalar_type(value)
+    return value
+
+
+def _check_key(key: object) -> str:
+    if not isinstance(key, str):
+        raise TypeError(f"a key must be a str, not {type(key).__name__}")
+    key.encode()
+    return key
+
+
+class _Draft:  # noqa: PLW1641  It is mutable.
+    def __init__(self, transaction: Transaction, handle: bytes) -> None:
+        self._transaction = transaction
+        self._handle = handle
+
+    @property
+    def _binding(self) -> Any:
+        return self._transaction.binding
+
+    def copy(self) -> Any:
+        """Return the contents as plain values, which stay valid after the edit."""
+        return extract(self._binding, self._binding.object_type(self._handle), self._handle)
+
+    def __len__(self) -> int:
+        return int(self._binding.length(self._handle))
+
+    def __eq__(self, other: object) -> bool:
+        return bool(self.copy() == other)
+
+    def __repr__(self) -> str:
+        return repr(self.copy())
+
+    def __add__(self, other: Any) -> Any:
+        return self.copy() + other
+
+    def __radd__(self, other: Any) -> Any:
+        return other + self.copy()
+
+    def is_view_of(self, transaction: Transaction, handle: bytes) -> bool:
+        return transaction is self._transaction and operation_id(handle) == operation_id(self._handle)
+
+    def _assign(self, key: str | int, value: Any) -> None:
+        current = self._binding.get(self._handle, key)
+        if current and isinstance(value, _Draft) and value.is_view_of(self._transaction, current[1]):
+            return  # `+=` assigns what it has just edited in place.
+        if current and current[0] == ObjType.Text and type(value) is str:
+            TextDraft(self._transaction, current[1]).update(value)
+        else:
+            self._transaction.write(self._handle, key, _copy(value))
+
+    def _span(self, index: int | slice) -> range:
+        try:
+            span = range(len(self))[index]
+        except IndexError:
+            raise IndexError(f"index {index} is out of range for a length of {len(self)}") from None
+        if isinstance(span, int):
+            return range(span, span + 1)
+        require(span.step == 1, "a slice with a step cannot be edited")
+        return span
+
+
+def _detach(value: Any) -> Any:
+    return value.copy() if isinstance(value, _Draft) else value
+
+
+class MapDraft(_Draft, MutableMapping[str, Any]):
+    def __getitem__(self, key: str) -> Any:
+        if (found := self._binding.get(self._handle, _check_key(key))) is None:
+            raise KeyError(key)
+        return self._transaction.view(*found)
+
+    def __setitem__(self, key: str, value: Any) -> None:
+        self._assign(_check_key(key), value)
+
+    def __delitem__(self, key: str) -> None:
+        if key not in self:
+            raise KeyError(key)
+        self._binding.delete(self._handle, key)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._binding.keys(self._handle))
+
+    def setdefault(self, key: str, default: Any = None) -> Any:
+        """Return the document's value, because edits to `default` itself would be lost."""
+        super().setdefault(key, default)
+        return self[key]
+
+    def pop(self, key: str, *default: Any) -> Any:  # type: ignore[override]
+        return _detach(super().pop(key, *default))
+
+
+class ListDraft(_Draft, MutableSequence[Any]):
+    def __getitem__(self, index: int | slice) -> Any:
+        if isinstance(index, slice):
+            return [self[position] for position in range(len(self))[index]]
+        return self._transaction.view(*self._binding.get(self._handle, self._span(index).start))
+
+    def __setitem__(self, index: int | slice, value: Any) -> None:
+        start = self._span(index).start
+        if not isinstance(index, slice):
+            self._assign(start, value)
+            return
+        items = _copy(list(value))
+        del self[index]
+        for position, item in enumerate(items, start):
+            self._transaction.write(self._handle, position, item, insert=True)
+
+    def __delitem__(self, index: int | slice) -> None:
+        for position in reversed(self._span(index)):
+            self._binding.delete(self._handle, position)
+
+    def insert(self, index: int, value: Any) -> None:
+        self[index:index] = [value]
+
+    def extend(self, values: Iterable[Any]) -> None:
+        self[len(self) :] = values
+
+    def pop(self, index: int = -1) -> Any:
+        return _detach(super().pop(index))
+
+    def reverse(self) -> None:
+        self[:] = self[::-1]
+
+    def sort(self, *, key: Any = None, reverse: bool = False) -> None:
+        self[:] = sorted(self.copy(), key=key, reverse=reverse)
+
+
+def _count_equal(first: Iterable[str], second: Iterable[str]) -> int:
+    return sum(takewhile(bool, map(eq, first, second)))
+
+
+class TextDraft(_Draft):
+    """Indices count code points, like those of a `str`, whose methods it also has."""
+
+    def __str__(self) -> str:
+        return str(self.copy())
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(str, name).__get__(str(self))
+
+    def __contains__(self, text: str) -> bool:
+        return text in str(self)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(str(self))
+
+    def __getitem__(self, index: int | slice) -> str:
+        return str(self)[index]
+
+    def __setitem__(self, index: int | slice, text: str) -> None:
+        span = self._span(index)
+        self._binding.splice_text(self._handle, span.start, len(span), _detach(text))
+
+    def __delitem__(self, index: int | slice) -> None:
+        self[index] = ""
+
+    def __iadd__(self, text: str) -> Self:
+        self.append(text)
+        return self
+
+    def insert(self, index: int, text: str) -> None:
+        self[index:index] = text
+
+    def append(self, text: str) -> None:
+        self.insert(len(self), text)
+
+    def update(self, text: str) -> None:
+        """Replace only the part from the first difference to the last."""
+        old = str(self)
+        start = _count_equal(old, text)
+        kept = _count_equal(reversed(old[start:]), reversed(text[start:]))
+        self[start : len(old) - kept] = text[start : len(text) - kept]

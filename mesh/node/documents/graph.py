@@ -1,0 +1,168 @@
+"""The applied changes of a document, and the rules for another one. No I/O.
+
+A change may refer only to operations in its causal past. Whether it is valid is then the same on every node, whatever
+else has arrived there.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import Counter, defaultdict
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from mesh.node.documents.changes import (
+    ORIGIN,
+    Action,
+    Change,
+    Operation,
+    OperationId,
+    decode_operations,
+    encode_creation,
+)
+from mesh.node.documents.columns import require
+
+DEPTH_MAX: Final = 64
+_MAKES: Final = frozenset({Action.MAKE_MAP, Action.MAKE_LIST, Action.MAKE_TEXT})
+
+
+class _Slot(NamedTuple):
+    """Where an operation wrote. An insertion has no key, so that a paste's operations can share one instance."""
+
+    container: OperationId
+    key: str | OperationId | None
+    action: Action
+    depth: int
+
+
+_ROOT: Final = _Slot(ORIGIN, None, Action.MAKE_MAP, 0)
+
+
+@dataclass(slots=True)
+class AppliedChange:
+    change: Change
+    index: int
+    concurrent: int
+    """Bit n is set if the change that was applied n places earlier is not an ancestor. Unlike a vector clock, this
+    does not grow with the number of actors."""
+    slots: list[_Slot] = field(default_factory=list)
+    root_keys: set[str] = field(default_factory=set)
+
+    @property
+    def next_op(self) -> int:
+        return self.change.start_op + len(self.slots)
+
+    def has_seen(self, earlier: AppliedChange) -> bool:
+        return not self.concurrent >> (self.index - earlier.index) & 1
+
+
+class ChangeGraph:
+    def __init__(self) -> None:
+        self.applied: dict[bytes, AppliedChange] = {}
+        self.versions = defaultdict[OperationId, dict[str, dict[OperationId, list[AppliedChange]]]](dict)
+        """By map and key, the values that nobody has knowingly replaced, each with its latest edits."""
+        self._by_actor = defaultdict[bytes, list[AppliedChange]](list)
+        self._generations = Counter[tuple[object, ...]]()
+
+    def add(self, change: Change) -> AppliedChange:
+        """Record a change whose dependencies are applied, or raise ValueError and record nothing."""
+        parents = [self.applied[dependency] for dependency in change.dependencies]
+        index = len(self.applied)
+        concurrent = (2 << index) - 2
+        for parent in parents:
+            concurrent &= ((parent.concurrent + 1) << (index - parent.index)) - 1
+        added = AppliedChange(change, index, concurrent)
+        own = self._by_actor[change.actor]
+        require(change.seq == len(own) + 1 and all(map(added.has_seen, own[-1:])), "the sequence number is wrong")
+        require(change.start_op == max((parent.next_op for parent in parents), default=1), "the counter is wrong")
+        distinct: dict[_Slot, _Slot] = {}
+        for operation in decode_operations(change):
+            slot = self._check(operation, added)
+            added.slots.append(distinct.setdefault(slot, slot))
+        own.append(added)
+        self.applied[change.hash] = added
+        self._record_versions(added)
+        if change.is_shared:
+            self._generations[slot.container, slot.key, slot.action] += 1
+        return added
+
+    def creation(self, parent: OperationId, key: str, action: Action) -> Change:
+        """Return the shared change that creates a container. A deleted one cannot return, so generations differ."""
+        parents = [] if parent == ORIGIN else [self.change_of(parent)]
+        hashes = [applied.change.hash for applied in parents]
+        start_op = parents[0].next_op if parents else 1
+        generation = self._generations[parent, key, action]
+        while True:
+            change = encode_creation(parent, key, action, generation=generation, dependencies=hashes, start_op=start_op)
+            if change.hash not in self.applied:
+                return change
+            generation += 1
+
+    def change_of(self, operation: OperationId) -> AppliedChange:
+        counter, actor = operation
+        changes = self._by_actor.get(actor, [])
+        position = bisect_right(changes, counter, key=lambda applied: applied.change.start_op)
+        require(position and counter < changes[position - 1].next_op, "an operation is unknown")
+        return changes[position - 1]
+
+    def _find(self, operation: OperationId, seen_by: AppliedChange) -> _Slot:
+        if operation == ORIGIN:
+            return _ROOT
+        counter, actor = operation
+        if actor == seen_by.change.actor and seen_by.change.start_op <= counter < seen_by.next_op:
+            return seen_by.slots[counter - seen_by.change.start_op]
+        source = self.change_of(operation)
+        require(seen_by.has_seen(source), "a dependency is missing")
+        return source.slots[counter - source.change.start_op]
+
+    def _check(self, operation: Operation, added: AppliedChange) -> _Slot:
+        container, key, is_insert, action, _, predecessors = operation
+        parent = self._find(container, added)
+        require(_suits(operation, parent.action), "an operation does not suit its container")
+        require(parent.depth <= DEPTH_MAX, "the value is nested too deeply")
+        if not isinstance(key, str) and key != ORIGIN:
+            item = self._find(key, added)
+            require(item.container == container and item.key is None, "an item is not in its list")
+        for predecessor in predecessors:
+            replaced = self._find(predecessor, added)
+            require(replaced.container == container and key in (replaced.key, predecessor), "a predecessor is wrong")
+            require(replaced.action not in (Action.DELETE, Action.MARK), "a predecessor has no value")
+        return _Slot(container, None if is_insert else key, action, parent.depth + 1)
+
+    def _record_versions(self, added: AppliedChange) -> None:
+        edited = ORIGIN
+        for counter, slot in enumerate(added.slots, added.change.start_op):
+            if slot.container != edited:
+                edited = ancestor = slot.container
+                while ancestor != ORIGIN:
+                    place = self._find(ancestor, added)
+                    self._record_version(place, ancestor, added, replaces=False)
+                    ancestor = place.container
+            self._record_version(slot, (counter, added.change.actor), added, replaces=True)
+
+    def _record_version(self, slot: _Slot, value: OperationId, added: AppliedChange, *, replaces: bool) -> None:
+        if not isinstance(slot.key, str):
+            return
+        if slot.container == ORIGIN:
+            added.root_keys.add(slot.key)
+        versions = self.versions[slot.container].setdefault(slot.key, {})
+        for version in list(versions) if replaces else [value]:
+            if unseen := [edit for edit in versions.pop(version, ()) if not added.has_seen(edit)]:
+                versions[version] = unseen
+        if slot.action is not Action.DELETE:
+            versions.setdefault(value, []).append(added)
+
+
+def _suits(operation: Operation, container: Action) -> bool:
+    _, key, is_insert, action, is_text, predecessors = operation
+    if container not in _MAKES or isinstance(key, str) != (container is Action.MAKE_MAP):
+        return False
+    if action is Action.DELETE:
+        return bool(predecessors) and not is_insert
+    if action is Action.MARK:
+        return container is Action.MAKE_TEXT and is_insert and not predecessors
+    if container is Action.MAKE_MAP:
+        return not is_insert
+    if container is Action.MAKE_TEXT and not is_text:
+        return False
+    return is_insert != bool(predecessors)

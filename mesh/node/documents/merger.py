@@ -1,0 +1,107 @@
+"""Passes entries to a node's open documents, and stores their edits. It runs in the node's thread.
+
+Trusted entries are cached the way that maps are: as a map for each document, from an entry's id to the entry. So
+opening a document reads no other entries, and a retraction is the removal of a key.
+"""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import groupby
+from typing import TypeAlias
+
+import trio
+
+from mesh.core.kinds import DOCUMENT_KIND
+from mesh.node.documents.entries import decode_part
+from mesh.node.events import Entry
+from mesh.node.host import IndexHost
+from mesh.node.map_merger import MapMerger
+from mesh.node.map_store import Contents, MapStore
+from mesh.node.map_writes import Version, Write
+from mesh.node.reading import find_untrusted, read_untrusted
+
+Listener: TypeAlias = Callable[[list[Entry], dict[bytes, bool]], None]
+"""Takes the arguments of `History.update`, in the application's thread."""
+
+
+def _document_of(entry: Entry) -> str | None:
+    try:
+        return decode_part(entry).document
+    except ValueError:
+        return None
+
+
+def _to_write(entry: Entry) -> Write | None:
+    if (name := _document_of(entry)) is None:
+        return None
+    value = f"{entry.log_id.hex()} {entry.seq} {entry.kind} {b64encode(entry.body).decode()}"
+    return Write(name, entry.id.hex(), Version(1, entry.time_ms, entry.id, entry.author, value), ())
+
+
+def _to_entry(version: Version) -> Entry:
+    assert version.value is not None
+    log, seq, kind, body = version.value.split(" ")
+    return Entry(version.author, bytes.fromhex(log), int(seq), version.id, version.time_ms, int(kind), b64decode(body))
+
+
+def _deliver(listener: Listener, contents: Contents) -> None:
+    entries = [_to_entry(version) for versions in contents.values() for version in versions]
+    listener(entries, {bytes.fromhex(key): bool(versions) for key, versions in contents.items()})
+
+
+class DocumentMerger(MapMerger):
+    """Also follows the untrusted entries, because trusted changes may depend on them."""
+
+    def __init__(self, host: IndexHost) -> None:
+        super().__init__(host)
+        self._documents: dict[str, Listener] = {}
+        self._untrusted = defaultdict[str, set[Entry]](set)
+        self._untrusted_version = -1
+        self._reading_untrusted = trio.Lock()
+
+    def _create_store(self) -> MapStore:
+        return MapStore(self._host.identity.directory / "documents.db", _to_write)
+
+    async def open_document(self, name: str, listener: Listener) -> None:
+        if name not in self._documents:
+            self._documents[name] = listener
+            self._host.calls.notify(partial(listener, list(self._untrusted[name]), {}))
+        await self.open(name, partial(_deliver, listener))
+
+    async def append(self, bodies: Sequence[bytes]) -> None:
+        """Store an edit. Once it is durable, its document receives the entries even if this is cancelled."""
+        await self._host.appender.append(DOCUMENT_KIND, bodies)
+        merged = trio.Event()
+        self._host.tasks.start_soon(self._merge_appended, merged)
+        with trio.CancelScope(shield=True):
+            await merged.wait()
+
+    @trio.lowlevel.enable_ki_protection
+    async def _merge_appended(self, merged: trio.Event) -> None:
+        try:
+            await self.catch_up()
+        finally:
+            merged.set()
+
+    async def catch_up(self) -> None:
+        async with self._reading_untrusted:
+            index = self._host.index
+            version = index.version
+            for start in find_untrusted(self._host, index.changed_since(self._untrusted_version)):
+                self._add_untrusted(await read_untrusted(self._host, *start))
+            self._untrusted_version = version
+        await super().catch_up()
+
+    def _is_up_to_date(self) -> bool:
+        return super()._is_up_to_date() and self._untrusted_version == self._index_version
+
+    def _add_untrusted(self, entries: Sequence[Entry]) -> None:
+        for name, group in groupby(entries, _document_of):
+            if name is not None and (unseen := set(group) - self._untrusted[name]):
+                self._untrusted[name] |= unseen
+                if name in self._documents:
+                    self._host.calls.notify(partial(self._documents[name], list(unseen), {}))

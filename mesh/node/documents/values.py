@@ -1,0 +1,75 @@
+"""Converts between Python's values and Automerge's. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final, TypeAlias
+
+from automerge.core import ROOT, ObjType, ScalarType
+
+from mesh.node.documents.changes import ORIGIN, OperationId
+from mesh.node.documents.columns import Reader
+from mesh.node.documents.graph import ChangeGraph
+
+Path: TypeAlias = tuple[str | int, ...]
+_SCALAR_TYPES: Final = {
+    str: ScalarType.Str,
+    bool: ScalarType.Boolean,
+    int: ScalarType.Int,
+    float: ScalarType.F64,
+    bytes: ScalarType.Bytes,
+    type(None): ScalarType.Null,
+}
+
+
+class Text(str):
+    """A string whose concurrent edits merge. A plain `str` in a document is replaced as a whole."""
+
+    __slots__ = ()
+
+
+def scalar_type(value: object) -> ScalarType:
+    for python_type, automerge_type in _SCALAR_TYPES.items():
+        if isinstance(value, python_type):
+            return automerge_type
+    raise TypeError(
+        f"a document stores dict, list, Text, str, bytes, int, float, bool and None, not {type(value).__name__}"
+    )
+
+
+def operation_id(handle: bytes) -> OperationId:
+    """Decode the binding's handle for a value."""
+    if handle == ROOT:
+        return ORIGIN
+    reader = Reader(handle[1:])
+    actor = reader.sized()
+    reader.number()  # The actor's index, which changes when another one is added.
+    return reader.number(), actor
+
+
+def extract(source: Any, value: Any, handle: bytes) -> Any:
+    """Copy what `get` returned from a document or transaction of the binding."""
+    if not isinstance(value, ObjType):
+        return value[1]
+    if value == ObjType.Text:
+        return Text(source.text(handle))
+    if value == ObjType.List:
+        return [extract(source, *item) for item in source.values(handle)]
+    return {key: extract(source, *source.get(handle, key)) for key in source.keys(handle)}
+
+
+def find_conflicts(source: Any, graph: ChangeGraph, handle: bytes, path: Path) -> Iterator[tuple[Path, list[Any]]]:
+    """Yield the hidden values of the keys within a map or list."""
+    children: dict[Any, Any]
+    if source.object_type(handle) == ObjType.List:
+        children = dict(enumerate(source.values(handle)))
+    else:
+        children = {key: source.get(handle, key) for key in source.keys(handle)}
+    for key, versions in sorted(graph.versions.get(operation_id(handle), {}).items()):
+        winner = operation_id(children[key][1]) if key in children else None
+        writes = [graph.change_of(version).change for version in sorted(versions) if version != winner]
+        if hidden := list(filter(None, (source.get(handle, key, [write.hash]) for write in writes))):
+            yield (*path, key), [extract(source, *found) for found in hidden]
+    for key, (value, child) in children.items():
+        if value in (ObjType.Map, ObjType.List):
+            yield from find_conflicts(source, graph, child, (*path, key))

@@ -1,0 +1,296 @@
+"""Documents on real nodes."""
+
+import asyncio
+import shutil
+from contextlib import AsyncExitStack
+
+import pytest
+import trio
+
+from mesh.errors import LocalError
+from mesh.node import Document, Text, feed
+from tests.support.deadline import DEADLINE_S
+from tests.support.library_mesh import Mesh, carry
+
+
+@pytest.fixture
+def mesh(tmp_path):
+    return Mesh(tmp_path)
+
+
+async def notes(node):
+    return await node.document("notes")
+
+
+async def put(node, **values):
+    async with (await notes(node)).edit() as root:
+        root.update(values)
+
+
+async def add_line(node, line):
+    async with (await notes(node)).edit() as root:
+        root.setdefault("days", {}).setdefault("monday", []).append(line)
+
+
+async def merge(*nodes):
+    """Return the document, once all nodes have all entries and agree on it."""
+    hub, *others = nodes
+    for node in others:
+        await carry(node, hub)
+    merged = await notes(hub)
+    for node in others:
+        await carry(hub, node)
+        assert await notes(node) == merged
+        assert (await notes(node)).conflicts() == merged.conflicts()
+    return merged
+
+
+async def test_values_survive_a_restart_and_the_loss_of_the_cache(mesh):
+    values = {"": None, "list": [1, -2.5, True, b"\0", {"text": Text("é😀")}], "map": {"low": -(2**63), "name": "x"}}
+    async with mesh.open("a") as a:
+        await put(a, **values)
+        await put(a)
+        assert [entry.kind async for entry in a.read()] == [Document.KIND]
+    for _ in range(2):
+        async with mesh.open("a") as a:
+            assert await notes(a) == values
+            assert isinstance((await notes(a))["list"][4]["text"], Text)
+            assert await a.document("other") == await a.map("notes") == {}
+        (mesh.directory / "a" / "documents.db").unlink()
+
+
+async def test_lists_created_apart_merge_also_after_a_deletion(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b, mesh.open("c") as c:
+        for week in "12":
+            for node in (a, b, c):
+                await add_line(node, node.name + week)
+            merged = await merge(a, b, c)
+            assert sorted(merged["days"]["monday"]) == [name + week for name in "abc"]
+            assert merged.conflicts() == {}
+            async with merged.edit() as root:
+                del root["days"]["monday"]
+            await merge(a, b, c)
+
+
+async def test_texts_created_apart_within_a_list_item_merge(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await put(a, tasks=[{"remark": "a scalar"}])
+        await merge(a, b)
+        for node in (a, b):
+            async with (await notes(node)).edit() as root:
+                del root["tasks"][0]["remark"]
+                root["tasks"][0]["remark"] = Text(node.name * 2)
+        assert (await merge(a, b))["tasks"][0]["remark"] in ("aabb", "bbaa")
+
+
+async def test_hidden_assignments_and_edits_to_a_deleted_list_are_conflicts(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        for node in (a, b):
+            await put(node, title=node.name)
+        await add_line(b, "unseen")
+        async with (await notes(a)).edit() as root:
+            root["days"] = {"monday": []}
+            del root["days"]["monday"]
+        merged = await merge(a, b)
+        loser = "ab".replace(merged["title"], "")
+        assert merged.conflicts() == {("title",): [loser], ("days", "monday"): [["unseen"]]}
+        await add_line(a, "later")
+        assert ("days", "monday") in merged.conflicts()
+        async with merged.edit() as root:
+            root["title"] = root["title"]
+            root["days"]["monday"] = ["unseen", "later"]
+        assert (await merge(a, b)).conflicts() == {}
+
+
+async def test_text_indices_count_code_points_and_assignments_merge(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await put(a, text=Text("👩‍🚒 at gate 1"))
+        await merge(a, b)
+        async with (await notes(a)).edit() as root:
+            root["text"].insert(root["text"].index("at"), "waits ")
+            root["text"][0] = "👨"
+            root["text"] += "!"
+        await put(b, text="👩‍🚒 at door 1")
+        assert await merge(a, b) == {"text": "👨‍🚒 waits at door 1!"}
+
+
+async def test_drafts_behave_like_dicts_and_lists(mesh):
+    def rearrange(root):
+        root["list"] = [{"n": 1}, [2], 3, 4]
+        items = root["list"]
+        items[0], items[1] = items[1], items[0]
+        items.insert(-99, items.pop())
+        items[3:1] = "xy"
+        items.remove([2])
+        items.reverse()
+        root["list"] += [len(items), items[-2:]]
+        items.sort(key=repr)
+        root["moved"] = root.pop("list")
+        root["moved"] = [item for item in root["moved"] if item != "x"]
+
+    expected = {}
+    rearrange(expected)
+    async with mesh.open("a") as a:
+        async with (await notes(a)).edit() as root:
+            rearrange(root)
+        assert await notes(a) == expected
+        with pytest.raises(RuntimeError, match="this edit has ended"):
+            root["late"] = 1
+
+
+async def take_ten(node, pause):
+    for _ in range(10):
+        async with (await notes(node)).edit() as root:
+            stock = root["stock"]
+            await pause(0)
+            root["stock"] = stock - 1
+
+
+async def test_overlapping_requests_lose_no_edit(mesh):
+    async with mesh.open("a") as a:
+        await put(a, stock=20)
+        async with trio.open_nursery() as nursery:
+            for _ in range(2):
+                nursery.start_soon(take_ten, a, trio.sleep)
+        assert await notes(a) == {"stock": 0}
+
+
+def test_overlapping_and_cancelled_requests_under_asyncio(mesh):
+    async def main():
+        async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a, mesh.open("b", a) as b:
+            changed = asyncio.ensure_future(anext((await notes(b)).changes()))
+            await put(a, stock=20)
+            assert await changed == "stock"
+            await asyncio.gather(take_ten(a, asyncio.sleep), take_ten(a, asyncio.sleep))
+            document = await notes(a)
+            for turns in range(12):
+                request = asyncio.create_task(put(a, turns=[turns]))
+                while document.get("turns") != [turns]:  # noqa: ASYNC110
+                    await asyncio.sleep(0)
+                for _ in range(turns**2):
+                    await asyncio.sleep(0)
+                request.cancel()
+                await asyncio.wait([request])
+            await put(a, last=True)
+            await b.wait_synced("a")
+            assert await notes(b) == document
+            assert document["stock"] == 0
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("value", "error"),
+    [({1}, TypeError), ({1: 2}, TypeError), (2**63, ValueError), ("\ud800", ValueError), (bytes(2**22), ValueError)],
+    ids=["set", "key", "integer", "surrogate", "size"],
+)
+async def test_bad_value_undoes_the_whole_edit(mesh, value, error):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        for before in ("scalar", ["shared"]):
+            with pytest.raises(error):
+                await put(a, before=before, bad=value)
+        await put(a, after=1)
+        assert await merge(a, b) == {"after": 1}
+
+
+async def test_cancelled_or_refused_edit_is_undone(mesh):
+    mesh.authority.enrol(mesh.directory / "small", "small", quota_bytes=2**22)
+    async with mesh.open("small") as small, mesh.open("b") as b:
+        with pytest.raises(LocalError, match="quota"):
+            await put(small, photo=bytes(2**22 - 1000))
+        with trio.CancelScope() as scope:
+            async with (await notes(small)).edit() as root:
+                root["cancelled"] = [1]
+                scope.cancel()
+        await put(small, after=1)
+        assert await merge(small, b) == {"after": 1}
+
+
+async def test_remote_changes_wait_for_an_open_edit_and_are_then_reported(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        document = await notes(a)
+        changes = document.changes()
+        await add_line(b, "remote")
+        async with document.edit() as root:
+            root["title"] = "local"
+            await carry(b, a)
+            assert document == {"title": "local"}
+            with pytest.raises(RuntimeError, match="already editing"):
+                await put(a)
+        assert [await anext(changes), await anext(changes)] == ["days", "title"]
+    with pytest.raises(trio.ClosedResourceError):
+        await anext(changes)
+
+
+async def test_paste_applies_only_once_all_its_entries_have_arrived(mesh):
+    paste = "😀🎪" * 7000
+    async with mesh.open("a") as a:
+        await put(a, text=Text("old"))
+        await put(a, text=paste)
+        async with mesh.open("b") as b:
+            await carry(a, b, lambda batches: batches[:-1])
+            assert await notes(b) == {"text": "old"}
+        async with mesh.open("b") as b:
+            assert await merge(a, b) == {"text": paste}
+            await put(b, text="")
+            assert await merge(a, b) == {"text": ""}
+
+
+async def test_restored_member_keeps_its_edits_from_before_and_after(mesh):
+    async with mesh.open("b") as b:
+        async with mesh.open("a") as a:
+            await add_line(a, "backed up")
+        shutil.copytree(mesh.directory / "a", mesh.directory / "restored")
+        for directory in ("a", "restored"):
+            async with mesh.open(directory) as a:
+                await add_line(a, directory)
+                await merge(b, a)
+        assert sorted((await notes(b))["days"]["monday"]) == ["a", "backed up", "restored"]
+
+
+async def test_editing_and_reopening_read_no_other_entries(mesh, monkeypatch):
+    async with mesh.open("a") as a:
+        await a.append_many(1000, [bytes(32_000)] * 20)
+        await put(a, day=0)
+    kinds = []
+    advance = feed.Feed._advance
+    monkeypatch.setattr(
+        feed.Feed, "_advance", lambda *arguments: kinds.append(arguments[1].kind) or advance(*arguments)
+    )
+    async with mesh.open("a") as a:
+        await put(a, day=1)
+        assert (await a.document("document.py")).rejected() == []
+    assert Document.KIND in kinds
+    assert 1000 not in kinds
+
+
+async def test_revocation_keeps_only_the_changes_on_which_trusted_ones_depend(tmp_path):
+    names = ["office", "colleague", "stolen"]
+    mesh = Mesh(tmp_path, [*names, "late"])
+
+    def only_the_colleagues(batches):
+        return [batch for batch in batches if batch.genesis.certificate.name == "colleague"]
+
+    async with AsyncExitStack() as stack:
+        office, colleague, stolen = [await stack.enter_async_context(mesh.open(name)) for name in names]
+        await add_line(stolen, "seen")
+        await carry(stolen, colleague)
+        await add_line(colleague, "honest")
+        await add_line(stolen, "unseen")
+        await carry(stolen, colleague)
+        await mesh.authority.revoke("stolen", office)
+        await carry(colleague, office, only_the_colleagues)
+        assert [entry.author for entry in (await notes(office)).waiting()] == ["colleague"]
+        await add_line(office, "concurrent")
+        for node in (office, colleague, office):
+            await node.exchange(tmp_path / "stick")
+        late = await stack.enter_async_context(mesh.open("late", office))
+        with trio.fail_after(DEADLINE_S):
+            await late.wait_synced("office")
+        for node in (colleague, late, office):
+            document = await notes(node)
+            assert sorted(document["days"]["monday"]) == ["concurrent", "honest", "seen"]
+            assert [entry.author for entry in document.to_review()] == ["stolen"]
+            assert document.waiting() == document.rejected() == []
+        await mesh.authority.revoke("stolen", office, keep=document.to_review())
+        assert document.to_review() == []
