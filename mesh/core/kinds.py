@@ -155,6 +155,8 @@ MAP_KIND: Final = APPLICATION_KINDS.start - 1
 LIBRARY_KINDS: Final = range(MAP_KIND, APPLICATION_KINDS.stop)
 DOCUMENT_KIND: Final = 997
 """An edit to one of their documents, or a part of it."""
+RETIREMENT_KIND: Final = 990
+"""Their authority's signed statement that a member has left on good terms; control lane."""
 KEY_GRANT_KIND: Final = 998
 """Their authority's signed distribution of a secret for folders and phones; control lane."""
 

@@ -21,7 +21,7 @@ from mesh.node.gaps import Gap
 from mesh.node.maps import Map, MapValue
 from mesh.node.member import Node
 from mesh.node.opening import open_node
-from mesh.node.status import PeerStatus, Status
+from mesh.node.status import Member, PeerStatus, Status
 
 if TYPE_CHECKING:
     from mesh.node.authority import Authority
@@ -61,6 +61,7 @@ __all__ = [
     "Invitation",
     "Map",
     "MapValue",
+    "Member",
     "Node",
     "PeerStatus",
     "Retraction",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import islice
@@ -57,7 +57,8 @@ class AppendRequest:
 class Appender:
     """Writes a member's entries in the order of the calls, while :meth:`run` runs."""
 
-    def __init__(self, host: Host, lineage: Lineage) -> None:
+    def __init__(self, host: Host, lineage: Lineage, retired: Container[int]) -> None:
+        self._retired = retired
         self._host, self._lineage = host, lineage
         self._overtakings = 0
         self._queue: dict[AppendRequest, bool] = {}
@@ -112,6 +113,8 @@ class Appender:
         name, usage, admitted = self._host.certificate.name, replace(self._host.usage(APPLICATION_LANE)), []
         if self._host.is_revoked:
             raise LocalError(f"{name} was revoked, so no peer would trust the entry; enrol a new member")
+        if self._host.certificate.serial in self._retired:
+            raise LocalError(f"{name} has retired, so it writes nothing more; enrol a new member")
         for request in requests:
             sizes = [len(draft.body) + _HEADER_BYTES_MAX for draft in request.drafts]
             last_starts_at = (usage.size_bytes + sum(sizes[:-1])) / usage.quota.size_bytes

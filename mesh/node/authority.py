@@ -12,8 +12,10 @@ from typing import Final
 
 from mesh.core.certificate import DeviceCertificate, SignedQuota
 from mesh.core.device_name import check_device_name, same_device_name
-from mesh.core.entry import Position, entry_id
+from mesh.core.entry import Position
+from mesh.core.kinds import RETIREMENT_KIND, Lane
 from mesh.core.revocation import parse_revocation, sign_revocation
+from mesh.device.own_logs import EntryDraft
 from mesh.errors import LocalError, TapmeshError
 from mesh.limits import REVOCATION_CUT_LOGS_MAX, SIGNED_QUOTA_BYTES_MAX, SIGNED_QUOTA_BYTES_MIN, SIGNED_QUOTA_LOGS_MAX
 from mesh.node.approvals import (
@@ -26,15 +28,16 @@ from mesh.node.approvals import (
     parse_approval,
     transfer_path,
 )
-from mesh.node.cutoff import compress_cutoff
+from mesh.node.cutoff import chosen_cutoff, compress_cutoff, find_excluded, raised_cutoff, trusted_cutoff
+from mesh.node.dialling import parse_endpoint
 from mesh.node.directories import mark_directory, require_directory
 from mesh.node.events import Entry, Invitation
 from mesh.node.host import IndexHost
-from mesh.node.index import APPLICATION_LANE
 from mesh.node.key_sharing import publish_keys
 from mesh.node.last_errors import LOGGER
-from mesh.node.member import Node, host_of, run_and_merge
-from mesh.node.opening import ALL_INTERFACES, open_from_any_loop, parse_endpoint
+from mesh.node.member import Node, fetch_refused, host_of, run_and_merge
+from mesh.node.opening import ALL_INTERFACES, open_from_any_loop
+from mesh.node.retirement import sign_retirement
 from mesh.shell.identity.authority import ROOT_KEY_FILE, create_authority, open_authority
 from mesh.shell.identity.enrolment import make_device
 from mesh.shell.identity.restore_detection import record_location
@@ -211,11 +214,57 @@ class Authority:
             raise LocalError("an earlier release created this mesh, so its quota is fixed; create a new mesh")
         return _override_quota(self._registry.root.quota, runs, size_bytes)
 
+    async def retire(self, name: str, node: Node) -> None:
+        """Let a member leave with all its work, wherever that is now. It can still read everything.
+
+        The member stops writing when it learns of it, and can still deliver its entries. Its key stays valid, so erase
+        its directory afterwards, or :meth:`revoke` it.
+
+        Args:
+            name: The member to retire. Retiring it again changes nothing.
+            node: Any member's node, which stores the retirement durably and spreads it.
+
+        Raises:
+            LocalError: There is no such member, or `node` is revoked or belongs to another mesh.
+        """
+        await run_and_merge(node, self._retire, name, host_of(node))
+
+    async def _retire(self, name: str, host: IndexHost) -> None:
+        member = self._identify(name, host, "retired")
+        if member.serial not in host.index.retired:
+            body = sign_retirement(self._registry.key.sign, member.serial)
+            await host.append_control([EntryDraft(Lane.CONTROL, RETIREMENT_KIND, body)])
+
+    async def accept_entries(self, name: str, node: Node) -> int:
+        """Trust the entries of a revoked member that `Status.untrusted` counts, and return their number.
+
+        The member stays revoked. This includes the entries beyond the limit on untrusted ones, which `node` first
+        fetches from its peers and from the folders that it has used since it was opened.
+        If a thief may have written some, choose with the `keep` of :meth:`revoke` instead.
+
+        Raises:
+            LocalError: The member is not revoked, or as for :meth:`revoke`.
+        """
+        return await run_and_merge(node, self._accept_entries, name, node)
+
+    async def _accept_entries(self, name: str, node: Node) -> int:
+        host = host_of(node)
+        member = self._identify(name, host, "accepted")
+        known = host.node.revocations
+        if self._registered_number(member) > known.number(member.serial) or not known.is_resolved(member.serial):
+            raise LocalError(f"{node.name} does not know which entries are kept; nothing was accepted. Sync it first")
+        if member.serial not in known:
+            raise LocalError(f"{member.name} is not revoked, so there is nothing to accept")
+        await fetch_refused(node, member.serial)
+        if excluded := find_excluded(host, member):
+            await self._publish_cutoff(host, member, await raised_cutoff(host, member.serial, excluded))
+        return sum(map(len, excluded.values()))
+
     async def revoke(self, name: str, node: Node, *, keep: Iterable[Entry] | None = None) -> None:
         """Revoke a member for good. Each node that learns of it disconnects the member, and reports a `Revocation`.
 
         The member learns of it from the first peer that refuses it. Revoking it again replaces the entries that are
-        kept.
+        kept. For a member that leaves on good terms, use :meth:`retire`.
 
         Args:
             name: The member to revoke.
@@ -231,31 +280,44 @@ class Authority:
         await run_and_merge(node, self._revoke, name, node, None if keep is None else list(keep))
 
     async def _revoke(self, name: str, node: Node, keep: Iterable[Entry] | None) -> None:
-        registry, host = self._registry, host_of(node)
-        if host.root.der != registry.root.der:
-            raise LocalError(f"{node.name} is a member of another mesh; nothing was revoked")
-        authors = (log.genesis.certificate for log in host.node.frontier.logs.values())
-        member = self._find(name) or next((author for author in authors if author.name == name), None)
-        if member is None:
-            raise LocalError(f"no member is named {name!r}; nothing was revoked")
-        if host.certificate.serial == member.serial or host.certificate.serial in host.node.revocations:
+        host = host_of(node)
+        member = self._identify(name, host, "revoked")
+        if host.certificate.serial == member.serial:
             raise LocalError(
                 f"{node.name} is or would be revoked itself; nothing was revoked. Use another member's node"
             )
         if keep is None:
             if any(gap.author == member.name for gap in host.gaps.find()):
                 LOGGER.warning("%s lacks entries of %s, so the revocation keeps none after the gaps", node.name, name)
-            logs = map(host.node.frontier.logs.__getitem__, host.index.trust.logs_of(member.serial))
-            log_ids = [log.log_id for log in logs if log.genesis.lane is APPLICATION_LANE]
-            cutoff = {log_id: head for log_id in log_ids if (head := await _trusted_head(host, log_id))}
+            cutoff = await trusted_cutoff(host, member)
         else:
-            cutoff = _last_positions(keep, member.name)
+            cutoff = chosen_cutoff(keep, member.name)
+        await self._publish_cutoff(host, member, cutoff)
+
+    def _identify(self, name: str, host: IndexHost, action: str) -> DeviceCertificate:
+        """Return the member that a statement is about, after checking that `host` can publish one."""
+        outcome = f"nothing was {action}"
+        if host.root.der != self._registry.root.der:
+            raise LocalError(f"{host.certificate.name} is a member of another mesh; {outcome}")
+        if host.is_revoked:
+            raise LocalError(f"{host.certificate.name} is revoked itself; {outcome}. Use another member's node")
+        known = host.known_members().values()
+        member = self._find(name) or next((member for member in known if member.name == name), None)
+        if member is None:
+            raise LocalError(f"no member is named {name!r}; {outcome}")
+        return member
+
+    def _registered_number(self, member: DeviceCertificate) -> int:
+        statements = self._registry.revocations()
+        return max((statement.number for statement in statements if statement.serial == member.serial), default=0)
+
+    async def _publish_cutoff(self, host: IndexHost, member: DeviceCertificate, cutoff: dict[bytes, Position]) -> None:
+        registry = self._registry
         if is_chained := len(cutoff) > REVOCATION_CUT_LOGS_MAX and registry.root.is_chained:
             cutoff = compress_cutoff(cutoff, {log_id: log.genesis for log_id, log in host.node.frontier.logs.items()})
-        numbers = [statement.number for statement in registry.revocations() if statement.serial == member.serial]
         # The highest number wins. Taking it from the clock outranks statements that a restored registry has forgotten.
         now_s = host.surroundings.unix_ms() // 1000
-        number = max([host.node.revocations.number(member.serial), now_s, *numbers]) + 1
+        number = max(host.node.revocations.number(member.serial), now_s, self._registered_number(member)) + 1
         body = sign_revocation(
             registry.key.sign, serial=member.serial, number=number, cut=cutoff, is_chained=is_chained
         )
@@ -299,26 +361,3 @@ def _override_quota(default: SignedQuota, runs: int | None, size_bytes: int | No
         if value is not None and not low <= value <= high:
             raise ValueError(f"{keyword} must be from {low:,} to {high:,}, not {value:,}")
     return SignedQuota(runs or default.logs, size_bytes or default.size_bytes)
-
-
-async def _trusted_head(host: IndexHost, log_id: bytes) -> Position | None:
-    """Return a log's last trusted entry that is stored without a gap, unless that is only its genesis."""
-    head = max(host.node.frontier.logs[log_id].heads(), default=None)
-    if head is None or head.seq == 0:
-        return None
-    if host.index.trust.counts(log_id, head.seq, head.id):
-        return head
-    seq = min(head.seq, host.index.trust.log_trust(log_id).counted_to or 0)
-    identifiers = map(entry_id, await host.read_entry(log_id, seq) if seq else ())
-    return next((Position(seq, one) for one in identifiers if host.index.trust.counts(log_id, seq, one)), None)
-
-
-def _last_positions(entries: Iterable[object], author: str) -> dict[bytes, Position]:
-    last: dict[bytes, Position] = {}
-    for entry in entries:
-        if not isinstance(entry, Entry):
-            raise TypeError(f"keep must contain only Entry objects, not {type(entry).__name__}")
-        if entry.author == author:
-            position = Position(entry.seq, entry.id)
-            last[entry.log_id] = max(position, last.get(entry.log_id, position))
-    return last

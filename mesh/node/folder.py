@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
 from pathlib import Path
@@ -60,6 +61,17 @@ class Folders:
         self.keyring, self.chunks = MemberKeyring(host), ChunkIndex()
         self.cache_of = lru_cache(_FOLDERS_CACHED_MAX)(lambda path: _Cache())
         self.is_durable = True
+        self._with_refusals: set[Path] = set()
+
+    async def retry_refused(self) -> None:
+        """Exchange again with the folders that had refused files, if they are still mounted."""
+        for path in sorted(self._with_refusals):
+            if await trio.Path(path).is_dir():
+                self.cache_of(path).refused.clear()
+                with suppress(LocalError):  # The status shows it. A read-only folder has been imported by then.
+                    await self.exchange(path)
+            else:
+                self._host.errors.report(f"folder {path}", "it has more entries; exchange with it, and accept again")
 
     async def exchange(self, path: Path) -> ExchangeResult:
         host, source = self._host, f"folder {path}"
@@ -72,6 +84,11 @@ class Folders:
                 f"cannot finish the exchange with {path}: {cause}. Entries that were imported are kept; try again when "
                 "the folder is available, is writable and has room"
             ) from error
+        finally:
+            if self.cache_of(path).refused:
+                self._with_refusals.add(path)
+            else:
+                self._with_refusals.discard(path)
         if result.problems:
             host.errors.report(source, result.problems[-1])
         else:

@@ -6,9 +6,11 @@ import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
+from weakref import WeakValueDictionary
 
 import trio
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import KEY_GRANT_KIND, Kind, Lane
 from mesh.core.lineage import Lineage
@@ -21,10 +23,12 @@ from mesh.node.gaps import GapFinder
 from mesh.node.index import LogIndex
 from mesh.node.last_errors import LOGGER, LastErrors
 from mesh.replication import events
+from mesh.replication.flush import confirm_flush
 from mesh.replication.ingest import STILL_GROWING
 from mesh.shell.devices import host_notices
 from mesh.shell.devices.host import Host
 from mesh.shell.identity.keys import Identity
+from mesh.shell.net.network import Endpoint, Network
 from mesh.shell.storage.device_files import DeviceFiles
 from mesh.shell.storage.own_logs import AppendResult, LogWriter
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
@@ -39,9 +43,10 @@ class IndexHost(Host):
 
     tasks: trio.Nursery
     """For tasks that end when the node closes, before its stores do."""
+    network: Network
 
     def __init__(self, identity: Identity, files: DeviceFiles, make_calls: MakeCalls = Calls) -> None:
-        self.index = LogIndex(Tables(files.checkpoint))
+        self.index = LogIndex(Tables(files.checkpoint), identity.root)
         super().__init__(
             identity,
             self.index,
@@ -53,15 +58,26 @@ class IndexHost(Host):
             runtime=SYSTEM_RUNTIME,
         )
         self._lineage = self._logs.open.lineage = Lineage(is_chained=identity.root.is_chained)
-        self.calls, self.appender = make_calls(identity.certificate.name), Appender(self, self._lineage)
+        self.calls = make_calls(identity.certificate.name)
+        self.appender = Appender(self, self._lineage, self.index.retired)
         self.errors, self.confirmations = LastErrors(), Confirmations(self)
         self.gaps = GapFinder(self.node.frontier, self.index)
-        self._is_writing_proofs = False
+        self._is_log_confidential = False
         self.linger_until = -math.inf
         """Peers may need the node until about this time, in order to finish their own waits."""
         self.followers = trio.lowlevel.ParkingLot()
+        self.recent_authors: set[int] = set()
+        """The serials whose entries have arrived in this run, and since their latest revocation."""
+        self.sync_locks = WeakValueDictionary[Endpoint, trio.Lock]()
+        self._flush_requests: dict[int, int] = {}
+        """The number of the latest unanswered request, by link."""
         self.node.keep_author_order()
         self.node.waits.surveyor.covers_quarantine = True
+
+    def known_members(self) -> dict[int, DeviceCertificate]:
+        """Return this member, its peers and the authors of the stored logs, by serial."""
+        authors = (usage.device for usage in self.node.quotas.all())
+        return {member.serial: member for member in (self.certificate, *self.node.links.values(), *authors)}
 
     @contextmanager
     def importing(self) -> Iterator[None]:
@@ -81,6 +97,7 @@ class IndexHost(Host):
     def _on_accepted(self, accepted: events.Accepted) -> None:
         super()._on_accepted(accepted)
         self._record_if_own(accepted.run.log_id)
+        self.recent_authors.add(accepted.genesis.certificate.serial)
 
     def _record_if_own(self, log_id: bytes) -> None:
         log = self.node.frontier.logs[log_id]
@@ -88,13 +105,13 @@ class IndexHost(Host):
             self._lineage.record(log.genesis, KnownHead(log_id, head.seq, head.id))
 
     async def append_control(self, drafts: Sequence[EntryDraft]) -> AppendResult:
-        """Append key entries or fork proofs. They never share a log, because a proof quotes confidential entries."""
+        """Append control entries. Key entries get logs of their own, since the others are encrypted with a secret."""
 
         def write(writer: LogWriter) -> AppendResult:
-            is_proof = drafts[0].kind not in KEY_KINDS
-            if is_proof != self._is_writing_proofs:
+            is_confidential = drafts[0].kind not in KEY_KINDS
+            if is_confidential != self._is_log_confidential:
                 writer.finish(Lane.CONTROL)
-                self._is_writing_proofs = is_proof
+                self._is_log_confidential = is_confidential
             return writer.append_all(drafts)[0]
 
         return await self.with_pen(write)
@@ -106,6 +123,20 @@ class IndexHost(Host):
         super()._apply_effect(effect)
         if isinstance(effect, events.Relabel | events.Attached | events.LogReleased):  # Entries have become readable.
             self.index.touch(effect.log_id)
+        elif isinstance(effect, events.Revoked):
+            self.recent_authors.discard(effect.statement.serial)
+        elif isinstance(effect, events.FlushRequested):
+            if effect.link not in self._flush_requests:
+                self._spawn(self._flush_for, effect.link)
+            self._flush_requests[effect.link] = effect.number
+
+    async def _flush_for(self, link: int) -> None:
+        answered = None
+        while (number := self._flush_requests[link]) != answered:
+            await self.make_durable(hurry=True)
+            self._apply_effect(confirm_flush(link, number))
+            answered = number
+        del self._flush_requests[link]
 
     def notify(self, notice: host_notices.HostNotice) -> None:
         match notice:

@@ -7,14 +7,16 @@ from collections.abc import Callable, Collection
 from itertools import takewhile
 from typing import Final
 
+from mesh.core.certificate import VenueRoot
 from mesh.core.chain import EntryBatch, Genesis
-from mesh.core.kinds import KEY_GRANT_KIND, Lane
+from mesh.core.kinds import KEY_GRANT_KIND, RETIREMENT_KIND, Lane
 from mesh.core.revocation import RevocationStatement
 from mesh.core.tables import Tables
+from mesh.node.retirement import parse_retirement
 from mesh.replication.trust import TrustView
 
-CHECKPOINT_FORMAT: Final = "mesh.node 2"
-"""Raise the number if the index gets tables of its own. `mesh.core.checkpoint_format` covers the shared ones."""
+CHECKPOINT_FORMAT: Final = "mesh.node 3"
+"""Raise the number if the index gets tables or replayed kinds. `mesh.core.checkpoint_format` covers shared tables."""
 APPLICATION_LANE: Final = Lane.MONEY
 """The lane of applications' entries. Revocations and fork proofs overtake it."""
 
@@ -22,15 +24,18 @@ APPLICATION_LANE: Final = Lane.MONEY
 class LogIndex:
     """An implementation of `mesh.ports.Application`. `version` counts its changes."""
 
-    replayed_kinds: frozenset[int] = frozenset({KEY_GRANT_KIND})
+    replayed_kinds: frozenset[int] = frozenset({KEY_GRANT_KIND, RETIREMENT_KIND})
     bulk_kinds: frozenset[int] = frozenset()
     background_kinds: frozenset[int] = frozenset()
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, tables: Tables, root: VenueRoot) -> None:
+        self._root = root
         self.tables, self.changing = tables, threading.Lock()
         self.trust = TrustView(tables)
         self.grants: list[tuple[int, bytes]] = []
         """The author's serial and the unverified body of each key grant."""
+        self.retired: set[int] = set()
+        """The serials of the retired members."""
         self.version = 0
         self.on_change: Callable[[], object] = lambda: None
         self._changed_at: dict[bytes, int] = {}
@@ -53,8 +58,12 @@ class LogIndex:
             self.trust.contest(batch.log_id, untrusted_from)
 
     def fold_control(self, batch: EntryBatch, genesis: Genesis) -> None:
-        """Collect the grants. The node itself replays fork proofs and revocations."""
-        self.grants += [(genesis.certificate.serial, body) for *_, kind, body in batch.fields if kind == KEY_GRANT_KIND]
+        """Collect the grants and retirements. The node itself replays fork proofs and revocations."""
+        for *_, kind, body in batch.fields:
+            if kind == KEY_GRANT_KIND:
+                self.grants.append((genesis.certificate.serial, body))
+            elif kind == RETIREMENT_KIND and (serial := parse_retirement(body, self._root)):
+                self.retired.add(serial)
 
     def contest(self, log_id: bytes, genesis: Genesis, from_seq: int) -> None:
         self.open_log(log_id, genesis)

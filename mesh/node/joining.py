@@ -24,9 +24,10 @@ from mesh.node.approvals import (
     plain_fingerprint,
     transfer_path,
 )
+from mesh.node.dialling import parse_endpoint
 from mesh.node.invitation import MEMBER_PROTOCOL
 from mesh.node.last_errors import LOGGER
-from mesh.node.opening import open_from_any_loop, parse_endpoint
+from mesh.node.opening import open_from_any_loop
 from mesh.shell.identity.enrolment import (
     REQUEST_FILE,
     ensure_device,

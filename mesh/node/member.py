@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import suppress
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
 
 from mesh.core.kinds import APPLICATION_KINDS
-from mesh.errors import LocalError
+from mesh.errors import LocalError, PeerError
 from mesh.limits import ENTRY_BODY_BYTES_MAX
 from mesh.node.appender import AppendRequest
 from mesh.node.cursor import Cursor
+from mesh.node.dialling import parse_endpoint, pass_barrier, sync
 from mesh.node.events import Entry, Event, ExchangeResult, Retraction
 from mesh.node.host import IndexHost
 from mesh.node.map_merger import MapMerger
@@ -62,7 +64,7 @@ class Node:
         return sorted(peer.name for peer in self._host.node.links.copy().values())
 
     def status(self) -> Status:
-        """Return the peers, errors, gaps, unconfirmed entries and quota, without waiting for the disk or network."""
+        """Return the members, peers, transfers, errors, gaps and quota, without waiting for the disk or network."""
         return self._host.calls.run_sync(read_status, self._host)
 
     async def append(self, kind: int, body: bytes) -> Entry:
@@ -81,7 +83,8 @@ class Node:
         Raises:
             TypeError: `kind` is not an int, or `body` is not bytes.
             ValueError: `kind` is out of range, or `body` is too long.
-            LocalError: The member has used up its quota, or has stored its own revocation. Nothing was written.
+            LocalError: The member has used up its quota, or has stored its revocation or retirement. Nothing was
+                written.
             StorageError: The disk failed. Close the node; reading after a restart shows whether the entry was stored.
         """
         (entry,) = await self.append_many(kind, [body])
@@ -227,6 +230,26 @@ class Node:
 
         return await self._host.calls.run(serve_couriers, self._host, host, port)
 
+    async def sync(self, address: tuple[str, int]) -> str:
+        """Connect to a member, wait until the entries that either had are on the other's disk, and disconnect.
+
+        Further writes do not prolong it, and nothing redials. An existing link to that member is used and stays open.
+        Entries that were transferred are kept after an error or a cancellation.
+
+        Args:
+            address: A host name or IP address, and a port.
+
+        Returns:
+            The name of the member that answered.
+
+        Raises:
+            ValueError: The address is malformed.
+            PeerError: The peer is unreachable, full, revoked or in another mesh, the link broke, the transfer made no
+                progress for a minute, or entries were refused because their author is over its quota.
+            LocalError: This member is revoked.
+        """
+        return await run_and_merge(self, sync, self._host, parse_endpoint(address, lowest_port=1))
+
     async def wait_replicated(self) -> None:
         """Wait until connected peers have confirmed that this member's entries so far are on their disks.
 
@@ -269,6 +292,18 @@ async def run_and_merge(
         return result
 
     return await host_of(node).calls.run(call)
+
+
+async def fetch_refused(node: Node, serial: int) -> None:
+    """Fetch all of a member's untrusted entries from the folders and peers within reach, in the node's thread."""
+    host = host_of(node)
+    with host.node.lift_untrusted_budget(serial):
+        if folders := node._folders:  # noqa: SLF001
+            await folders.retry_refused()
+        for link in list(host.network.links.values()):
+            with suppress(PeerError):  # The status counts the entries that arrive later.
+                await pass_barrier(host, link)
+    await host.make_durable(hurry=True)
 
 
 def _check_entry(kind: object, body: object) -> None:

@@ -12,6 +12,7 @@ from typing import Final, TypeVar
 import trio
 
 from mesh.node.calls import Calls, MakeCalls
+from mesh.node.dialling import parse_endpoint
 from mesh.node.directories import require_directory
 from mesh.node.host import IndexHost
 from mesh.node.index import CHECKPOINT_FORMAT
@@ -21,21 +22,12 @@ from mesh.node.syncing import linger
 from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, import_entries_file
 from mesh.shell.devices.host import open_host
 from mesh.shell.identity.keys import load_identity
-from mesh.shell.net.network import Endpoint, Network, NetworkSettings
+from mesh.shell.net.network import Network, NetworkSettings
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.runtime import SYSTEM_RUNTIME
 
 _Result = TypeVar("_Result")
 ALL_INTERFACES: Final = "0.0.0.0"
-_PORT_MAX: Final = 65_535
-
-
-def parse_endpoint(address: object, *, lowest_port: int) -> Endpoint:
-    match address:
-        case (str(host), int(port)) if host and lowest_port <= port <= _PORT_MAX:
-            return Endpoint(host, port)
-        case _:
-            raise ValueError(f"{address!r} is not a host name with a port from {lowest_port} to {_PORT_MAX}")
 
 
 @asynccontextmanager
@@ -113,8 +105,8 @@ async def _open_on_trio(path: Path, settings: NetworkSettings, make_calls: MakeC
             try:
                 await _import_handed_over(running)
                 nursery.start_soon(running.appender.run)
-                network = Network(running, settings, partial(LOGGER.warning, "%s"), errors=running.errors)
-                yield Node(running, await nursery.start(network.run))
+                running.network = Network(running, settings, partial(LOGGER.warning, "%s"), errors=running.errors)
+                yield Node(running, await nursery.start(running.network.run))
                 await running.calls.close()
                 await linger(running)
             except (Exception, KeyboardInterrupt, SystemExit) as error:  # noqa: BLE001

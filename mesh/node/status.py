@@ -1,17 +1,30 @@
-"""A snapshot of a node's peers, errors, gaps and quota."""
+"""A snapshot of a node's members, peers, errors, gaps and quota."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import trio
 
 from mesh.limits import QUOTA_WARN_SHARE
+from mesh.node.cutoff import find_excluded
 from mesh.node.gaps import Gap
 from mesh.node.host import IndexHost
 from mesh.node.index import APPLICATION_LANE
+from mesh.replication.progress import PeerProgress
 from mesh.shell.system.alerts import ALERTS_PER_SOURCE_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A member of the mesh. `serial` is that of its certificate, as in a `Revocation`."""
+
+    name: str
+    serial: int
+    retired: bool
+    revoked: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,10 +35,17 @@ class PeerStatus:
         name: The name under which it was enrolled.
         in_sync: Its latest report, due every 1.5 seconds, matches what this node stores. Any write ends that until
             the next report. The logs of members that are revoked or over their quota are not compared.
+        entries_to_send: An estimate of the entries that it lacks. Those in transit may count as sent.
+        entries_to_receive: The entries that it has offered, and that have yet to arrive.
+        bytes_to_receive: What remains of the logs that it has begun to send.
     """
 
     name: str
     in_sync: bool
+    # Released programs compare with `PeerStatus(name, in_sync)`.
+    entries_to_send: int = field(default=0, compare=False)
+    entries_to_receive: int = field(default=0, compare=False)
+    bytes_to_receive: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +67,10 @@ class Status:
         revoked: This node has stored its member's revocation. A node that is cut off cannot know of one.
         gaps: Every log that is known to be incomplete here; `errors` summarises them. Nothing shows that a member's
             newest entries are missing, unless a revocation keeps them.
+        retired: This node has stored its member's retirement.
+        members: This member, its peers and the authors of the stored logs, sorted by name.
+        untrusted: The number of stored entries that a revocation excludes, by author. Those after a fork or a gap
+            are not counted, and a node stores only about 1 MiB per log. See `Authority.accept_entries`.
     """
 
     peers: tuple[PeerStatus, ...]
@@ -58,15 +82,19 @@ class Status:
     runs_allowed: int
     revoked: bool
     gaps: tuple[Gap, ...] = ()
+    retired: bool = False
+    members: tuple[Member, ...] = ()
+    untrusted: Mapping[str, int] = field(default_factory=dict)
 
 
 def read_status(host: IndexHost) -> Status:
     host.calls.require_open()
     usage, gaps = host.usage(APPLICATION_LANE), host.gaps.find()
     links = sorted(host.node.status(trio.current_time()).peers, key=lambda link: link.peer.name)
+    untrusted, warnings = _count_untrusted(host)
     return Status(
-        peers=tuple(PeerStatus(link.peer.name, link.in_step and not link.we_lack.entries) for link in links),
-        errors=_current_errors(host, gaps),
+        peers=tuple(map(_describe_peer, links)),
+        errors=_current_errors(host, gaps) | warnings,
         unconfirmed=host.confirmations.count_unconfirmed(),
         bytes_used=usage.size_bytes,
         bytes_allowed=usage.quota.size_bytes,
@@ -74,7 +102,39 @@ def read_status(host: IndexHost) -> Status:
         runs_allowed=usage.quota.logs,
         revoked=host.is_revoked,
         gaps=gaps,
+        retired=host.certificate.serial in host.index.retired,
+        members=_list_members(host),
+        untrusted=untrusted,
     )
+
+
+def _describe_peer(link: PeerProgress) -> PeerStatus:
+    in_sync = link.in_step and not link.we_lack.entries
+    to_send = 0 if in_sync else link.they_lack.entries
+    return PeerStatus(link.peer.name, in_sync, to_send, link.we_lack.entries, link.coming.bytes)
+
+
+def _list_members(host: IndexHost) -> tuple[Member, ...]:
+    return tuple(
+        Member(name, serial, serial in host.index.retired, serial in host.node.revocations)
+        for name, serial in sorted((member.name, serial) for serial, member in host.known_members().items())
+    )
+
+
+def _count_untrusted(host: IndexHost) -> tuple[dict[str, int], dict[str, str]]:
+    """Return the counts by author, and the errors for those that await a decision."""
+    counts = Counter[str]()
+    errors = {}
+    for serial, member in host.known_members().items():
+        if serial in host.node.revocations and (excluded := find_excluded(host, member)):
+            counts[member.name] += sum(map(len, excluded.values()))
+            # A second revocation has decided about the entries that were here.
+            if serial in host.recent_authors or serial not in host.node.revocations.corrected:
+                errors[f"untrusted {member.name}"] = (
+                    f"its revocation excludes at least {counts[member.name]:,} of its entries; unless a thief wrote "
+                    "them, keep them with Authority.accept_entries()"
+                )
+    return dict(counts), errors
 
 
 def _current_errors(host: IndexHost, gaps: Sequence[Gap]) -> dict[str, str]:
@@ -86,6 +146,6 @@ def _current_errors(host: IndexHost, gaps: Sequence[Gap]) -> dict[str, str]:
         errors[alert.code] = "; ".join(filter(None, (errors.get(alert.code), alert.text, alert.todo)))
     usages = (usage for usage in host.node.quotas.all() if usage.device.serial not in host.node.revocations)
     for usage in sorted(usages, key=lambda usage: usage.share)[-ALERTS_PER_SOURCE_MAX:]:
-        if usage.share >= QUOTA_WARN_SHARE:
+        if usage.share >= QUOTA_WARN_SHARE and (usage.is_exceeded or usage.device.serial not in host.index.retired):
             errors[f"quota {usage.device.name}"] = f"{int(100 * usage.share)}% is used; enrol a member to replace it"
     return errors

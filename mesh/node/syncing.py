@@ -57,8 +57,13 @@ async def wait_synced(host: IndexHost, names: Collection[str]) -> None:
             del node.waits.barriers.own[token]
     now = trio.current_time()
     host.linger_until = now + min(now - started_at, _LINGER_S_MAX)
-    for log_id in list(node.waits.holdback):  # What has arrived must also be readable.
-        while log_id in node.waits.holdback:  # noqa: ASYNC110
+    await wait_readable(host)
+
+
+async def wait_readable(host: IndexHost) -> None:
+    """Wait until the logs that have arrived are no longer held back."""
+    for log_id in list(host.node.waits.holdback):
+        while log_id in host.node.waits.holdback:  # noqa: ASYNC110
             await trio.sleep(POLL_S)
 
 

@@ -41,6 +41,24 @@ class Barrier:
     def is_connected(self) -> bool:
         return self._link in self._surveyor.links
 
+    @property
+    def quarantine_differs(self) -> bool:
+        """Once the barrier has passed: True if one end has refused entries of a quarantined log."""
+        return self._completed.their_quarantine is not None
+
+    @property
+    def _completed(self) -> Survey:
+        return self._latest if self._latest.is_done else self._previous or self._first
+
+    def progress(self) -> object:
+        """Return a value that changes when awaited entries arrive at either end, but not with later writes."""
+        frontier = self._surveyor.frontier
+        confirmed = self._first.peer.confirmed
+        to_receive = sum(frontier.missing_entries(log_id, head.seq) for log_id, head in self._first.theirs.items())
+        to_send = sum(max(0, seq - confirmed.get(log_id, -1)) for log_id, seq in self._first.ours.items())
+        logs_to_send = self._first.ours.keys() & self._completed.ours
+        return to_receive, to_send, logs_to_send, frontier.quarantine_digest(), self._completed.their_quarantine
+
     def poll(self, now: float, must_deliver: Callable[[bytes], bool] = lambda log_id: True) -> bool:
         """Return True once the barrier has passed. `must_deliver` selects the logs that the peer must receive."""
         if self.has_passed or not self._first.is_done:

@@ -24,6 +24,7 @@ class Cause(Enum):
         f"{NEWER_LINK[0]}, from another process",
         "replaced by a connection from a restarted or duplicate device",
     )
+    SYNC_ENDED = "the sync has ended", "the sync has ended"
     TIMED_OUT = "nothing heard for too long", "the connection timed out"
     ZONE_CHANGED = "this device was carried to another zone", "{closer} switched to another zone"
     WRONG_ZONE = "a {} node takes zone {} only from couriers and gateways", "it is in zone {} and this device in {}"

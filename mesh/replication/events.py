@@ -269,6 +269,14 @@ class PeerReady:
 
 
 @dataclass(frozen=True, slots=True)
+class FlushRequested:
+    """A peer waits until the accepted entries are durable (:mod:`.flush`). Only the library asks and answers."""
+
+    link: int
+    number: int
+
+
+@dataclass(frozen=True, slots=True)
 class LogReleased:
     """A log has left the hold-back queue, and may be delivered."""
 
@@ -321,6 +329,7 @@ Effect: TypeAlias = (
     | PeerPlan
     | PeerReady
     | InSync
+    | FlushRequested
     | LogReleased
     | ContactsReceived
     | ClockReceived

@@ -119,6 +119,8 @@ class Ingester:
         """Size of the fork proofs published by this process, by the serial of the device that forked."""
         self._untrusted_bytes: dict[bytes, int] = {}
         """Bytes accepted beyond the trusted prefix, by quarantined log."""
+        self.exempt_authors: list[int] = []
+        """The serials whose untrusted entries are limited only by their quota."""
         self._overflowing: set[bytes] = set()
         self._pending_reads: dict[int, _PendingRead] = {}
         self._tokens = 0
@@ -173,6 +175,7 @@ class Ingester:
         if (
             log_id not in self.frontier.quarantined
             or self._untrusted_bytes.get(log_id, 0) < UNTRUSTED_BYTES_PER_LOG_MAX
+            or self.frontier.logs[log_id].genesis.certificate.serial in self.exempt_authors
         ):
             return False
         return seq >= self._first_untrusted_seq(log_id)

@@ -29,7 +29,9 @@ f. Advance anti-entropy. It is only the fallback, so its frames queue behind the
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
@@ -148,6 +150,15 @@ class Node:
     def renew_untrusted_budget(self, log_id: bytes) -> None:
         """Accept more untrusted entries of a quarantined log, because an operator is loading them. Quotas apply."""
         self._ingester.renew_untrusted_budget(log_id)
+
+    @contextmanager
+    def lift_untrusted_budget(self, serial: int) -> Iterator[None]:
+        """Within the block, store an author's untrusted entries up to its quota."""
+        self._ingester.exempt_authors.append(serial)
+        try:
+            yield
+        finally:
+            self._ingester.exempt_authors.remove(serial)
 
     def restore(self, log_id: bytes, genesis: Genesis, branches: list[Branch], *, own: bool) -> list[Effect]:
         """Load a stored log at startup. It was validated when it was first accepted."""

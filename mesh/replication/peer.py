@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass, field
 
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.entry import Position
+from mesh.core.entry import NO_PREV, Position
 from mesh.replication.session import Session
 
 
@@ -31,6 +31,9 @@ class PeerState:
     """The heights that the peer has reported since its first survey. `has` also counts entries that are in transit."""
     matched_version: int = -1
     """The latest version of our frontier whose digest the peer has sent, since its first survey."""
+    flush_requests: int = 0
+    flush_reply: Position = Position(0, NO_PREV)  # noqa: RUF009  (immutable)
+    """The target in the peer's latest answer to a flush request."""
     served_at: float = -math.inf
     """Time at which the peer last delivered part of a backlog, as opposed to live entries."""
     eager: set[bytes] = field(default_factory=set)

@@ -5,9 +5,10 @@ from __future__ import annotations
 import math
 
 from mesh.replication.barrier import REPLY, REQUEST, BarrierRelay
-from mesh.replication.events import Effect, LogReleased
+from mesh.replication.events import Effect, FlushRequested, LogReleased
+from mesh.replication.flush import FLUSH
 from mesh.replication.holdback import HoldbackQueue
-from mesh.replication.messages import Message, Want
+from mesh.replication.messages import Message, Missing, Want
 from mesh.replication.survey import PING, Surveyor
 
 
@@ -23,10 +24,14 @@ class Waits:
     def intercept(self, link: int, message: Message, now: float, effects: list[Effect]) -> bool:
         """Observe a message. Return True if it needs no other handling, being a `Want` for a reserved log id."""
         self.surveyor.on_message(link, message)
-        if not isinstance(message, Want) or message.log_id not in {PING.log_id, REQUEST, REPLY}:
+        if isinstance(message, Missing) and message.log_id == FLUSH:
+            self.surveyor.links[link].flush_reply = message.target
+        if not isinstance(message, Want) or message.log_id not in {PING.log_id, REQUEST, REPLY, FLUSH}:
             return False
         if message.log_id == PING.log_id:
             effects += self.surveyor.answer_ping(link, message)
+        elif message.log_id == FLUSH:
+            effects.append(FlushRequested(link, message.target.seq))
         else:
             self.barriers.on_want(link, message, now)
         return True

@@ -264,7 +264,7 @@ class Host(ABC):
                 self._on_link_progress(effect)
             case events.Note():
                 self.notify(notices.OperatorNote(self._describe(effect)))
-            case events.LogReleased() | events.ClockReceived():
+            case events.LogReleased() | events.FlushRequested() | events.ClockReceived():
                 pass
 
     def _describe(self, note: events.Note) -> str:

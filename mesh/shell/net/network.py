@@ -7,8 +7,8 @@ This module opens and closes links. :mod:`mesh.replication.link_policy` decides 
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -202,6 +202,7 @@ class Network:
         self.device.links = self
         self.device.node.zone_bound = self.settings.zone_bound
         transport = TlsTransport(self.device.identity, self.report) if self.transport is None else self.transport
+        self.transport = transport
         try:
             while True:
                 bound = await self._listen(transport)
@@ -272,6 +273,57 @@ class Network:
         return bound
 
     # -- One link --------------------------------------------------------------------------------------------------
+
+    @asynccontextmanager
+    async def connect(self, endpoint: Endpoint) -> AsyncIterator[Link]:
+        """Dial once, for a link that lasts as long as the block. An existing link to that peer is used and left open.
+
+        Raises:
+            OSError, UnicodeError, trio.TooSlowError: The peer cannot be reached.
+            PeerError: One end refused the other.
+        """
+        assert self.transport is not None
+        assert self._peer_manager is not None, "the network must be running"
+        with trio.fail_after(HANDSHAKE_S_MAX):
+            stream = await self.transport.dial(endpoint.host, endpoint.port)
+        try:
+            with trio.fail_after(HANDSHAKE_S_MAX):
+                link = await self._find_or_admit(self.transport, stream, str(endpoint))
+        except BaseException:
+            await trio.aclose_forcefully(stream)
+            raise
+        if link.stream is not stream:
+            await trio.aclose_forcefully(stream)
+            yield link
+            return
+        link.route = None  # Neither end learns an address that it would dial again.
+        self._peer_manager.nursery.start_soon(self._run_temporary_link, link)
+        try:
+            yield link
+        finally:
+            self._disconnect(link.number, Cause.SYNC_ENDED)
+
+    async def _find_or_admit(self, transport: LinkTransport, stream: trio.abc.Stream, candidate: str) -> Link:
+        peer = await transport.authenticate(stream)
+        if peer.serial == self.device.certificate.serial:
+            raise PeerError(f"that is the address of {peer.name} itself, or of a copy")
+        if self._policy.link_to(peer) is None:  # Going on would replace the link.
+            instance = await exchange_instances(stream, self._duplicates.instance)
+            self._duplicates.connected(peer, instance)
+            if link := await self._admit(stream, Connection(peer, instance, candidate), trio.CancelScope()):
+                return link
+        if (number := self._policy.link_to(peer)) is None:
+            raise PeerError(f"there is no room for a link to {peer.name}, or it was refused recently; try again later")
+        return self.links[number]
+
+    async def _run_temporary_link(self, link: Link) -> None:
+        try:
+            with link.scope:
+                await link.run(self.device)
+                await _drain(link.stream)
+        finally:
+            self._on_link_ended(link)
+            await trio.aclose_forcefully(link.stream)
 
     async def _run_link(
         self, transport: LinkTransport, stream: trio.abc.Stream, candidate: str | None, expected: str | None = None

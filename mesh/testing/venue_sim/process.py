@@ -223,7 +223,7 @@ class SimProcess:
                 self.notes.append(text)
             case events.ContactsReceived():
                 self.world.notify_peer_manager(self.name, effect)
-            case events.PeerPlan() | events.LogReleased() | events.ClockReceived():
+            case events.PeerPlan() | events.LogReleased() | events.FlushRequested() | events.ClockReceived():
                 pass
 
     def _on_link_progress(self, effect: events.PeerReady | events.InSync, link: int) -> None:

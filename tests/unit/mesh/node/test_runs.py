@@ -189,6 +189,8 @@ async def test_revocation_keeps_more_logs_than_it_can_list(authority, start, tmp
         assert not [event async for event in b.read(cursor) if isinstance(event, Entry | Retraction)]
     async with start("b") as b:
         assert await numbers(b) == list(range(count))
+        assert await authority.accept_entries("a", b) == 1
+        assert await numbers(b) == list(range(count + 1))
 
 
 @pytest.mark.usefixtures("short_statements")
