@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import apsw
 
-from gateway.backends.cursors import Outbox
+from gateway.backends.cursors import DAMAGE_REMEDY, Outbox
 from gateway.settlement.accounting.ledger import Account
 from gateway.settlement.accounting.managed_amounts import managed_amounts
 from gateway.settlement.accounting.posted_amounts import (
@@ -24,6 +24,7 @@ from gateway.settlement.accounting.posted_amounts import (
 )
 from gateway.settlement.accounting.rebuild import TAP_GENERATION
 from gateway.settlement.accounting.revisions import WristbandHistory
+from gateway.settlement.accounting.rows import require_unchanged
 from gateway.settlement.storage.database import select
 from mesh.payments.entries.transaction import Transaction
 
@@ -125,6 +126,7 @@ def _encode_change(number: int, posted: PostedAmount) -> tuple[bytes | int, ...]
 def _decode_changes(rows: Iterable[tuple[Any, ...]]) -> Iterator[OutboxChange]:
     for number, name, revision, wristband, operation, account, holder, debit_minor, reason, *position, entry in rows:
         log, seq, entry_id = position
+        require_unchanged(entry, entry_id, DAMAGE_REMEDY)
         posted = PostedAmount(
             id=name,
             revision=revision,

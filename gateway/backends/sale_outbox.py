@@ -16,11 +16,11 @@ from typing import Final
 
 import apsw
 
-from gateway.backends.cursors import Outbox
+from gateway.backends.cursors import DAMAGE_REMEDY, Outbox
 from gateway.backends.sale_context import CONTEXT_TABLES, SaleContextIndex, log_order
 from gateway.backends.sale_event import SaleContext, SaleEvent, build_sale_event, sale_id, sale_revision
 from gateway.settlement.accounting.logs import BranchHead, LedgerLog, LedgerLogs, concerns_sales
-from gateway.settlement.accounting.rows import LedgerRows
+from gateway.settlement.accounting.rows import LedgerRows, require_unchanged
 from gateway.settlement.storage.database import select, transaction
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind
@@ -53,7 +53,7 @@ INSERT INTO sale VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (name) DO UPDATE SE
 WHERE excluded.revision > sale.revision
 """
 _QUEUED: Final = """
-SELECT change, name, revision, context, data FROM sale JOIN entry USING (log, seq, id)
+SELECT change, name, revision, context, id, data FROM sale JOIN entry USING (log, seq, id)
 WHERE change > ? ORDER BY change LIMIT ?
 """
 _COPIES: Final = """
@@ -87,7 +87,8 @@ class SaleOutbox(Outbox[SaleChange]):
 
     def changes_after(self, change: int, limit: int) -> list[SaleChange]:
         changes, rows = [], 0
-        for number, name, revision, encoded, data in select(self._db, _QUEUED, (change, limit)):
+        for number, name, revision, encoded, entry_id, data in select(self._db, _QUEUED, (change, limit)):
+            require_unchanged(data, entry_id, DAMAGE_REMEDY)
             entry, context = decode_entry(data), SaleContext.decode(encoded)
             # A price list that arrived after this revision must not change its content.
             names = self._index.product_names(decode_sale(entry.body).order.catalogue) if context.has_catalogue else {}
@@ -142,7 +143,8 @@ class SaleOutbox(Outbox[SaleChange]):
         """Scan the next entries of a branch. In a forked log this also visits other branches, which is harmless."""
         first = self._next_seq.get((log.number, head.branch), 0)
         end = min(first + limit, head.position.seq + 1)
-        for _, data in self._rows.entries(log.number, first, end - 1):
+        for entry_id, data in self._rows.entries(log.number, first, end - 1):
+            require_unchanged(data, entry_id, DAMAGE_REMEDY)
             entry = decode_entry(data)
             if entry.kind == Kind.SALE:
                 with suppress(InvalidEntry):

@@ -14,13 +14,14 @@ from pathlib import Path
 
 from gateway.fiscal.ordering import MoneyLog, ReceiptCopy, decode_document, order_sales
 from gateway.fiscal.outbox import ProcessedSale
-from gateway.settlement.accounting.rows import LedgerRows, LedgerUnavailable, LogRow
+from gateway.settlement.accounting.rows import LedgerRows, LedgerUnavailable, LogRow, require_unchanged
 from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.errors import PeerError
+from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.catalogue import Catalogue, decode_catalogue
 from mesh.payments.entries.sale import SaleBody, decode_sale
 from mesh.payments.views.register.open_product import open_product
@@ -160,7 +161,7 @@ class LedgerSalesSource:
         if log is None:
             return None
         with self._snapshot() as rows:
-            entries = [decode_entry(data) for _, data in rows.entries(log.number, sent.seq, sent.seq)]
+            entries = [decode_entry(data) for data in _read_intact(rows, log.number, sent.seq, sent.seq)]
         bodies = (decode_sale(entry.body) for entry in entries if entry.kind == Kind.SALE)
         return next((body for body in bodies if body.nonce == sent.nonce), None)
 
@@ -215,13 +216,21 @@ class LedgerSalesSource:
 
     def _read_price_lists(self, rows: LedgerRows, number: int) -> None:
         price_lists = list(self._price_lists)  # A copy, because another thread may be in `prices`.
-        for _, data in rows.entries(number, self._manager_seqs.get(number, 0) + 1):
+        for data in _read_intact(rows, number, self._manager_seqs.get(number, 0) + 1):
             entry = decode_entry(data)
             self._manager_seqs[number] = entry.seq
             if entry.kind == Kind.CATALOGUE:
                 with suppress(PeerError):
                     price_lists.append((entry.time_ms, decode_catalogue(entry.body)))
         self._price_lists = sorted(price_lists, key=lambda item: item[0])
+
+
+def _read_intact(rows: LedgerRows, log: int, first_seq: int, last_seq: int = ENTRY_SEQ_MAX) -> list[bytes]:
+    """A declaration cannot be taken back, so damage pauses the agent."""
+    stored = rows.entries(log, first_seq, last_seq)
+    for entry_id, data in stored:
+        require_unchanged(data, entry_id, "restore a backup of the ledger")
+    return [data for _, data in stored]
 
 
 def _follows(log: LogRow, earlier: LogRow) -> bool:
@@ -243,10 +252,10 @@ def _read_unprocessed(
     """
     if log.entries == 1 + log.done_seq:
         return []
-    stored = [data for _, data in rows.entries(log.number, log.done_seq + 1)]
+    stored = _read_intact(rows, log.number, log.done_seq + 1)
     if not stored or decode_entry(stored[-1]).seq != log.entries - 1:
         log.done_seq = log.done_receipt = 0
-        return [decode_entry(data) for _, data in rows.entries(log.number, 1)]
+        return [decode_entry(data) for data in _read_intact(rows, log.number, 1)]
     first_seq = log.done_seq + 1
     for seq, data in enumerate(stored, first_seq):
         document = None if seq in skipped else decode_document(decode_entry(data))

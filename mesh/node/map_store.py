@@ -89,7 +89,7 @@ class MapStore:
         has_wal = Path(f"{self._path}-wal").exists()
         self._file = StoreFile(self._path, "NORMAL", layout=_LAYOUT, is_rebuildable=True)
         self._db = self._file.db
-        self._db.create_scalar_function("crc32", crc32, 1, deterministic=True)
+        self._db.create_scalar_function("crc32", crc32, 1, deterministic=True)  # type: ignore[arg-type]
         with self._transaction():
             self._verify(with_indexes=has_wal)
             try:

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 from gateway.settlement.accounting.authorisation import CheckRow
 from gateway.settlement.accounting.ledger import AbortRow, Account, PostingLines
 from mesh.core.codec import encode
+from mesh.core.entry import entry_id
 from mesh.errors import StorageError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.stock import StockKey
@@ -30,6 +31,12 @@ class LedgerDamaged(StorageError):
 
 class LedgerUnavailable(StorageError):
     """The ledger's database cannot be used now, or another process writes it. Load the ledger again to continue."""
+
+
+def require_unchanged(data: bytes, id_prefix: bytes, remedy: str) -> None:
+    """Raise :class:`LedgerDamaged` unless a stored entry still has its id. Call it before passing the entry on."""
+    if not entry_id(data).startswith(id_prefix):
+        raise LedgerDamaged(f"the ledger's copy of entry {id_prefix.hex()} is damaged: {remedy}")
 
 
 class LogRow(NamedTuple):

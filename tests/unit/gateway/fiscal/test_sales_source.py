@@ -18,6 +18,7 @@ from gateway.settlement_api import OfferedBatch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import Tender, open_amount_line
+from tests.support.devices.replicas import flip_bit
 from tests.support.factory import LogWriter, Venue
 from tests.support.fiscal.sales import BEERS, PRICES, sold
 from tests.support.histories import tickets
@@ -137,3 +138,12 @@ def test_ticket_load_is_no_sale_and_does_not_hold_up_the_sales_around_it(ledger)
     sell(gate, 2)
     assert ledger.receive(scene.office, gate) == {"Gate A"}
     assert [item.body.number for item in ledger.source.waiting("Gate A", {}).sales] == [1, 2]
+
+
+def test_damaged_sale_is_not_declared(ledger):
+    log = LogWriter(ledger.venue.device(BAR, Role.READER))
+    sell(log, 1, 2)
+    ledger.receive(log)
+    flip_bit(ledger.directory / DATABASE_FILE, log.entries[1])
+    with pytest.raises(LedgerUnavailable, match="is damaged: restore"):
+        ledger.numbers()
