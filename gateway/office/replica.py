@@ -157,7 +157,7 @@ class Loader:
         while self._wait_until_due():
             started, cpu_s, error = time.monotonic(), time.thread_time(), None
             try:
-                self._load()
+                self.load()
             except Exception as failure:  # noqa: BLE001  # Visitors must learn of every failure, including a bug.
                 error = describe_failure(failure)
             with self._changed:
@@ -182,7 +182,8 @@ class Loader:
             self._due_at = time.monotonic() + IDLE_RELOAD_S
             return not self._is_stopped
 
-    def _load(self) -> None:
+    def load(self) -> None:
+        """Replace the snapshot now. Do not call this while :meth:`run` does."""
         self._limit_wal()
         gc.collect()  # A page may still have been using the last snapshot but one at the previous collection.
         synced_at, version = self._sync.synced_at, store_version(self._venue)

@@ -22,6 +22,9 @@ from reader.chips.timing import LAYOUTS, Chip
 
 _DISKS = "This machine's disk, a RAM disk, or simulated flash storage."
 _BULK_TRANSFER_OPTIONS = ("held", "arriving", "gives_way", "frequent_checkpoints")
+_sales_option = click.option(
+    "--sales", default=REFERENCE_SALES, show_default=True, type=click.IntRange(2000), help="Size of the festival."
+)
 _readers_option = click.option(
     "--readers", default=REFERENCE_READERS, show_default=True, type=click.IntRange(5, 500), help="Bars and tills."
 )
@@ -265,13 +268,26 @@ def payouts(claims: int, readers: int, keep: Path | None, max_transfers: int | N
         click.echo(json.dumps(result))
         return
     for name, usage in result["commands"].items():
-        click.echo(f"payouts {name}: {usage['cpu_s']:.1f} CPU s, {usage['wall_s']:.1f} s, {usage['peak_mb']} MB")
+        click.echo(f"payouts {name}: {_format_usage(usage)}")
 
 
 @bench.command()
-@click.option(
-    "--sales", default=REFERENCE_SALES, show_default=True, type=click.IntRange(2000), help="Size of the festival."
-)
+@_sales_option
+@_readers_option
+@_keep_option
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+def closing(sales: int, readers: int, keep: Path | None, *, as_json: bool) -> None:
+    """Time the end of a festival: lost readers, standard outcomes, an archive, payouts and expiry.
+
+    Runs the real office, gateway and settlement service on loopback. Linux only.
+    """
+    from mesh.bench.festival.closing import measure_closing  # noqa: PLC0415 - like `festival`
+
+    _print_result(measure_closing(sales, readers, keep, _report_progress), _show_closing, as_json=as_json)
+
+
+@bench.command()
+@_sales_option
 @_readers_option
 @_keep_option
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
@@ -305,6 +321,16 @@ def _report_progress(text: str) -> None:
 
 def _quiet(text: str) -> None:
     """Discard progress messages in JSON mode."""
+
+
+def _format_usage(usage: dict[str, float]) -> str:
+    formats = {"cpu_s": "{:.1f} CPU s", "wall_s": "{:.1f} s", "peak_mb": "{} MB"}
+    return ", ".join(formats[key].format(figure) for key, figure in usage.items())
+
+
+def _show_closing(result: dict[str, Any]) -> None:
+    for name, usage in result["steps"].items():
+        echo(f"{name}: {_format_usage(usage)}")
 
 
 def _show_settle(result: dict[str, Any]) -> None:

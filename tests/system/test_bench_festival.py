@@ -89,6 +89,26 @@ def test_command_reuses_kept_stores_and_refuses_incomplete_ones(tmp_path, forked
     assert f"{kept.path} is not a complete festival" in unwrap(result.stderr)
 
 
+@pytest.mark.soak
+def test_closing_is_measured_from_the_lost_readers_to_the_expiry(tmp_path):
+    command = ("bench", "closing", "--sales=2000", "--readers=10", f"--keep={tmp_path}")
+    result = CliRunner().invoke(main, command, catch_exceptions=False)
+    assert result.exit_code == 0, result.stderr
+    steps = dict(line.split(": ") for line in result.stdout.splitlines())
+    assert {"night finish --dry-run", "night close", "payouts export", "night, after expiry"} <= steps.keys()
+    assert all("CPU s" in usage for usage in steps.values())
+
+
+@pytest.mark.full
+def test_ended_festival_waits_only_for_its_lost_reader_and_the_spare(tmp_path):
+    stores = prepare_festival(tmp_path, FestivalSize(sales=1000, readers=5, has_ended=True), ignore)
+    result = CliRunner().invoke(main, ("night", "show", str(stores.device(DeviceName.GATEWAY)), "--json"))
+    awaited = {device["name"] for device in json.loads(result.stdout)["devices"] if not device["is_complete"]}
+    assert awaited == {"reader 1", "spare"}
+    assert stores.read_manifest().lost_readers == ["reader 1"]
+    assert ledger_report(stores.device(DeviceName.SETTLEMENT))["missing"]
+
+
 def test_live_measurement_is_invalid_if_an_entry_was_not_stored(tmp_path):
     BatchStore(tmp_path / REPLICA_FILE, Durability.PROCESS).close()
     with pytest.raises(InvalidMeasurement, match="did not store 3 of the entries"):

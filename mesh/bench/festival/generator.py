@@ -50,6 +50,8 @@ ABORT_SHARE: Final = 0.005
 VOID_SHARE: Final = 0.005
 VOUCHER_SHARE: Final = 0.01
 CASH_SHARE: Final = 0.02
+OFFLINE_SHARE: Final = 1 / 12
+"""Lost readers are offline for this last part of the festival: three hours at the reference size."""
 TAIL_ENTRIES: Final = SYSTEM_RUNTIME.checkpoint_entries
 """The worst case for a restart: the device was killed when its next checkpoint was due."""
 _SALES_PER_FLUSH: Final = 20_000
@@ -94,12 +96,14 @@ class _Festival:
         """None while the devices are switched off."""
         self._closed_logs: dict[Author, list[KnownHead]] = {}
         """The heads of the money logs that each register has closed."""
+        self._lost: list[Author] = []
 
     def play(self, report: Callable[[str], None]) -> Manifest:
         sales = self._size.sales
         opening_ms = unix_ms() - _opening_time_ms(sales)
         double_spends = self._rng.sample(range(sales), SAMPLE_COUNTS[Sample.DOUBLE_SPENT])
         sample_numbers = {sale: number for number, sale in enumerate(double_spends)}
+        replacements = set(self._rng.sample(range(sales), self._size.replacements))
         for sale in range(sales):
             if sale and sale % SALES_PER_DAY == 0:
                 self._close_day()
@@ -108,6 +112,10 @@ class _Festival:
                 self._open_day(is_first=sale == 0)
             if sale in sample_numbers:
                 self._spend_twice(sample_numbers[sale])
+            if sale in replacements:
+                self._replace_wristband()
+            if sale == round(sales * (1 - OFFLINE_SHARE)):
+                self._lose_readers()
             self._serve_guest(self._rng.choice(self._bars))
             if (sale + 1) % _SALES_PER_FLUSH == 0:
                 self._stores.flush()
@@ -116,6 +124,8 @@ class _Festival:
         return self._finish()
 
     def _deliver(self, author: Author, log: OpenLog, commit: Commit) -> None:
+        if author in self._lost:
+            return
         self._stores.add(author, commit)
         self._ledger.add(commit)
         self._acknowledger.on_appended(log)
@@ -139,6 +149,12 @@ class _Festival:
             self._trading.drawers.open(register)
         self._heartbeats = Heartbeats(self._journal, (*self._registers, self._gateway))
 
+    def _change_shift(self) -> None:
+        for register in self._registers:
+            self._trading.drawers.count(register)
+            self._trading.drawers.open(register)
+        self._acknowledger.drain()
+
     def _close_day(self) -> None:
         for author in self._registers:
             self._trading.drawers.count(author)
@@ -152,7 +168,7 @@ class _Festival:
         seen = b"".join(
             serial_suffix(other.certificate.serial) + other.money_log.log_id[:PREFIX_BYTES]
             for other in self._closed_logs
-            if other is not author and other.money_log is not None
+            if other not in (author, *self._lost) and other.money_log is not None
         )
         heads = self._closed_logs.setdefault(author, [])
         heads.append(author.money_log.head)
@@ -176,6 +192,17 @@ class _Festival:
         sell = trading.sell_and_void if rng.random() < VOID_SHARE else trading.sell
         self._wristbands[guest] = sell(bar, wristband)
 
+    def _replace_wristband(self) -> None:
+        guest = self._rng.randrange(len(self._wristbands))
+        lost = self._trading.fund(self._wristbands[guest])
+        self._wristbands[guest] = self._trading.replace_wristband(lost)
+
+    def _lose_readers(self) -> None:
+        """Let some bars go on selling in new logs, which nobody receives."""
+        self._lost = self._venue.bars[: self._size.lost_readers]
+        for bar in self._lost:
+            bar.restart()
+
     def _spend_twice(self, number: int) -> None:
         spent = self._trading.spend_twice(self._rng.sample(self._venue.bars, 2), self._new_guest())
         self._save(Sample.DOUBLE_SPENT, number, spent)
@@ -196,24 +223,27 @@ class _Festival:
     def _finish(self) -> Manifest:
         self._save_new_guests(Sample.VALID)
         originals = self._save_new_guests(Sample.STALE)
-        for register in self._registers:  # A change of shift, since the festival is still running.
-            self._trading.drawers.count(register)
-            self._trading.drawers.open(register)
-        self._acknowledger.drain()
+        if self._size.has_ended:
+            self._close_day()
+        else:
+            self._change_shift()
         self._stores.finish()
         self._ledger.finish(self._acknowledger.logs.values())
-        tail_entries, journal = self._write_tail(originals), self._journal
+        tail = [] if self._size.has_ended else self._sell_tail(originals)
+        save_tail(self._directory.tail, tail)
+        journal = self._journal
         return Manifest(
             entries={kind.name: count for kind, count in journal.entries.most_common()},
             entry_bytes={kind.name: size for kind, size in journal.entry_bytes.most_common()},
             acknowledgement_bytes=sum(journal.entry_bytes[kind] for kind in ACKNOWLEDGEMENT_KINDS),
-            tail_entries=tail_entries,
+            tail_entries=sum(len(commit.entries) for commit in tail),
             sales_minor=self._trading.sales_minor,
             all_sales_minor=self._trading.drawers.receipts_minor,
+            lost_readers=[bar.certificate.name for bar in self._lost],
         )
 
-    def _write_tail(self, originals: list[Wristband]) -> int:
-        """Save unsettled sales of other bars, which expose the stale copies. Return the number of entries."""
+    def _sell_tail(self, originals: list[Wristband]) -> list[Commit]:
+        """Return unsettled sales of other bars, which expose the stale copies."""
         tail: list[Commit] = []
         self._journal.on_commit = lambda author, log, commit: tail.append(commit)
         before = self._journal.entries.total()
@@ -221,5 +251,4 @@ class _Festival:
             self._trading.sell(self._rng.choice(self._venue.bars), wristband)
         while self._journal.entries.total() < before + TAIL_ENTRIES:
             self._serve_guest(self._rng.choice(self._venue.bars))
-        save_tail(self._directory.tail, tail)
-        return self._journal.entries.total() - before
+        return tail

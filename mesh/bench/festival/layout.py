@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from enum import StrEnum
 from pathlib import Path
@@ -46,6 +47,16 @@ SAMPLE_COUNTS: Final = {Sample.VALID: 200, Sample.STALE: 50, Sample.DOUBLE_SPENT
 class FestivalSize:
     sales: int
     readers: int = REFERENCE_READERS
+    has_ended: bool = False
+    """The bars have closed for the last time, and some readers and wristbands were lost. Otherwise they still sell."""
+
+    @property
+    def lost_readers(self) -> int:
+        return max(1, self.readers // 50) if self.has_ended else 0
+
+    @property
+    def replacements(self) -> int:
+        return self.sales // 500 if self.has_ended else 0
 
     @property
     def wristbands(self) -> int:
@@ -64,6 +75,8 @@ class Manifest:
     """Wristband sales less voids."""
     all_sales_minor: int
     """Sales less refunds by all payment methods."""
+    lost_readers: Sequence[str] = ()
+    """Their last entries are in the totals, but in no store."""
     format: int = FORMAT
 
 
@@ -73,7 +86,8 @@ class FestivalDirectory:
 
     @classmethod
     def under(cls, parent: Path, size: FestivalSize) -> FestivalDirectory:
-        return cls(parent.resolve() / f"{size.sales}-sales-{size.readers}-readers")
+        suffix = "-ended" if size.has_ended else ""
+        return cls(parent.resolve() / f"{size.sales}-sales-{size.readers}-readers{suffix}")
 
     @property
     def office(self) -> Path:

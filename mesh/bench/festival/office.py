@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import ssl
 import time
 from dataclasses import dataclass
@@ -24,6 +23,7 @@ import trio
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
 from mesh.bench.festival.live import run_reader
 from mesh.bench.festival.live_traffic import Phase
+from mesh.bench.festival.organiser import copy_synced_office
 from mesh.bench.festival.programs import (
     TIMEOUT_S,
     InvalidMeasurement,
@@ -37,9 +37,6 @@ from mesh.bench.festival.run import Report, prepare_festival
 from mesh.bench.machine import describe_machine
 from mesh.demo.event import LOOPBACK
 from mesh.office.manager import open_manager
-from mesh.office.registry_recovery import confirm_moved
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
-from mesh.shell.storage.store import REPLICA_FILE
 
 _PAGES: Final = (
     *("/", "/sales", "/sales?night=1", "/sales/csv", "/wristbands?amount=70", "/wristbands?number={case}"),
@@ -61,9 +58,7 @@ def measure_office(size: FestivalSize, keep: Path | None, report: Report) -> dic
         stores = prepare_festival(keep or Path(scratch), size, report)
         copy = stores.copy_to(Path(scratch, "copy"), DeviceName.BAR)
         stores.copy_keys_to(copy, DeviceName.GATEWAY, DeviceName.SETTLEMENT)
-        shutil.copytree(stores.office, copy.office, dirs_exist_ok=True)
-        confirm_moved(copy.office)
-        shutil.copy(stores.device(DeviceName.GATEWAY) / REPLICA_FILE, copy.office / MANAGER_DIRECTORY)
+        copy_synced_office(stores, copy)
         return {"sales": size.sales, "phases": trio.run(_measure, copy, size, report), "machine": describe_machine()}
 
 
@@ -74,7 +69,7 @@ async def _measure(directory: FestivalDirectory, size: FestivalSize, report: Rep
     async with run_reader(directory, size, [_TRAFFIC]) as live, open_programs(directory) as programs:
         peer = await peer_option(live.reader)
         report("first start")
-        office = await _Office.start(programs, peer)
+        office = await RunningOffice.start(programs, peer)
         phases = {"first start": await office.visit_pages(until_s=0)}
         tls = ssl.create_default_context(cafile=directory.office / "office.pem")
         team = [await office.pair(f"Phone{number}", tls) for number in range(len(_TEAM_PAGES))]
@@ -88,16 +83,15 @@ async def _measure(directory: FestivalDirectory, size: FestivalSize, report: Rep
             phases["with sales arriving"] = await office.visit_pages(until_s)
         phases["with sales arriving"]["slowest_ms"] |= {f"{page} (paired)": ms for page, ms in team_ms.items()}
         await office.require_total(directory.device(DeviceName.BAR))
-        office.program.child.process.terminate()
-        await office.program.child.process.wait()
+        await office.stop()
         report("restart")
-        office = await _Office.start(programs, peer)
+        office = await RunningOffice.start(programs, peer)
         phases["restart"] = await office.visit_pages(until_s=0)
     return phases
 
 
 @dataclass(slots=True)
-class _Office:
+class RunningOffice:
     program: Program
     origin: str
     browser: OpenerDirector
@@ -105,7 +99,7 @@ class _Office:
     """From the launch until the sales were shown."""
 
     @classmethod
-    async def start(cls, programs: Programs, peer: str) -> _Office:
+    async def start(cls, programs: Programs, peer: str) -> RunningOffice:
         network = ("--port=0", "--join-port=0", "--no-mdns", f"--interface={LOOPBACK}", f"--share={LOOPBACK}:0", peer)
         child = await programs.group.start(
             "office", "office", f"--venue={programs.directory.office}", *network, "--json"
@@ -120,13 +114,17 @@ class _Office:
         office.ready_s = program.usage().wall_s
         return office
 
-    async def pair(self, name: str, tls: ssl.SSLContext) -> _Office:
+    async def stop(self) -> None:
+        self.program.child.process.terminate()
+        await self.program.child.process.wait()
+
+    async def pair(self, name: str, tls: ssl.SSLContext) -> RunningOffice:
         """Return the office as a help desk's browser sees it."""
         form = "_page=/team&_token=" + re.findall(r'"_token" value="(.*?)"', await self.fetch("/team"))[0]
         page = await self.fetch("/team/invite", f"{form}&name={name}&role=help_desk".encode())
         origin, secret = re.findall(r"(https://\S+)/\?pair#([\w-]+)", page)[0]
         browser = build_opener(ProxyHandler({}), HTTPSHandler(context=tls), HTTPCookieProcessor(CookieJar()))
-        paired = _Office(self.program, origin, browser)
+        paired = RunningOffice(self.program, origin, browser)
         page = await paired.fetch("/sign-in", f"token={secret}".encode(), expected=HTTPStatus.FORBIDDEN)
         await self.fetch("/team/confirm", f"{form}&code={re.findall('[0-9]{3} [0-9]{3}', page)[0]}".encode())
         return paired

@@ -16,7 +16,13 @@ from mesh.payments.entries.latency_body import Measure, TapTimes, summarise_taps
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import NONCE_BYTES, ON_SITE, LineKind, Order, OrderLine, SaleBody, Tender, derive_tap_id
 from mesh.payments.entries.tap_body import TAP_ID_BYTES, AbortBody, TapBody
-from mesh.payments.entries.wristband_record import NO_PARENT, RECORD_SIGNATURE_DOMAIN, WristbandRecord, record_hash
+from mesh.payments.entries.wristband_record import (
+    NO_PARENT,
+    RECORD_BYTES,
+    RECORD_SIGNATURE_DOMAIN,
+    WristbandRecord,
+    record_hash,
+)
 from mesh.payments.formats.wristband_id import card_id
 from mesh.payments.views.register.vat import net_amounts
 from mesh.payments.views.register.voucher_number import make_voucher_number
@@ -66,6 +72,13 @@ class Trading:
         till, tap_id = self._rng.choice(self._venue.tills), self._rng.randbytes(TAP_ID_BYTES)
         self.drawers.add_cash(till, TOP_UP_MINOR)
         return self._tap(till, wristband, operation, TOP_UP_MINOR, tap_id)
+
+    def replace_wristband(self, lost: Wristband) -> Wristband:
+        """Move the balance to a new wristband at any till."""
+        till = self._rng.choice(self._venue.tills)
+        tap_id = self._rng.randbytes(TAP_ID_BYTES)
+        record = lost.sealed[:RECORD_BYTES]
+        return self._tap(till, self.blank_wristband(), Operation.REISSUE, lost.balance_minor, tap_id, about=record)
 
     def sell(self, bar: Author, wristband: Wristband) -> Wristband:
         return self._charge(bar, wristband, self._sale(bar, self._rng.choice(self._baskets)))
