@@ -29,6 +29,7 @@ from mesh.payments.views.night.report import Drawer
 from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope, scope_kind
 from mesh.payments.views.register.sales import ProductNameLookup, product_names
 from mesh.payments.views.reports.top_up_search import TopUpIndex
+from mesh.progress import show_step
 
 CACHE_DIRECTORY: Final = "sales-cache"
 TURN_CPU_S: Final = 5.0
@@ -101,3 +102,16 @@ class SalesReader:
         currency, name_of = event_config(views).currency, product_names(views.catalogue.known())
         cashiers, bars = cashier_names(views.staff.known()), views.venue.bars()
         return Sales(currency, copy(self._index), name_of, periods, adjustments, cashiers, bars, Sellers(holdings))
+
+
+def cached_takings(venue: Path, holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]]) -> TakingsReport:
+    """Return the whole event's takings for a command, reading only the sales that the office's cache lacks."""
+    views = holdings.views
+    nights = find_nights(views)
+    index = TakingsIndex(venue / CACHE_DIRECTORY)
+    with show_step("Reading sales") as update:
+        for done, total in index.update_in_steps(holdings, unposted, NightIndex(nights)):
+            update(done, total)
+    report = index.report(None, product_names(views.catalogue.known()))
+    report.add_adjustments(place_adjustments((signed.body for signed in night_adjustments(views, nights)), views), None)
+    return report

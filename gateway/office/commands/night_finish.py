@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,8 +11,11 @@ from gateway.office.closing_steps import TITLES, closing_steps
 from gateway.office.commands.adjust import signing_options
 from gateway.office.commands.publish import decide_and_publish
 from gateway.office.payout_steps import Status
+from gateway.office.sales_reader import cached_takings
 from gateway.office.text.closing import closing_document, preview_lines, settled_text
-from gateway.settlement.journal.reading import read_journal, read_unpaid_claims
+from gateway.settlement.journal.entries import EventJournal, build_journal
+from gateway.settlement.journal.reading import add_claims, read_unpaid_claims
+from gateway.settlement.reports.sellers import Sellers
 from mesh.commands.inspection import print_json
 from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.office.adjustments.plan import CannotAdjust
@@ -22,7 +24,7 @@ from mesh.office.closing.plan import ClosingPlan, settle_doubts
 from mesh.office.manager import manager_holdings
 from mesh.office.revoke import resolve_devices
 from mesh.payments.formatting.table import format_table
-from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.assemble import NightReporter
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.runtime import unix_ms
 
@@ -97,8 +99,15 @@ def finish(
 
 def _print_result(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: bool) -> None:
     with manager_holdings(venue) as holdings:
-        journal = partial(read_journal, holdings, read_unpaid_claims(venue, holdings.views, {}))
-        steps = closing_steps(venue, holdings, night_report(holdings, unix_ms()), journal)
+        reporter = NightReporter(holdings, unix_ms(), None, None)
+        report = reporter.report()
+
+        def read_journal() -> EventJournal:
+            takings = cached_takings(venue, holdings, reporter.money.unposted)
+            journal = build_journal(holdings, reporter.money, report, takings, Sellers(holdings))
+            return add_claims(journal, holdings, read_unpaid_claims(venue, holdings.views, {}))
+
+        steps = closing_steps(venue, holdings, report, read_journal)
     if as_json:
         listed = [{"step": name, "status": step.status.name.lower(), "text": step.text} for name, step in steps.items()]
         print_json({**closing_document(plan), "is_signed": is_signed, "steps": listed})

@@ -131,24 +131,24 @@ class DirectoryOffice:
     def _select(
         self, names: Sequence[str] | None, earlier_runs: str | None, store: ClaimStore, views: DeviceViews
     ) -> list[Run]:
-        runs = find_runs(views)
+        known = find_runs(views)
         if names is not None:
-            named = [select_run(runs, name) for name in names] or [select_run(runs, None)]
+            named = [select_run(known, name) for name in names] or [select_run(known, None)]
             runs = list({run.id: run for run in named}.values())
         else:
             begun = store.unfinished_exports()
             runs = [
                 run
-                for run in runs
+                for run in known
                 if (run.id in begun and not run.is_cancelled)
                 or (run.in_state(PayoutState.PENDING) and not run.releases)
             ]
         if not runs:
             raise PayoutRefused("no signed run awaits its export. To get a run's files again, name that run")
-        self._check_after_restore(views, min(runs, key=lambda run: bool(run.releases)), earlier_runs)
+        self._check_after_restore(views, known, min(runs, key=lambda run: bool(run.releases)), earlier_runs)
         return runs
 
-    def _check_after_restore(self, views: DeviceViews, run: Run, stated: str | None) -> None:
+    def _check_after_restore(self, views: DeviceViews, known: Sequence[Run], run: Run, stated: str | None) -> None:
         """Ask for the earlier runs, once for each copy of the office and epoch of the ledger.
 
         The event's only ledger vouches for a restored office if it is the original. Repeating an export pays no more.
@@ -161,7 +161,7 @@ class DirectoryOffice:
         identity = identify_file(key_file)
         checked = self.venue / f"runs-checked-{identity.name}-{(epoch or b'').hex()}"
         if stated or (may_lack_runs and not run.releases and not (identity.is_unique and checked.exists())):
-            check_earlier_runs(views, run, stated)
+            check_earlier_runs(views, known, run, stated)
             if not (run.releases or checked.exists()):  # The runs before a repeated one need not be all.
                 write_new_file(checked, b"")
 

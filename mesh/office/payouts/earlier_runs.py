@@ -6,11 +6,12 @@ organiser's bank records can.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from mesh.core.text import format_count
 from mesh.office.payouts.planning import event_config
-from mesh.office.payouts.runs import PayoutRefused, Run, find_runs, select_by_id
+from mesh.office.payouts.runs import PayoutRefused, Run, select_by_id
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.remedies import CancelRun, ListAdjustments, advise, option
@@ -31,8 +32,8 @@ def recovery_logs(holdings: Holdings) -> list[bytes]:
     return list(filter(holdings.views.closes.has_postings, holdings.geneses))
 
 
-def check_earlier_runs(views: DeviceViews, run: Run, stated: str | None) -> None:
-    """Refuse to export `run` unless the office has exactly the exported runs that the organiser lists.
+def check_earlier_runs(views: DeviceViews, runs: Iterable[Run], run: Run, stated: str | None) -> None:
+    """Refuse to export `run` unless the exported ones among `runs` are exactly those that the organiser lists.
 
     `stated` is their ids, separated by commas or spaces, or :data:`NO_RUNS`.
     """
@@ -48,7 +49,7 @@ def check_earlier_runs(views: DeviceViews, run: Run, stated: str | None) -> None
             ". ",
             ask_about_payments_by_hand(views),
         )
-    exported = {known.id: known for known in find_runs(views) if _is_exported(known)}
+    exported = {known.id: known for known in runs if _is_exported(known)}
     listed = {select_by_id(exported, name, "exported run", _LOAD_ADVICE).id for name in names if name != NO_RUNS}
     unlisted = [other for other in exported.values() if other.id != run.id and other.id not in listed]
     omitted = [other.name for other in unlisted if _has_transfers(other)]  # Donations are in no bank's records.

@@ -34,7 +34,7 @@ def to_sepa_text(text: str, chars_max: int, spellings: Mapping[str, str] = SPELL
 
 def has_sepa_spelling(name: str) -> bool:
     """Return False if :func:`to_sepa_text` would lose a letter of this name."""
-    return name.isascii() or all(_convert(char, SPELLINGS).strip() for char in name if char.isalpha())
+    return all(_convert(char, SPELLINGS).strip() for char in name if not char.isascii() and char.isalpha())
 
 
 def _convert_word(word: str, spellings: Mapping[str, str]) -> str:

@@ -186,7 +186,7 @@ def restore_laptop(festival: Festival, step: Step) -> None:
     venue.replace_ledger(festival.rng.getrandbits(64), directory)
     stated = ",".join(transfer.run for transfer in festival.bank.transfers)
     try:
-        check_earlier_runs(backup.views, Run(b"", (), ()), stated or NO_RUNS)
+        check_earlier_runs(backup.views, find_runs(backup.views), Run(b"", (), ()), stated or NO_RUNS)
     except PayoutRefused as error:
         festival.story.append(f"  Refused: {error}")
         venue.load(lost, backup, recovery_logs(lost.as_holdings()))

@@ -3,6 +3,7 @@
 import json
 import re
 from dataclasses import replace
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -10,9 +11,11 @@ from gateway.office.form_data import FIELDS_MAX
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.office.closing import plan
 from mesh.payments.entries.end import EndBody, UnfinishedTap
+from mesh.payments.views.night import shifts
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.shell.storage.checkpoint_file import CheckpointFile
 from tests.support.factory import LogWriter, Wristband
 from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
@@ -173,3 +176,14 @@ def test_command_previews_changes_and_signs_once(ended):
     signed = ended.command("night", "finish")
     assert "Settled 1 item" in signed and "Settle open items Done" in signed and ended.balance() == 250_00
     assert "There was nothing to sign" in ended.command("night", "finish", "--yes")
+
+
+def test_second_preview_reads_no_sale_and_syncs_with_one_open_manager(ended, monkeypatch):
+    monkeypatch.setattr(shifts, "posted_entries", read_log := Mock(wraps=shifts.posted_entries))
+    first = ended.command("night", "finish", "--dry-run")
+    assert read_log.called
+    read_log.reset_mock()
+    with patch.object(CheckpointFile, "open", autospec=True, side_effect=CheckpointFile.open) as open_event:
+        assert ended.command("night", "finish", "--dry-run") == first
+    assert not read_log.called
+    assert open_event.call_count == 3  # The sync, the preview and the steps.

@@ -5,6 +5,7 @@ import subprocess
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
+from unittest.mock import Mock, patch
 
 import pytest
 import trio
@@ -18,13 +19,16 @@ from mesh.office.adjustments.expiry import plan_expiry
 from mesh.office.cases import record_charge
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.directory import DirectoryOffice
+from mesh.office.payouts.selection import current_claims
 from mesh.office.registry_recovery import confirm_moved
 from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.payments.entries.night_mark import SignOff, SignOffType
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.wristbands import view
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.shell.storage.checkpoint_file import CheckpointFile
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
@@ -406,3 +410,21 @@ def test_no_run_is_signed_while_a_lost_till_may_have_replaced_a_wristband(desk, 
     for options in ((), ("--allow-missing-taps",)):
         refusal = desk.run("run", "--sign", *options, code=2)
         assert f"may have issued {wristband_number(new.card)} as a replacement" in refusal
+
+
+def test_run_and_export_do_not_load_the_event_for_each_step(ended):
+    ended.import_rows(f"Ann,{IBAN}")
+    with patch.object(CheckpointFile, "open", autospec=True, side_effect=CheckpointFile.open) as open_event:
+        ended.run("run", "--sign")
+        assert open_event.call_count == 2  # To plan and to sign.
+        open_event.reset_mock()
+        ended.export("--no-page")
+        assert open_event.call_count == 3 + 2  # To draft, sign and finish. The desk's ledger also reads it twice.
+
+
+def test_selecting_claims_computes_no_account(ended, monkeypatch):
+    ended.import_rows(f"Ann,{IBAN}")
+    with open_claims(ended.venue) as claims, open_holdings(ended.venue / "manager") as holdings:
+        monkeypatch.setattr(view, "apply_rules", compute := Mock(wraps=view.apply_rules))
+        assert len(current_claims(claims.store.load(), holdings.views.cards)) == 1
+    assert not compute.called
