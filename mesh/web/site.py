@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 import trio
 
 from mesh.errors import LocalError
-from mesh.shell.net.interfaces import own_addresses
+from mesh.shell.net.interfaces import offered_addresses
 from mesh.shell.net.listeners import open_listeners
 from mesh.shell.net.network import Endpoint
 
@@ -51,7 +51,8 @@ async def open_site(
     if ip is not None and ip.is_unspecified:
         machine = socket.gethostname().lower()
         names |= {machine, f"{machine}.local"}
-        host = next((str(own.ip) for own in own_addresses() if own.ip.version == ip.version == 4), machine)
+        offered = offered_addresses() if ip.version == 4 else []
+        host = offered[0] if offered else machine
     if tls is None:
         return Site(listeners, f"http://{Endpoint(host, port)}/", frozenset(names))
     context = tls(host)

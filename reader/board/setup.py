@@ -19,7 +19,7 @@ from mesh.payments.doctor.checks import ExaminedDevice, StoreSummary
 from mesh.payments.service.notice_text import roles_text
 from mesh.payments.service.program import ACCESS_POINT
 from mesh.shell.identity.keys import read_device_certificates
-from mesh.shell.net.interfaces import own_addresses
+from mesh.shell.net.interfaces import offered_addresses, own_addresses
 from mesh.shell.net.network import Endpoint
 from reader.board import access_point, clock, kiosk, links, mesh_radio, nfc, plan, power_cuts
 from reader.board.device import BOARD_SETTINGS, BoardDevice, find_device
@@ -307,8 +307,9 @@ class _Setup:
         elif port is not None and key_file.exists() and (directory / LAUNCH_FILE).exists():
             with self._machine.as_service_user():
                 key = key_file.read_text("utf-8", "replace").strip()
-            host = min((str(own.ip) for own in own_addresses()), key=lambda ip: ip == ACCESS_POINT[0])
-            login = f"{os.environ.get('SUDO_USER', 'root')}@{socket.gethostname() + '.local' if ':' in host else host}"
+            name = f"{socket.gethostname()}.local"
+            host = min(offered_addresses(), key=lambda ip: ip == ACCESS_POINT[0], default=name)
+            login = f"{os.environ.get('SUDO_USER', 'root')}@{host}"
             yield f"Register: http://{LOOPBACK}:{port}/#{key}"
             yield "          Keep this address secret. Open it in a browser on this board, or on another computer"
             yield f"          after 'ssh -L {port}:{LOOPBACK}:{port} {login}'. To show it at boot, add --kiosk."

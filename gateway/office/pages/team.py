@@ -10,10 +10,9 @@ import trio
 
 from gateway.office.change_log import read_changes
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
-from gateway.office.office import Office
 from mesh.core.device_name import matches_search
 from mesh.errors import LocalError
-from mesh.shell.net.interfaces import no_network_reason, own_addresses
+from mesh.shell.net.interfaces import offered_addresses
 from mesh.web.qr import qr_svg
 
 routes = Routes()
@@ -26,18 +25,10 @@ def team_page(visit: Visit) -> Page:
         "team.html",
         team=office.team,
         sharing=office.sharing,
-        addresses=_shareable_addresses(office),
+        addresses=offered_addresses(office.network.interfaces),
         qr_svg=qr_svg,
         is_own_address=_is_own_address,
     )
-
-
-def _shareable_addresses(office: Office) -> list[str]:
-    wanted = office.network.interfaces
-    addresses = own_addresses(wanted)
-    if no_network_reason(addresses, wanted):
-        return []
-    return [str(own.ip) for own in addresses if own.ip.version == 4]
 
 
 def _is_own_address(url: str) -> bool:
@@ -51,7 +42,7 @@ def _is_own_address(url: str) -> bool:
 
 @routes.action("/team/share", "Sharing the office")
 def start_sharing(form: Submission) -> Done:
-    if form.text("address") not in _shareable_addresses(form.office):
+    if form.text("address") not in offered_addresses(form.office.network.interfaces):
         raise LocalError("this computer does not have that address now. Check its network, and try again")
     trio.from_thread.run(form.office.sharing.switch_on, form.text("address"))
     return Done(f"Paired browsers can now open the office at {form.office.sharing.url}, also after a restart.")

@@ -15,6 +15,8 @@ from typing import Final
 
 import ifaddr
 
+from mesh.shell.system.sockets import is_disconnected
+
 ADDRESS_POLL_S: Final = 3.0
 MDNS_PORT: Final = 5353
 
@@ -52,6 +54,15 @@ def own_addresses(wanted: Collection[str] | None = None) -> tuple[OwnAddress, ..
     return tuple(own for own in found if not own.ip.is_loopback) or tuple(found)
 
 
+def offered_addresses(wanted: Collection[str] | None = None) -> list[str]:
+    """Return the IPv4 addresses that a person can open on another machine, with self-assigned ones last."""
+    addresses = own_addresses(wanted)
+    if no_network_reason(addresses, wanted):
+        return []
+    connected = [own.ip for own in addresses if own.ip.version == 4 and not is_disconnected(own.interface_index)]
+    return [str(ip) for ip in sorted(connected, key=lambda ip: ip.is_link_local)]
+
+
 def served_addresses(hosts: Iterable[str], local_addresses: Iterable[OwnAddress]) -> list[OwnAddress]:
     """Return the addresses that reach a server bound to the IP addresses `hosts`, which may be wildcards."""
     bound = {ip_address(host).packed for host in hosts}
@@ -67,15 +78,20 @@ def no_network_reason(local_addresses: Collection[OwnAddress], wanted: Collectio
 
 def _usable_address(address: ifaddr.IP) -> IPv4Address | IPv6Address | None:
     if isinstance(address.ip, str):
-        return IPv4Address(address.ip)
+        # Windows lists the addresses of disconnected adapters, but refuses to bind them.
+        return IPv4Address(address.ip) if _can_bind(socket.AF_INET, (address.ip, 0)) else None
     host, _, scope = address.ip
     if not IPv6Address(host).is_link_local:
         return None
     # A new address cannot be bound for about a second, during duplicate address detection.
-    with suppress(OSError), socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
-        probe.bind((host, 0, 0, scope))
-        return IPv6Address(f"{host}%{scope}")
-    return None
+    return IPv6Address(f"{host}%{scope}") if _can_bind(socket.AF_INET6, (host, 0, 0, scope)) else None
+
+
+def _can_bind(family: socket.AddressFamily, address: tuple[str | int, ...]) -> bool:
+    with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.bind(address)
+        return True
+    return False
 
 
 def nearest_first(addresses: Iterable[str], local_addresses: Collection[OwnAddress]) -> list[str]:

@@ -9,10 +9,17 @@ import select
 import socket
 import struct
 import sys
+from contextlib import suppress
 from typing import Final
 
 import trio
 
+if sys.platform == "linux":
+    import fcntl
+
+_SIOCGIFFLAGS: Final = 0x8913
+_IFF_RUNNING: Final = 0x40
+_IFREQ: Final = struct.Struct("16sH22x")
 _SIO_UDP_CONNRESET: Final = 0x9800000C
 _SOCKET_ERRORS: Final = {
     errno.EADDRINUSE: "Address already in use",
@@ -27,6 +34,16 @@ _SOCKET_ERRORS: Final = {
 def describe_errno(number: int) -> str:
     """Like `os.strerror`, which on Windows knows no socket errors."""
     return _SOCKET_ERRORS.get(number) or os.strerror(number)
+
+
+def is_disconnected(interface_index: int) -> bool:
+    """Return True if Linux says that an interface has no link. It keeps static addresses usable even then."""
+    if sys.platform == "linux":
+        with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            request = _IFREQ.pack(os.fsencode(socket.if_indextoname(interface_index)), 0)
+            _, flags = _IFREQ.unpack(fcntl.ioctl(probe, _SIOCGIFFLAGS, request))
+            return not flags & _IFF_RUNNING
+    return False
 
 
 async def receive_ready(sock: trio.socket.SocketType, bytes_max: int) -> bytes:
