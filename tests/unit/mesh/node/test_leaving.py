@@ -89,6 +89,18 @@ async def test_excluded_entries_are_counted_until_they_are_accepted(mesh):
         assert await mesh.authority.accept_entries("c", a) == 0
 
 
+async def test_document_shows_accepted_edits(mesh):
+    async with mesh.open("a") as a, mesh.open("c") as c:
+        notes = await a.document("notes")
+        await mesh.authority.revoke("c", a)
+        async with (await c.document("notes")).edit() as root:
+            root["plots"] = ["surveyed"]
+        await carry(c, a)
+        assert dict(notes) == {}
+        await mesh.authority.accept_entries("c", a)
+        assert dict(notes) == {"plots": ["surveyed"]}
+
+
 async def test_revoking_again_ends_the_error_but_not_the_count(mesh):
     async with mesh.open("a") as a, mesh.open("c") as c:
         await c.append(1000, b"stolen")
