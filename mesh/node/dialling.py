@@ -72,7 +72,7 @@ async def pass_barrier(host: IndexHost, link: Link) -> Barrier:
     """Exchange the entries that both ends have now. Raise `PeerError` if the link closes or stalls."""
     await _poll(host, link, lambda: link.number in host.node.links)
     barrier = Barrier(host.node.waits.surveyor, link.number, trio.current_time())
-    await _poll(host, link, lambda: barrier.poll(trio.current_time()), barrier.progress)
+    await _poll(host, link, lambda: barrier.poll(trio.current_time()), lambda: barrier.progress(trio.current_time()))
     return barrier
 
 

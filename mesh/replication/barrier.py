@@ -18,6 +18,7 @@ from mesh.replication.survey import Survey, Surveyor
 
 POLL_S: Final = 0.05
 RETRY_S_MAX: Final = 4.0
+SURVEY_STALE_S: Final = 3 * RETRY_S_MAX
 NONCE_BYTES: Final = 16
 RELAYED_MAX: Final = 1024
 """Requests that a node remembers. One that it has forgotten starts again with the next attempt."""
@@ -34,6 +35,7 @@ class Barrier:
         self._previous: Survey | None = None
         self._version = surveyor.frontier.version
         self._surveyed_at, self._retry_at = now, math.inf
+        self._requested_at = self._previous_requested_at = now
         self._unsent = math.inf
         self.has_passed = False
 
@@ -50,11 +52,15 @@ class Barrier:
     def _completed(self) -> Survey:
         return self._latest if self._latest.is_done else self._previous or self._first
 
-    def progress(self) -> object:
-        """Return a value that changes when awaited entries arrive at either end, but not with later writes."""
+    def progress(self, now: float) -> object:
+        """Return a value that changes when awaited entries arrive at either end, for detecting a stall."""
         frontier = self._surveyor.frontier
         confirmed = self._first.peer.confirmed
         to_receive = sum(frontier.missing_entries(log_id, head.seq) for log_id, head in self._first.theirs.items())
+        known_as_of = self._requested_at if self._latest.is_done else self._previous_requested_at
+        if not to_receive and now - known_as_of > SURVEY_STALE_S:
+            # Surveys are queued behind a slow upload, so only the peer's keepalives show that it is arriving.
+            return self._first.peer.digest, frontier.quarantine_digest()
         to_send = sum(max(0, seq - confirmed.get(log_id, -1)) for log_id, seq in self._first.ours.items())
         logs_to_send = self._first.ours.keys() & self._completed.ours
         return to_receive, to_send, logs_to_send, frontier.quarantine_digest(), self._completed.their_quarantine
@@ -83,6 +89,8 @@ class Barrier:
         unsent = sum(log_id not in self._first.peer.has for log_id in self._first.ours)
         if not 0 < unsent < self._unsent:
             self._previous, self._latest = self._latest, self._surveyor.request(self._link)
+            self._previous_requested_at = self._requested_at
+            self._requested_at = now
         self._unsent, self._surveyed_at, self._retry_at = unsent, now, math.inf
 
     def _is_awaited(self, log_id: bytes, head: Position) -> bool:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import NO_PREV, Position
+from mesh.replication.messages import Digest
 from mesh.replication.session import Session
 
 
@@ -31,6 +32,8 @@ class PeerState:
     """The heights that the peer has reported since its first survey. `has` also counts entries that are in transit."""
     matched_version: int = -1
     """The latest version of our frontier whose digest the peer has sent, since its first survey."""
+    digest: Digest | None = None
+    """The peer's latest digest, since its first survey."""
     flush_requests: int = 0
     flush_reply: Position = Position(0, NO_PREV)  # noqa: RUF009  (immutable)
     """The target in the peer's latest answer to a flush request."""

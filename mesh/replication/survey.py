@@ -95,6 +95,8 @@ class Surveyor:
         if queue and isinstance(message, messages.Missing) and message.log_id == PING.log_id and message.target.seq:
             queue[0].their_quarantine = message.target
             self.send(link, *self._quarantine_summaries())
+        if isinstance(message, messages.Digest):
+            peer.digest = message
         match message, queue:
             case messages.FrontierPart(summaries), _:
                 peer.confirmed |= {s.log_id: max(s.heads).seq for s in summaries if s.heads and s.log_id in logs}

@@ -6,6 +6,8 @@ import trio
 from mesh.errors import LocalError, PeerError
 from mesh.node import Entry, appender, dialling
 from mesh.node.member import host_of
+from mesh.replication.barrier import SURVEY_STALE_S, Barrier
+from mesh.replication.messages import Digest
 from mesh.shell.net.link import Link
 from tests.support.deadline import DEADLINE_S
 from tests.support.library import HOST
@@ -108,6 +110,19 @@ async def test_stalled_transfer_shows_in_the_status_and_can_be_cancelled_or_time
         monkeypatch.setattr(dialling, "STALL_S", 0.2)
         with pytest.raises(PeerError, match="stalled"):
             await a.sync((HOST, b.port))
+
+
+async def test_keepalives_count_as_progress_only_while_surveys_are_held_up(mesh):
+    async with mesh.open("b") as b, mesh.open("a", b) as a:
+        await until(lambda: a.peers)
+        surveyor = host_of(a).node.waits.surveyor
+        (link,) = surveyor.links
+        barrier = Barrier(surveyor, link, 0)
+        fresh = barrier.progress(0)
+        stale = barrier.progress(SURVEY_STALE_S + 1)
+        surveyor.on_message(link, Digest(bytes(32), bytes(16)))
+        assert barrier.progress(0) == fresh
+        assert barrier.progress(SURVEY_STALE_S + 1) != stale
 
 
 async def test_entries_beyond_a_quota_are_reported_at_either_end(mesh, tmp_path, monkeypatch):
