@@ -204,6 +204,11 @@ class Loader:
                 staff=holdings.views.staff.current(),
             )
             self._on_report(replica.report)
+            if holdings.views.closes.last_night() is not None:
+                # It now includes the payouts and the standard outcomes, which take too long for a page to wait for.
+                with suppress(Exception):  # The pages that need it show the failure. The others must keep working.
+                    replica.journal  # noqa: B018
+            holdings.views.cards.reset_account_cache()
             with self._in_use, self._resources:
                 self.latest, self._version, self._resources = replica, version, resources.pop_all()
                 self._is_released = False

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from importlib.metadata import entry_points
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from mesh.core.kinds import Role
 from mesh.payments.entries.health import disk_faults
@@ -24,6 +24,9 @@ from mesh.payments.views.night.scope import NightChoice
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.damage import DAMAGE_CODE
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, unix_ms
+
+_REPORT_ACCOUNTS_MAX: Final = 4096
+"""Each section of a report reads the same replaced, adjusted and disputed wristbands."""
 
 
 @contextmanager
@@ -85,6 +88,7 @@ def open_night(directory: Path) -> Iterator[tuple[StoredHoldings, NightReporter]
 
 
 def _reporter(directory: Path, holdings: StoredHoldings, now_ms: int, live: dict[str, Any] | None) -> NightReporter:
+    holdings.views.cards.reset_account_cache(_REPORT_ACCOUNTS_MAX)
     # A running program measures the space that it may use itself.
     disk = None if live is not None and "faults" in live else disk_faults(SYSTEM_RUNTIME.free_bytes(directory))
     return NightReporter(holdings, now_ms, live, LocalState(holdings.quotas.all(), str(directory.absolute()), disk))

@@ -110,6 +110,7 @@ class WristbandsView:
         self.payouts = PayoutsView(tables, lambda entry: not self._logs.is_untrusted(entry), lambda: self.rules())  # noqa: PLW0108
         self.sightings = SightingsView(tables, self._counts_sighting)
         self._pool = sharing
+        self._accounts_cached_max = _ACCOUNTS_CACHED_MAX
         self._account_cache: dict[bytes, tuple[tuple[bytes, int, int, int], WristbandAccount]] = {}
         """The last computed accounts with their inputs. A tap queries the same wristbands several times."""
         self._carried_cache: dict[tuple[bytes, int, int, int], WristbandAccount] = {}  # Valid until the next tap.
@@ -305,10 +306,16 @@ class WristbandsView:
         """Compute a wristband's account from the entries folded so far. An unknown wristband has an empty account."""
         key = card, self.trust.version, self._state.adjustments, self.rules()
         if (account := self._carried_cache.get(key)) is None:
-            kept = self._carried_cache if len(self._carried_cache) < _ACCOUNTS_CACHED_MAX else {}
-            account = carry_over(self, card)
-            self._carried_cache = kept | {key: account}
+            kept = self._carried_cache if len(self._carried_cache) < self._accounts_cached_max else {}
+            account = kept[key] = carry_over(self, card)
+            self._carried_cache = kept
         return account
+
+    def reset_account_cache(self, accounts_max: int = _ACCOUNTS_CACHED_MAX) -> None:
+        """Forget the computed accounts, and keep up to this many from now on. The default suits a tap."""
+        self._accounts_cached_max = accounts_max
+        self._account_cache = {}
+        self._carried_cache = {}
 
     def own_account(self, card: bytes) -> WristbandAccount:
         """Like :meth:`account`, but without what is carried over between a guest's wristbands."""
@@ -330,7 +337,7 @@ class WristbandsView:
             read=partial(_read_records, stored),
             payouts=self.payouts.of(card),
         )
-        if len(self._account_cache) >= _ACCOUNTS_CACHED_MAX:
+        if len(self._account_cache) >= self._accounts_cached_max:
             self._account_cache.clear()
         self._account_cache[card] = inputs, account
         return account
