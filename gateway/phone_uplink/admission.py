@@ -17,6 +17,7 @@ from typing import Final
 import trio
 
 from mesh.errors import PeerError
+from mesh.payments.running.device import Device
 
 DEVICE_SHARE: Final = 0.1
 OVERALL_SHARE: Final = 0.25
@@ -96,3 +97,8 @@ class PhoneAdmission:
     def _charge(self, serial: int, cost_s: float) -> None:
         self._overall.charge(cost_s)
         self._devices[serial].charge(cost_s)
+
+
+def is_turned_on(device: Device) -> bool:
+    config = device.venue.document()
+    return config is not None and bool(config.phone_uplink)

@@ -11,12 +11,11 @@ from typing import Final
 
 import trio
 
-from gateway.phone_uplink.admission import PhoneAdmission, RateLimited
+from gateway.phone_uplink.admission import PhoneAdmission, RateLimited, is_turned_on
 from mesh.courier.rounds import ROUND_CONTENT_TYPE, ROUND_REQUEST_BYTES_MAX, parse_round
 from mesh.errors import PeerError
 from mesh.payments.courier.passes import BadPass, issue_pass, verify_pass
 from mesh.payments.courier.server import PhoneServer
-from mesh.payments.running.device import Device
 from mesh.payments.service.program import Program
 from mesh.payments.views.night.undelivered import is_in_service
 from mesh.shell.system.output import Json
@@ -36,11 +35,6 @@ _PREFLIGHT_HEADERS: Final = {
     "access-control-allow-headers": "authorization",
     "access-control-max-age": "86400",
 }
-
-
-def is_turned_on(device: Device) -> bool:
-    config = device.venue.document()
-    return config is not None and bool(config.phone_uplink)
 
 
 class UplinkServer:

@@ -6,10 +6,8 @@ from typing import Final
 
 import trio
 
-from gateway.phone_uplink.admission import PhoneAdmission
-from gateway.phone_uplink.server import UplinkServer, is_turned_on
+from gateway.phone_uplink.admission import PhoneAdmission, is_turned_on
 from mesh.limits import UPSTREAM_POLL_S
-from mesh.payments.courier.server import listen_for_phones
 from mesh.payments.service.program import Program
 from mesh.shell.net.inbound import RateLimitedListener
 from mesh.shell.net.network import Endpoint
@@ -22,6 +20,10 @@ async def serve_phone_uplink(program: Program, at: Endpoint) -> None:
     await program.ready.wait()
     while not is_turned_on(program.device):  # noqa: ASYNC110
         await trio.sleep(UPSTREAM_POLL_S)
+    # Most gateways never get here, and start faster without the couriers' code.
+    from gateway.phone_uplink.server import UplinkServer  # noqa: PLC0415
+    from mesh.payments.courier.server import listen_for_phones  # noqa: PLC0415
+
     server = UplinkServer(program, PhoneAdmission())
     listeners = await listen_for_phones(program, at)
     address = Endpoint(at.host, listeners[0].socket.getsockname()[1])

@@ -105,7 +105,7 @@ def _print_result(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: b
         def read_journal() -> EventJournal:
             takings = cached_takings(venue, holdings, reporter.money.unposted)
             journal = build_journal(holdings, reporter.money, report, takings, Sellers(holdings))
-            return add_claims(journal, holdings, read_unpaid_claims(venue, holdings.views, {}))
+            return add_claims(journal, holdings, read_unpaid_claims(venue, reporter.money.wristbands.payouts, {}))
 
         steps = closing_steps(venue, holdings, report, read_journal)
     if as_json:

@@ -36,7 +36,7 @@ def office_journal(visit: Visit, replica: Replica) -> EventJournal:
     journal = replica.journal
     if journal.summary.owed_to_guests_minor and not journal.summary.expired_minor:
         return journal  # Thousands of claims may be unpaid, and paying the guests is a remaining step anyway.
-    claims = read_unpaid_claims(visit.venue, replica.holdings.views, visit.office.claim_index)
+    claims = read_unpaid_claims(visit.venue, replica.reporter.money.wristbands.payouts, visit.office.claim_index)
     return add_claims(journal, replica.holdings, claims)
 
 

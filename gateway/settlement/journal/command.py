@@ -20,6 +20,7 @@ from mesh.commands.report_source import ReportRequest, open_source, source_optio
 from mesh.payments.formats.csv_export import encode_csv
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.night.scope import find_scope
+from mesh.payments.views.wristbands.payout_totals import PayoutTotals
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
@@ -53,7 +54,9 @@ def show_journal(
     with open_source(request) as holdings:
         freeze_loaded_objects()
         night = find_scope(holdings.views, request.night).night
-        claims = None if venue is None else read_unpaid_claims(venue, holdings.views, {})
+        claims = (
+            None if venue is None else read_unpaid_claims(venue, PayoutTotals(holdings.views.cards.payouts.all()), {})
+        )
         journal = read_journal(holdings, claims)
     if to_csv is not None:
         rows = journal.summary.finality.mark_rows(text.journal_rows(journal, numbers, night))

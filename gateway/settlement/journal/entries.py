@@ -41,7 +41,8 @@ from mesh.payments.views.register.vat import apportion, net_amount
 from mesh.payments.views.sales.postings import Posting, SalesAccount
 from mesh.payments.views.sales.totals import merge_postings
 from mesh.payments.views.wristbands.losses import LossAccount, LossReason, WristbandLoss
-from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
+from mesh.payments.views.wristbands.payout_totals import PayoutGroup
+from mesh.payments.views.wristbands.payouts import PayoutState
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,21 +248,22 @@ class _Builder:
 
     def post_payouts(self) -> None:
         """Post donations and transfers, except those cancelled or in doubt (spec/money.md, "Bank payouts")."""
-        for payout in self._views.cards.payouts.all():
-            if payout.body.method is PayoutMethod.DONATION:
-                heading = Heading(local_date(payout.time_ms), 0, "Donations")
-                self._draft.post(heading, payout.debit_minor, debit=Account.GUESTS, credit=Account.DONATIONS)
-            elif payout.debit_minor or payout.state is PayoutState.RETURNED:
-                self._post_transfer(payout)
+        for group, amount_minor in self._money.wristbands.payouts.amounts_minor.items():
+            if group.method is PayoutMethod.DONATION:
+                donated_minor = amount_minor if group.is_debited else 0
+                heading = Heading(local_date(group.signed_s * 1000), 0, "Donations")
+                self._draft.post(heading, donated_minor, debit=Account.GUESTS, credit=Account.DONATIONS)
+            elif group.is_debited or group.state is PayoutState.RETURNED:
+                self._post_transfers(group, amount_minor)
 
-    def _post_transfer(self, payout: SignedPayout) -> None:
-        """Post a transfer. One that was returned appears twice, as on the bank statement."""
-        account = Account.PENDING if payout.state is PayoutState.PENDING else Account.BANK
-        sent = Heading(local_date(payout.time_ms), 0, "Transfers to guests")
-        self._draft.post(sent, payout.body.amount_minor, debit=Account.GUESTS, credit=account)
-        if payout.state is PayoutState.RETURNED:
-            returned = Heading(local_date(payout.changed_ms), 0, "Returned transfers")
-            self._draft.post(returned, payout.body.amount_minor, debit=Account.BANK, credit=Account.GUESTS)
+    def _post_transfers(self, group: PayoutGroup, amount_minor: int) -> None:
+        """A transfer that was returned appears twice, as on the bank statement."""
+        account = Account.PENDING if group.state is PayoutState.PENDING else Account.BANK
+        sent = Heading(local_date(group.signed_s * 1000), 0, "Transfers to guests")
+        self._draft.post(sent, amount_minor, debit=Account.GUESTS, credit=account)
+        if group.state is PayoutState.RETURNED:
+            returned = Heading(local_date(group.changed_s * 1000), 0, "Returned transfers")
+            self._draft.post(returned, amount_minor, debit=Account.BANK, credit=Account.GUESTS)
 
     def post_closing(self, summary: ClosingSummary) -> None:
         """Post what follows from the whole history of wristbands and tickets."""

@@ -16,10 +16,10 @@ from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.holds import ClaimHold
 from mesh.office.payouts.planning import plan_run
 from mesh.office.payouts.selection import StoredClaim
-from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import WHOLE_EVENT, with_nights
+from mesh.payments.views.wristbands.payout_totals import PayoutTotals
 from mesh.shell.system.runtime import unix_ms
 
 
@@ -46,14 +46,15 @@ def add_claims(journal: EventJournal, holdings: Holdings, claims: Sequence[Store
     return replace(journal, unanswered_claims=len(payable | waiting))
 
 
-def read_unpaid_claims(venue: Path, views: DeviceViews, index: dict[bytes, bytes]) -> list[StoredClaim] | None:
+def read_unpaid_claims(venue: Path, payouts: PayoutTotals, index: dict[bytes, bytes]) -> list[StoredClaim] | None:
     """Return all claims of the wristbands that have an unpaid one. `index` caches each claim's wristband."""
     if not (venue / CLAIMS_FILE).exists():
         return []
-    paid = {payout.body.claim for payout in views.cards.payouts.all() if payout.debit_minor}
     try:
         with open_claims(venue) as claims:
-            unpaid = claims.store.unrejected_ids() - paid
+            unpaid = claims.store.unrejected_ids() - payouts.paid_claims
+            if not unpaid:
+                return []  # Building the index decrypts every claim.
             claims.store.load_of((), index)
             return claims.store.load_of({index[claim] for claim in unpaid & index.keys()}, index)
     except StorageError:

@@ -34,7 +34,8 @@ from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.losses import LossAccount
-from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
+from mesh.payments.views.wristbands.payout_totals import PayoutTotals
+from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.payments.views.wristbands.replacements import assess_replaced
 
 
@@ -153,7 +154,7 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     takings = reports.takings()
     allowances_minor = reports.unspent_allowances(takings)
     return ClosingSummary(
-        **_common_fields(config, takings, ledger.payouts.all()),
+        **_common_fields(config, takings, PayoutTotals(ledger.payouts.all())),
         **_unattributed_fields(reports.missing_taps(), [*in_suspense, accounts[Account.MOVED], untrusted_minor]),
         **(_open_fields(holdings, reports.irregular(), *reports.tickets(holdings)) if lists_open else {}),
         credited_top_ups_minor=reports.credited_top_ups(),
@@ -191,7 +192,7 @@ def replica_summary(
     lists_open = rules_of(config.rules).summarises_open_amounts
     is_plain = partial(is_plain_load, holdings.views, wristbands)
     return ClosingSummary(
-        **_common_fields(config, takings, holdings.views.cards.payouts.all()),
+        **_common_fields(config, takings, wristbands.payouts),
         **_unattributed_fields(missing, [*in_suspense, untrusted_minor, missing_sales_minor]),
         **(_open_fields(holdings, wristbands.replaced, holdings.views.tickets, is_plain) if lists_open else {}),
         credited_top_ups_minor=totals.credited_top_ups_minor,
@@ -217,13 +218,13 @@ def is_plain_load(views: DeviceViews, wristbands: WristbandFindings, load: Ticke
     return load.card not in wristbands.irregular and views.cards.has_tap(load.card, load.tap_id)
 
 
-def _common_fields(config: VenueConfig, takings: TakingsReport, payouts: Iterable[SignedPayout]) -> dict[str, Any]:
+def _common_fields(config: VenueConfig, takings: TakingsReport, payouts: PayoutTotals) -> dict[str, Any]:
     total, adjusted = takings.total(), sum_takings(takings.adjusted.values())
     duplicate_minor = -adjusted.ticket_top_ups_minor
     adjusted_minor = adjusted.topped_up_minor + duplicate_minor
     by_state = Counter[PayoutState]()
-    for payout in payouts:
-        by_state[payout.state] += payout.body.amount_minor
+    for group, amount_minor in payouts.amounts_minor.items():
+        by_state[group.state] += amount_minor
     return {
         "venue": config.name,
         "currency": config.currency,

@@ -24,6 +24,7 @@ from mesh.payments.views.wristbands.losses import (
 )
 from mesh.payments.views.wristbands.missing_writes import has_gaps, record_consumed, unexplained_reads
 from mesh.payments.views.wristbands.overview import scan_wristbands
+from mesh.payments.views.wristbands.payout_totals import PayoutTotals
 from mesh.payments.views.wristbands.statement import unspent_allowances
 from mesh.payments.views.wristbands.witnesses import WristbandSource
 
@@ -42,6 +43,7 @@ class WristbandFindings:
     """The wristbands from which a tap or a till read a record that no stored tap wrote."""
     bank_payouts_minor: int
     donations_minor: int
+    payouts: PayoutTotals
     untrusted_top_ups_minor: int = 0
     crew_allowances_minor: int = 0
     """The part of the balances that is unspent allowance."""
@@ -89,7 +91,9 @@ class TapReader:
 def _examine_plain(views: DeviceViews) -> tuple[WristbandFindings, list[bytes]]:
     """Return the findings that need no account, and the wristbands that do."""
     paid_out, donations_minor = Counter[bytes](), 0
+    payouts = PayoutTotals()
     for payout in views.cards.payouts.all():
+        payouts.add(payout)
         paid_out[payout.body.card] += payout.debit_minor
         donations_minor += payout.debit_minor if payout.body.method is PayoutMethod.DONATION else 0
     deducted = paid_out.copy()
@@ -103,6 +107,7 @@ def _examine_plain(views: DeviceViews) -> tuple[WristbandFindings, list[bytes]]:
         overview.plain_with_gaps,
         paid_out.total() - donations_minor,
         donations_minor,
+        payouts,
         expired=expired,
     )
     findings.not_emptied = overview.plain_not_emptied.intersection(paid_out)

@@ -7,6 +7,7 @@ from unittest.mock import Mock, patch
 
 import pytest
 
+from gateway.office import replica
 from gateway.office.form_data import FIELDS_MAX
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.office.closing import plan
@@ -15,6 +16,7 @@ from mesh.payments.views.night import shifts
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.report import Problem, Severity
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.payouts import PayoutsView
 from mesh.shell.storage.checkpoint_file import CheckpointFile
 from tests.support.factory import LogWriter, Wristband
 from tests.support.night.closing import tapmesh
@@ -76,6 +78,18 @@ def test_entry_that_arrives_after_the_preview_needs_another_confirmation(ended):
         assert "Nothing is signed yet" in again.text and len(ended.listed()) == 1
         assert "Settled 1 item" in browser.confirm(again).text
     assert ended.balance() == 250_00
+
+
+def test_a_snapshot_of_an_ended_event_includes_its_journal_and_reads_the_payouts_once(ended, monkeypatch):
+    build_journal = Mock(wraps=replica.build_journal)
+    monkeypatch.setattr(replica, "build_journal", build_journal)
+    read_payouts = Mock(return_value=())
+    monkeypatch.setattr(PayoutsView, "all", read_payouts)
+    loader = replica.Loader(ended.home, Mock(synced_at=None), on_report=lambda report: loader.stop())
+    loader.run()
+    assert build_journal.call_count == 1
+    assert loader.latest.journal.has_unsigned_outcomes
+    assert (build_journal.call_count, read_payouts.call_count) == (1, 1)
 
 
 def test_every_action_that_finalises_money_begins_with_the_preview(ended):

@@ -28,6 +28,7 @@ from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.wristbands import view
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.payout_totals import PayoutTotals
 from mesh.shell.storage.checkpoint_file import CheckpointFile
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
@@ -206,7 +207,9 @@ def test_money_left_on_a_replaced_wristband_is_paid_only_to_a_chosen_claim(desk)
 
 def unanswered_and_expiring(desk):
     with open_claims(desk.venue) as claims, open_holdings(desk.venue / "manager") as holdings:
-        journal = read_journal(holdings, read_unpaid_claims(desk.venue, holdings.views, {}))
+        journal = read_journal(
+            holdings, read_unpaid_claims(desk.venue, PayoutTotals(holdings.views.cards.payouts.all()), {})
+        )
         expiries = plan_expiry(holdings, claims.store.load()).adjustments
     return journal.unanswered_claims, -sum(expiry.wristband_minor for expiry in expiries)
 

@@ -43,6 +43,18 @@ def test_reports_and_running_devices_neither_decode_an_expiry_nor_compute_its_ac
     assert (accounts.call_count, decodings.call_count) == (0, 0)
 
 
+def test_a_report_computes_each_account_of_a_replacement_once(night, monkeypatch):
+    for number in range(10, 20):
+        lost = Wristband(night.venue, number)
+        lost.issue(night.till, 100)
+        Wristband(night.venue, 100 + number).reissue(night.till, lost, 100)
+    refresh_checkpoint(night.upload(), night.venue.root)
+    accounts = count_calls(monkeypatch, view, "apply_rules")
+    with open_night(night.ledger) as (_, reporter):
+        reporter.report()
+    assert accounts.call_count == 20
+
+
 @pytest.mark.parametrize(
     ("event", "owed_minor", "total_minor", "lost_minor"),
     [
