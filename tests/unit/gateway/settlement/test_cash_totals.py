@@ -22,7 +22,6 @@ from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
 from mesh.payments.entries.till import TillAction
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.adjusting.unposted import Verdict
-from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.shell.storage.store import REPLICA_FILE
@@ -194,7 +193,7 @@ def test_surplus_is_earned_and_a_later_sale_needs_new_totals(event):
     assert "enter the cash and card totals again" in journal_verdict(event.journal())
 
 
-def test_journal_computes_no_expired_account_beyond_the_night_report(event, monkeypatch):
+def test_journal_computes_no_expired_account(event, monkeypatch):
     adjust(event.office, Reason.EXPIRY, bytes(16), card=event.guest.card, wristband_minor=-200_00)
     event.end()
     computed = []
@@ -202,11 +201,8 @@ def test_journal_computes_no_expired_account_beyond_the_night_report(event, monk
     with event.holdings() as holdings:
         read_journal(holdings)  # The ledger loads its views on first use.
         monkeypatch.setattr(WristbandsView, "account", lambda view, card: computed.append(card) or account(view, card))
-        NightReporter(holdings, 0, None, None).report()
-        for_report = computed.count(event.guest.card)
-        computed.clear()
-        read_journal(holdings, [])
-    assert computed.count(event.guest.card) == for_report > 0
+        assert read_journal(holdings, []).summary.expired_minor == 200_00
+    assert event.guest.card not in computed
 
 
 def test_missing_tap_of_an_expired_wristband_is_still_found(event):
