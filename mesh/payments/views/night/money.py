@@ -102,6 +102,7 @@ class EventMoney:
         shifts = [shift for register in registers.values() for shift in drawer_shifts(holdings, register, index)]
         self.shifts = adjust_drawers(shifts, self.adjustments, nights, holdings.views)
         self._losses = list_losses(holdings, self.wristbands.losses)
+        self._charge_problems = list(charge_problems(holdings, self.wristbands.replaced, wording))
         self._other_unposted_minor = self._untrusted_top_ups_minor = 0
         if rules_of(holdings.views.money_rules()).reports_all_missing_taps:
             # Missing sales lower the balances, and are reported separately. Adding them back leaves the other taps.
@@ -132,7 +133,7 @@ class EventMoney:
             problems=(
                 *drawer_problems(drawers, closed, wording),
                 *loss_problems(self._losses, self._cases, wording, rules, self._untrusted_top_ups_minor),
-                *charge_problems(holdings, wristbands.replaced, wording),
+                *self._charge_problems,
                 *top_up_problems(holdings, wording),
                 *unposted.values(),
                 *_unattributed_problems(holdings, event.missing, self._before_reissues, unposted, wording),
