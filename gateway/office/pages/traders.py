@@ -15,6 +15,7 @@ from gateway.office.pages.closing import chosen_night
 from gateway.office.pages.exports import export_directory, list_exports
 from gateway.office.pages.open_items import SETTLE_FIRST
 from gateway.office.pages.payouts import parse_day
+from gateway.office.progress import Progress
 from mesh.core.kinds import SELLING
 from mesh.errors import LocalError
 from mesh.office.traders import actions, drafts, text
@@ -41,7 +42,9 @@ def _at_office(form: Submission, work: Callable[[TraderOffice], Awaitable[_Resul
 @routes.page("/traders")
 def traders(visit: Visit) -> Page:
     with visit.replica() as replica:
-        book, nights = TraderBook.read(replica.holdings), replica.report.nights
+        sales = replica.sales
+        book = TraderBook.read(replica.holdings) if isinstance(sales, Progress) else sales.sellers.book
+        nights = replica.report.nights
         registers = [device for device in replica.holdings.views.devices.all() if device.roles & SELLING]
         alone = [device for device in registers if drafts.is_outlet(replica.holdings.views, book.bars, device)]
         lost = find_lost_tills(replica.holdings, book).values()
