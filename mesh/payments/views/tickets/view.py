@@ -29,6 +29,7 @@ from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.tickets.credit import SignedLoad, TicketCredit
 from mesh.payments.views.tickets.loads import is_counter_used, resolve_loads
 from mesh.payments.views.wristbands.witnesses import Wristbands
+from mesh.progress import track
 
 _LOAD: Final = int(Kind.TICKET_LOAD)
 _BODY_COLUMNS: Final = 7
@@ -169,7 +170,8 @@ class TicketsView:
         loaded = dict.fromkeys(row[0] for row in self._loads)
         known = {ticket: TicketCredit(ticket) for ticket in loaded}
         known.update((credit.ticket, credit) for credit in self.imported())
-        return (self._with_loads(known[ticket]) if ticket in loaded else known[ticket] for ticket in sorted(known))
+        tickets = track(sorted(known), "Checking tickets")
+        return (self._with_loads(known[ticket]) if ticket in loaded else known[ticket] for ticket in tickets)
 
     def unloaded_minor(self, is_plain: Callable[[TicketLoad], bool]) -> int:
         """Sum the credit that was never loaded. A load that `is_plain` is known to be posted, and needs no account."""
