@@ -61,6 +61,7 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
     with open_holdings(path) as holdings:
         freeze_loaded_objects()
         number = number or _choose_night(holdings, find_nights(holdings.views))
+        has_ended = holdings.views.closes.last_night() is not None
         archive = partial(archive_night, path, holdings, number, lambda name: out or Path(name), night_lines)
         try:
             archived = archive(allow_incomplete=incomplete)
@@ -76,7 +77,8 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
         echo("Readers have not been notified. To make them close the night, also run this on a gateway.")
     elif not night.is_corrections:
         echo(f"Readers that are still in night {night.number} will close it when they next sync.")
-        echo("The next night begins when staff type 'open' or 'float' at a bar.")
+        if not has_ended:
+            echo("The next night begins when staff type 'open' or 'float' at a bar.")
         if not archived.is_running:
             echo("This device must sync first: start it, or at the office run 'tapmesh venue publish'.")
 

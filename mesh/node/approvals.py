@@ -58,8 +58,8 @@ def approve_request(registry: Registry, request: EnrolmentRequest, quota: Signed
         except NameTaken:
             raise name_taken(request.name) from None
     revoked = {statement.serial for statement in registry.revocations()}
-    if member.serial in revoked or registry.is_released(member):
-        raise LocalError(f"{member.name!r} was revoked or has retired; join with a new directory")
+    if member.serial in revoked:
+        raise LocalError(f"{member.name!r} was revoked; join with a new directory")
     return _sign_approval(registry, member, {MEMBERSHIP, *revoked})
 
 
