@@ -38,27 +38,26 @@ CREATE INDEX replacement_of ON replacement (replaced);
 CREATE TABLE bookmark (log_id BLOB PRIMARY KEY, saved BLOB NOT NULL) WITHOUT ROWID;
 CREATE TABLE cursor AS SELECT x'' AS saved, 0 AS checksum;
 """
-_COLUMNS: Final = {
-    "write": ("log_id", "seq", "map", "key", "is_current", "clock", "time_ms", "id", "author", "value"),
-    "replacement": ("log_id", "seq", "replaced"),
-    "bookmark": ("log_id", "saved"),
-}
-_TERMS: Final = {
-    table: "crc32(CAST(" + " || ".join(f"ifnull({{0}}.{column}, '')" for column in columns) + " AS BLOB))"
-    for table, columns in _COLUMNS.items()
-}
-"""What a row of each table adds to the checksum."""
-_PARTS: Final = (
-    ("write", "INDEXED BY current_write WHERE is_current"),  # Maps are loaded from the index's copy of their keys.
-    ("write", "WHERE NOT is_current"),
-    ("replacement", "NOT INDEXED"),
-    ("bookmark", ""),
+_CHECKED_COLUMNS: Final = (
+    ("write", "log_id seq map key is_current clock time_ms id author value", "TRUE"),
+    ("write", "map key rowid", "{0}.is_current"),  # SQLite reads these from the index, which has its own copies.
+    ("replacement", "log_id seq replaced", "TRUE"),
+    ("bookmark", "log_id saved", "TRUE"),
 )
+"""Each has a table, the columns whose CRC a row adds to the checksum, and the condition on which it does."""
+
+
+def _crc_of(row: str, columns: str) -> str:
+    values = ", ".join(f"{row}.{column}" for column in columns.split())
+    return f"crc32(CAST(concat({values}) AS BLOB))"
+
+
 _TRIGGERS: Final = "".join(
-    f"CREATE TRIGGER {table}_{event} AFTER {event} ON {table} BEGIN UPDATE cursor SET checksum = checksum {diff}; END;"
-    for table, term in _TERMS.items()
-    for added, removed in [(f"+ {term.format('new')}", f"- {term.format('old')}")]
-    for event, diff in [("insert", added), ("delete", removed), ("update", f"{added} {removed}")]
+    f"CREATE TRIGGER {event}_{row}_{number} AFTER {event} ON {table} WHEN {condition.format(row)} "
+    f"BEGIN UPDATE cursor SET checksum = checksum {sign} {_crc_of(row, columns)}; END;"
+    for number, (table, columns, condition) in enumerate(_CHECKED_COLUMNS)
+    for row, sign, events in [("new", "+", ("insert", "update")), ("old", "-", ("delete", "update"))]
+    for event in events
 )
 _LAYOUT: Final = Layout(int.from_bytes(b"maps"), 3, _SCHEMA + _TRIGGERS)
 _MERGE: Final = """
@@ -67,7 +66,10 @@ UPDATE write SET is_current = NOT is_current WHERE id = ? AND is_current = EXIST
     WHERE replaced = write.id AND later.map = write.map AND later.key = write.key AND later.clock >= write.clock
 )
 """
-_CURRENT: Final = "SELECT key, clock, time_ms, id, author, value FROM write WHERE is_current AND map = ?"
+_VERSIONS: Final = "SELECT key, clock, time_ms, id, author, value FROM write"
+_CURRENT: Final = f"{_VERSIONS} WHERE is_current AND map = ?"
+_WHOLE_MAP: Final = f"{_VERSIONS} WHERE rowid IN (SELECT rowid FROM write WHERE is_current AND map = ?)"
+"""Reads the table in its own order, which is twice as fast as that of the keys."""
 
 Contents: TypeAlias = dict[str, Sequence[Version]]
 """The current versions of keys, with the winner first."""
@@ -102,7 +104,10 @@ class MapStore:
     def _verify(self, *, with_indexes: bool) -> None:
         """Comparing the indexes with their tables is slow, so it is reserved for a file that was not closed."""
         check = "integrity_check" if with_indexes else "quick_check"
-        sums = (f"SELECT coalesce(sum({_TERMS[table].format(table)}), 0) FROM {table} {rows}" for table, rows in _PARTS)
+        sums = (
+            f"SELECT coalesce(sum({_crc_of(table, columns)}), 0) FROM {table} WHERE {condition.format(table)}"
+            for table, columns, condition in _CHECKED_COLUMNS
+        )
         checksum = sum(self._db.execute(query).get for query in sums)
         if self._db.pragma(check) != "ok" or checksum != self._db.execute("SELECT checksum FROM cursor").get:
             raise apsw.CorruptError("the file is inconsistent")
@@ -135,7 +140,7 @@ class MapStore:
     def load(self, name: str) -> Contents:
         """Return a map without reading its history."""
         with self._transaction():
-            return self._select(_CURRENT, [(name,)])
+            return self._select(_WHOLE_MAP, [(name,)])
 
     def apply(self, events: Sequence[Event]) -> dict[str, Contents]:
         """Store the events that `cursor` has passed. Return the keys that they concern, by the name of their map."""
