@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from mesh.core.chain import PackedBatch, encode_batch
-from mesh.core.entry import NO_PREV, Position
+from mesh.core.entry import NO_PREV, Position, entry_id
 from mesh.replication.frontier import Segment
 from mesh.shell.storage.store import BatchStore, Durability
 
@@ -28,8 +28,11 @@ def steps(path, rows, query):
         with store.transaction():
             store.add_log(LOG, b"genesis")
             store.add_branch(LOG, 0, 0, NO_PREV, parent=None, attached=True)
+            prev = NO_PREV
             for seq in range(rows):
-                batch = PackedBatch(LOG, seq, seq, b"", bytes(32), encode_batch([b"entry"]))
+                entry = b"after " + prev
+                batch = PackedBatch(LOG, seq, seq, prev, entry_id(entry), encode_batch([entry]))
+                prev = batch.tip_id
                 store.append_batch(batch, 0, verified=seq < rows - 1)
         calls = []
         store._db.set_progress_handler(lambda: calls.append(None) or False, 1)
