@@ -71,7 +71,7 @@ check: environment ## Lint, formatting, types for Linux, Windows and macOS, impo
 	$(BIN)/python -m pytest -q tests/unit/test_imports.py tests/unit/test_rules_defaults.py tests/unit/test_explicit_fields.py tests/unit/mesh/payments/formats/test_rules_history.py
 	$(BIN)/python -m tools.compatibility
 
-javascript-tools: ## Install the JavaScript linter and axe-core; needs npm
+javascript-tools: ## Install the JavaScript linter, axe-core and Automerge; needs npm
 	@npm ci --prefix tools/javascript --ignore-scripts --no-audit --no-fund --silent
 
 check-js: javascript-tools ## Lint and formatting of JavaScript

@@ -1,0 +1,81 @@
+"""Members agree on a document, whatever a faulty member writes."""
+
+import subprocess
+import sys
+from itertools import permutations
+
+import pytest
+from automerge.core import extract
+
+from mesh.node.documents import history
+from mesh.node.documents.columns import Column
+from mesh.node.documents.history import History
+from tests.support.document_fuzz import deliver, edit, entry_of, rewrite
+from tests.support.paths import TREE
+
+
+def put(member, **values):
+    entry, changes = edit(member, lambda root: root.update(values))
+    return entry, changes[-1]
+
+
+def assert_in_any_order(entries, contents, rejected):
+    for order in permutations(entries):
+        member = History("observer")
+        for entry in order:
+            deliver(member, entry)
+        assert (extract(member.automerge), member.rejected()) == (contents, rejected)
+
+
+def test_change_may_not_replace_a_value_outside_its_causal_past():
+    honest, _ = put(History("a"), key="honest")
+    unrelated, other = put(History("b"), other=1)
+    _, change = put(deliver(History("faulty"), honest), key="forged")
+    forged = entry_of("faulty", rewrite(change, dependencies=[other.hash]))
+    assert_in_any_order([honest, unrelated, forged], {"key": "honest", "other": 1}, [forged])
+
+
+@pytest.mark.parametrize("value", ["scalar", []], ids=["member", "shared"])
+def test_member_cannot_displace_a_change_by_taking_its_actor(value):
+    _, original = put(History("a"), key=value)
+    _, change = put(History("faulty"), key="forged")
+    forged = entry_of("faulty", rewrite(change, actor=original.actor))
+    assert_in_any_order([forged, entry_of("a", original.raw)], {"key": value}, [forged])
+
+
+def test_first_of_two_changes_with_one_sequence_number_wins():
+    first, original = put(History("faulty"), key=1)
+    _, change = put(History("faulty"), key=2)
+    second = entry_of("faulty", rewrite(change, actor=original.actor))
+    assert_in_any_order([first, second], {"key": 1}, [second])
+
+
+@pytest.mark.parametrize(
+    "altered",
+    [{Column.VALUE_TYPE: b"\x7f\x18"}, {Column.ACTION: b"\x7f\x05"}, {Column.ACTION: b"\xff\xff\xff\xff\x0f\x01"}],
+    ids=["counter", "increment", "billions of operations"],
+)
+def test_unsupported_change_is_rejected(altered):
+    _, change = put(History("faulty"), key=1)
+    entry = entry_of("faulty", rewrite(change, lambda columns: columns.update(altered)))
+    assert_in_any_order([entry], {}, [entry])
+
+
+def test_change_on_which_the_binding_fails_is_rejected(monkeypatch):
+    entries, changes = zip(*(put(History(name), **{name: 1}) for name in "abc"), strict=True)
+    apply = history._try_to_apply
+    monkeypatch.setattr(history, "_try_to_apply", lambda into, batch: apply(into, batch) and changes[1] not in batch)
+    assert_in_any_order(entries, {"a": 1, "c": 1}, [entries[1]])
+
+
+def test_shared_change_keeps_its_bytes():
+    """Otherwise, the lists that two releases create would not merge."""
+    _, change = put(History("a"), days={"monday": []})
+    assert change.hash.hex() == "7ba8e55175078c53b219c04363bc916b44a2e6238d605acd646bce7141086607"
+
+
+@pytest.mark.parametrize(
+    "seeds", [pytest.param(10, marks=pytest.mark.full), pytest.param(2000, marks=pytest.mark.soak)]
+)
+def test_members_converge_on_random_and_corrupted_changes(seeds):
+    subprocess.run([sys.executable, "-m", "tests.support.document_fuzz", "0", str(seeds)], cwd=TREE, check=True)
