@@ -77,7 +77,7 @@ def rewrite(change, alter_columns=lambda columns: None, **fields):
 
 def alter_a_row(rng, columns):
     column = rng.choice(sorted(columns.keys() - {Column.VALUE, Column.KEY, Column.MARK_NAME}))
-    rows = decode_column(column, columns[column], 1000)
+    rows = decode_column(column, columns[column])
     index = rng.randrange(len(rows))
     if isinstance(rows[index], bool):
         rows[index] = not rows[index]
@@ -111,11 +111,11 @@ def edit_text(rng, text):
     match rng.randrange(8) if start < len(text) else None:  # The recipe allowed whatever the binding can do.
         case 0:
             expand = rng.choice([core.ExpandMark.Both, core.ExpandMark.Neither])
-            text._binding.mark(text._handle, start, len(text), "bold", core.ScalarType.Boolean, True, expand)
+            text._transaction.writer.mark(text._handle, start, len(text), "bold", core.ScalarType.Boolean, True, expand)
         case 1:
-            text._binding.insert(text._handle, start, core.ScalarType.Str, "word")
+            text._transaction.writer.insert(text._handle, start, core.ScalarType.Str, "word")
         case 2:
-            text._binding.put(text._handle, start, core.ScalarType.Str, "p")
+            text._transaction.writer.put(text._handle, start, core.ScalarType.Str, "p")
         case _:
             text[start : start + rng.randrange(3)] = rng.choice(["", "x", "🎪yz"])
 

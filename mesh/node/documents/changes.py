@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import IntEnum
 from hashlib import sha256
@@ -17,6 +17,7 @@ from mesh.node.documents.columns import (
     encode_column,
     encode_list,
     encode_number,
+    read_runs,
     require,
 )
 
@@ -27,7 +28,6 @@ ORIGIN: Final[OperationId] = (0, b"")
 MAGIC: Final = bytes.fromhex("856f4a83")
 HASH_BYTES: Final = 32
 ACTOR_BYTES: Final = 20
-ROWS_MAX: Final = 2**21
 INTEGERS: Final = range(-(2**63), 2**63)
 _TIMESTAMPS_MS: Final = range(86_400_000, 32_000_000_000_000)
 """What every system converts to a datetime."""
@@ -114,7 +114,7 @@ def decode_change(raw: bytes) -> Change:
 
 
 def decode_operations(change: Change) -> Iterator[Operation]:
-    """Yield a change's operations. This may raise ValueError even after the last."""
+    """Yield the operations of a change whose rows have been counted. This may raise ValueError even after the last."""
     actors = dict(enumerate([change.actor, *change.other_actors]))
     used: set[bytes] = set()
 
@@ -123,7 +123,8 @@ def decode_operations(change: Change) -> Iterator[Operation]:
         used.add(actors[actor])
         return counter, actors[actor]
 
-    columns, values = _decode_columns(change, ROWS_MAX)
+    encoded, values = _split_columns(change)
+    columns = _decode_columns(encoded)
     replaced = map(identify, columns[Column.PREDECESSOR_ACTOR], columns[Column.PREDECESSOR_COUNTER])
     is_in_mark = False
     for row in zip(*(columns[column] for column in _ROW_COLUMNS), strict=True):
@@ -148,29 +149,30 @@ def decode_operations(change: Change) -> Iterator[Operation]:
     require(change.other_actors == sorted(used - {change.actor}), "the actors are not those of the operations")
 
 
-def count_rows(changes: Iterable[Change], rows_max: int) -> int:
-    """Add up the longest column of each change. Raise ValueError rather than expand more than `rows_max`."""
-    rows = 0
-    for change in changes:
-        columns, _ = _decode_columns(change, rows_max - rows)
-        rows += max(map(len, columns.values()))
-    return rows
+def count_rows(change: Change) -> int:
+    """Return the length of a change's longest column, without expanding it."""
+    encoded, _ = _split_columns(change)
+    return max((sum(length for _, length in read_runs(column, data)) for column, data in encoded.items()), default=0)
 
 
-def _decode_columns(change: Change, rows_max: int) -> tuple[dict[Column, list[Any]], Reader]:
-    """Return the rows of each column, and the bytes of the values."""
+def _split_columns(change: Change) -> tuple[dict[Column, bytes], Reader]:
+    """Return the encoded columns, and the bytes of the values."""
     reader = Reader(change.raw[change.columns_at :])
     sizes = [(Column(reader.number()), reader.number()) for _ in range(reader.number())]
     _require_sorted([column for column, _ in sizes])
     encoded = {column: reader.take(size) for column, size in sizes}
     require(all(encoded.values()) and not reader.remaining(), "the columns' sizes are wrong")
     values = Reader(encoded.pop(Column.VALUE, b""))
-    columns = {column: decode_column(column, data, rows_max) for column, data in encoded.items()}
+    return encoded, values
+
+
+def _decode_columns(encoded: dict[Column, bytes]) -> dict[Column, list[Any]]:
+    columns = {column: decode_column(column, data) for column, data in encoded.items()}
     for column in (Column.INSERT, Column.ACTION, Column.VALUE_TYPE, Column.PREDECESSORS):
         require(column in columns and None not in columns[column], "a required column is incomplete")
     for column in (Column.PREDECESSOR_ACTOR, Column.PREDECESSOR_COUNTER):
         require(len(columns.setdefault(column, [])) == sum(columns[Column.PREDECESSORS]), "predecessors are missing")
-    return dict.fromkeys(_ROW_COLUMNS, [None] * len(columns[Column.ACTION])) | columns, values
+    return dict.fromkeys(_ROW_COLUMNS, [None] * len(columns[Column.ACTION])) | columns
 
 
 def _check_value(value_type: int, value: bytes) -> None:

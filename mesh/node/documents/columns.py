@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
 from io import BytesIO
 from itertools import groupby
@@ -85,33 +85,35 @@ class Reader(BytesIO):
         return self.take(self.number())
 
 
-def decode_column(column: Column, data: bytes, rows_max: int) -> list[Any]:
-    """Expand a column's runs. Automerge rebuilds changes to check their hashes, so only its own encoding is valid."""
+def read_runs(column: Column, data: bytes) -> Iterator[tuple[Any, int]]:
+    """Yield each value of a column, with the number of rows that repeat it."""
     reader = Reader(data)
     encoding = column & 7
-    rows: list[Any] = []
 
     def read_value() -> str | int:
         return reader.sized().decode() if encoding == _STRING else reader.number(signed=encoding == _DELTA)
 
-    def repeat(value: object, count: int) -> None:
-        require(len(rows) + count <= rows_max, "the edit is too large; split it into several")
-        rows.extend([value] * count)
-
     flag = False
     while reader.remaining():
         if encoding == _BOOLEAN:
-            repeat(flag, reader.number())
+            yield flag, reader.number()
             flag = not flag
         elif (length := reader.number(signed=True)) > 0:
-            repeat(read_value(), length)
+            yield read_value(), length
         elif length == 0:
-            repeat(None, reader.number())
+            yield None, reader.number()
         else:
             for _ in range(-length):
-                repeat(read_value(), 1)
-    require(data and encode_column(column, rows) == data, "a column's encoding is not canonical")
-    return _add_up(rows) if encoding == _DELTA else rows
+                yield read_value(), 1
+
+
+def decode_column(column: Column, data: bytes) -> list[Any]:
+    """Expand a column's runs. Automerge rebuilds changes to check their hashes, so only its own encoding is valid."""
+    rows = []
+    for value, length in read_runs(column, data):
+        rows += [value] * length
+    require(encode_column(column, rows) == data, "a column's encoding is not canonical")
+    return _add_up(rows) if column & 7 == _DELTA else rows
 
 
 def _add_up(deltas: Sequence[int | None]) -> list[int | None]:

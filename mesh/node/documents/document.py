@@ -49,7 +49,7 @@ class Document(Mapping[str, Any]):
 
     @property
     def _source(self) -> Any:
-        return self._transaction.binding if self._transaction else self._history.automerge
+        return self._transaction.reader if self._transaction else self._history.automerge
 
     def __getitem__(self, key: str) -> Any:
         if key not in self:

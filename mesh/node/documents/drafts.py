@@ -24,20 +24,28 @@ class Transaction:
         self._private: set[OperationId] = set()
         """The containers that no other member can have yet."""
         self._binding: Any = None
+        self._heads: list[bytes] = []
         self._has_ended = False
 
     @property
-    def binding(self) -> Any:
+    def reader(self) -> Any:
         if self._has_ended:
             raise RuntimeError("this edit has ended; read the document itself, or start another edit")
+        return self._history.automerge if self._binding is None else self._binding
+
+    @property
+    def writer(self) -> Any:
+        """The binding's transaction. It begins at the first write, because its cost grows with the actors."""
         if self._binding is None:
-            self._heads = self._history.automerge.get_heads()
-            self._binding = self._history.automerge.transaction()
+            self._heads = self.reader.get_heads()
+            self._binding = self.reader.transaction()
         return self._binding
 
     def flush(self) -> None:
         """Turn the operations so far into a pending change."""
-        self.binding.commit()
+        if self._binding is None:
+            return
+        self._binding.commit()
         self._binding = None
         automerge = self._history.automerge
         if automerge.get_heads() != self._heads and (change := automerge.get_last_local_change()) is not None:
@@ -67,18 +75,18 @@ class Transaction:
             case dict():
                 self._create(parent, key, ObjType.Map, Action.MAKE_MAP, insert=insert).update(value)
             case _:
-                store = self.binding.insert if insert else self.binding.put
+                store = self.writer.insert if insert else self.writer.put
                 store(parent, key, scalar_type(value), value)
 
     def _create(self, parent: bytes, key: str | int, kind: ObjType, action: Action, *, insert: bool) -> Any:
         if isinstance(key, str) and operation_id(parent) not in self._private:
             # Changes that were waiting for a shared container may delete it at once.
-            while self.binding.get(parent, key) is None:
+            while self.reader.get(parent, key) is None:
                 self.flush()
                 self._history.add_pending(self._history.graph.creation(operation_id(parent), key, action))
-                if (created := self.binding.get(parent, key)) and created[0] == kind:
+                if (created := self.reader.get(parent, key)) and created[0] == kind:
                     return self.view(*created)
-        create = self.binding.insert_object if insert else self.binding.put_object
+        create = self.writer.insert_object if insert else self.writer.put_object
         handle = create(parent, key, kind)
         self._private.add(operation_id(handle))
         return self.view(kind, handle)
@@ -116,15 +124,15 @@ class _Draft:  # noqa: PLW1641  It is mutable.
         self._handle = handle
 
     @property
-    def _binding(self) -> Any:
-        return self._transaction.binding
+    def _reader(self) -> Any:
+        return self._transaction.reader
 
     def copy(self) -> Any:
         """Return the contents as plain values, which stay valid after the edit."""
-        return extract(self._binding, self._binding.object_type(self._handle), self._handle)
+        return extract(self._reader, self._reader.object_type(self._handle), self._handle)
 
     def __len__(self) -> int:
-        return int(self._binding.length(self._handle))
+        return int(self._reader.length(self._handle))
 
     def __eq__(self, other: object) -> bool:
         return bool(self.copy() == other)
@@ -142,7 +150,7 @@ class _Draft:  # noqa: PLW1641  It is mutable.
         return transaction is self._transaction and operation_id(handle) == operation_id(self._handle)
 
     def _assign(self, key: str | int, value: Any) -> None:
-        current = self._binding.get(self._handle, key)
+        current = self._reader.get(self._handle, key)
         if current and isinstance(value, _Draft) and value.is_view_of(self._transaction, current[1]):
             return  # `+=` assigns what it has just edited in place.
         if current and current[0] == ObjType.Text and type(value) is str:
@@ -167,7 +175,7 @@ def _detach(value: Any) -> Any:
 
 class MapDraft(_Draft, MutableMapping[str, Any]):
     def __getitem__(self, key: str) -> Any:
-        if (found := self._binding.get(self._handle, _check_key(key))) is None:
+        if (found := self._reader.get(self._handle, _check_key(key))) is None:
             raise KeyError(key)
         return self._transaction.view(*found)
 
@@ -177,17 +185,17 @@ class MapDraft(_Draft, MutableMapping[str, Any]):
     def __delitem__(self, key: str) -> None:
         if key not in self:
             raise KeyError(key)
-        self._binding.delete(self._handle, key)
+        self._transaction.writer.delete(self._handle, key)
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._binding.keys(self._handle))
+        return iter(self._reader.keys(self._handle))
 
     def setdefault(self, key: str, default: Any = None) -> Any:
         """Return the document's value, because edits to `default` itself would be lost."""
         super().setdefault(key, default)
         return self[key]
 
-    def pop(self, key: str, *default: Any) -> Any:  # type: ignore[override]
+    def pop(self, key: str, *default: Any) -> Any:
         return _detach(super().pop(key, *default))
 
 
@@ -195,7 +203,7 @@ class ListDraft(_Draft, MutableSequence[Any]):
     def __getitem__(self, index: int | slice) -> Any:
         if isinstance(index, slice):
             return [self[position] for position in range(len(self))[index]]
-        return self._transaction.view(*self._binding.get(self._handle, self._span(index).start))
+        return self._transaction.view(*self._reader.get(self._handle, self._span(index).start))
 
     def __setitem__(self, index: int | slice, value: Any) -> None:
         start = self._span(index).start
@@ -209,7 +217,7 @@ class ListDraft(_Draft, MutableSequence[Any]):
 
     def __delitem__(self, index: int | slice) -> None:
         for position in reversed(self._span(index)):
-            self._binding.delete(self._handle, position)
+            self._transaction.writer.delete(self._handle, position)
 
     def insert(self, index: int, value: Any) -> None:
         self[index:index] = [value]
@@ -251,12 +259,12 @@ class TextDraft(_Draft):
 
     def __setitem__(self, index: int | slice, text: str) -> None:
         span = self._span(index)
-        self._binding.splice_text(self._handle, span.start, len(span), _detach(text))
+        self._transaction.writer.splice_text(self._handle, span.start, len(span), _detach(text))
 
     def __delitem__(self, index: int | slice) -> None:
         self[index] = ""
 
-    def __iadd__(self, text: str) -> Self:
+    def __iadd__(self, text: Any) -> Self:
         self.append(text)
         return self
 

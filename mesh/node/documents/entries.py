@@ -8,7 +8,7 @@ from hashlib import sha256
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import APPLICATION_KINDS, DOCUMENT_KIND
-from mesh.node.documents.changes import ACTOR_BYTES, HASH_BYTES, MAGIC, ROWS_MAX, Change, count_rows, decode_change
+from mesh.node.documents.changes import ACTOR_BYTES, HASH_BYTES, MAGIC, Change, count_rows, decode_change
 from mesh.node.documents.columns import Reader, encode_bytes, encode_list, encode_number, require
 from mesh.node.events import Entry
 
@@ -18,6 +18,7 @@ RECIPE_NAME: Final = "document.py"
 _RECIPE_ROWS_MAX: Final = 2**18
 _PART_BYTES: Final = 24 * 1024
 _EDIT_BYTES_MAX: Final = 4 * 2**20
+_ROWS_MAX: Final = 2**21
 _AUTHOR_BYTES: Final = 12
 _ROWS_PER_BYTE: Final = 4
 """A few bytes can encode a million operations. Padding makes their author's quota limit the memory that they take."""
@@ -41,7 +42,9 @@ def new_actor(author: str) -> bytes:
 
 def encode_edit(document: str, changes: Sequence[Change]) -> list[bytes]:
     """Return the bodies of consecutive entries."""
-    size_min = count_rows(changes, ROWS_MAX) // _ROWS_PER_BYTE + 1
+    rows = sum(map(count_rows, changes))
+    require(rows <= _ROWS_MAX, f"the edit has {rows:,} operations, and the limit is {_ROWS_MAX:,}")
+    size_min = rows // _ROWS_PER_BYTE + 1
     data = encode_list([encode_bytes(change.raw) for change in changes]).ljust(size_min, b"\0")
     require(len(data) <= _EDIT_BYTES_MAX, f"the edit has {len(data):,} bytes, and the limit is {_EDIT_BYTES_MAX:,}")
     *earlier, last = (data[start : start + _PART_BYTES] for start in range(0, len(data), _PART_BYTES))
@@ -68,12 +71,12 @@ def decode_edit(last: Entry, data: bytes) -> list[Change]:
     if last.kind == RECIPE_KIND:
         change = decode_change(data)
         require(0 < len(change.actor) < ACTOR_BYTES, "the actor is not one of the recipe")
-        count_rows([change], _RECIPE_ROWS_MAX)
+        require(count_rows(change) <= _RECIPE_ROWS_MAX, "too many operations")
         return [change]
     reader = Reader(data)
     changes = [decode_change(reader.sized()) for _ in range(reader.number())]
     for change in changes:
         is_own = len(change.actor) == ACTOR_BYTES and change.actor.startswith(_actor_prefix(last.author))
         require(is_own or change.is_shared, "the actor is another member's")
-    count_rows(changes, min(len(data) * _ROWS_PER_BYTE, ROWS_MAX))
+    require(sum(map(count_rows, changes)) <= min(len(data) * _ROWS_PER_BYTE, _ROWS_MAX), "too many operations")
     return changes

@@ -83,7 +83,8 @@ class ChangeGraph:
         self.applied[change.hash] = added
         self._record_versions(added)
         if change.is_shared:
-            self._generations[slot.container, slot.key, slot.action] += 1
+            created = added.slots[0]
+            self._generations[created.container, created.key, created.action] += 1
         return added
 
     def creation(self, parent: OperationId, key: str, action: Action) -> Change:
