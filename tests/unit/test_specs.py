@@ -136,7 +136,11 @@ def table_rows(name, heading):
 def test_table_of_kinds_has_each_kind_once_with_its_name_and_lane():
     lanes = {kind: definition.lane.name for kind, definition in DEFINITIONS.items() if definition.lane is not None}
     expected = [(kind.value, kind.name, lanes.get(kind, "ANY")) for kind in kinds.Kind]
-    expected += [(kinds.KEY_GRANT_KIND, "KEY_GRANT", "CONTROL"), (kinds.MAP_KIND, "MAP", "MONEY")]
+    expected += [
+        (kinds.KEY_GRANT_KIND, "KEY_GRANT", "CONTROL"),
+        (kinds.MAP_KIND, "MAP", "MONEY"),
+        (kinds.DOCUMENT_KIND, "DOCUMENT", "MONEY"),
+    ]
     expected += [(kinds.RETIREMENT_KIND, "RETIREMENT", "CONTROL")]
     listed = [
         (int(number), re.sub("[ -]", "_", name.partition(" (")[0]).upper(), lane.upper())

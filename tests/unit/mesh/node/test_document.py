@@ -222,6 +222,7 @@ async def test_remote_changes_wait_for_an_open_edit_and_are_then_reported(mesh):
         await anext(changes)
 
 
+@pytest.mark.full
 async def test_paste_applies_only_once_all_its_entries_have_arrived(mesh):
     paste = "😀🎪" * 7000
     async with mesh.open("a") as a:
