@@ -78,8 +78,8 @@ Contents: TypeAlias = dict[str, Sequence[Version]]
 class MapStore:
     """All maps of one node. After :meth:`apply`, the file reflects `cursor`."""
 
-    def __init__(self, path: Path, decode: Callable[[Entry], Write | None] = decode_write) -> None:
-        self._decode = decode
+    def __init__(self, path: Path, decode: Callable[[Entry], Write | None] | None = None) -> None:
+        self._decode = decode or decode_write
         self._path = path
         try:
             self._open()
