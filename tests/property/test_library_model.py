@@ -137,9 +137,9 @@ class World:
             self.model.writes[entry] = calls.pop(json.loads(entry.body)["value"])
         assert not calls, "an acknowledged write is in no log"
 
-    async def edit(self):
+    async def edit(self, name=None):
         """Make one edit, which overlaps one that is abandoned."""
-        name = self.random.choice([*self.nodes, STOLEN])
+        name = name or self.random.choice([*self.nodes, STOLEN])
         document = self.documents[name]
         number = next(self.numbers)
         edit = Edit(set(numbers_in(document)), self.random.choice([None, *sorted(document.get("tasks", []))]))
@@ -353,6 +353,8 @@ class World:
         for step in self.random.choices(list(weights), list(weights.values()), k=STEPS):
             await step()
             self.check()
+        if VISITOR in self.nodes:
+            await self.edit(VISITOR)  # Either late work, or a write that must be refused.
         await self.converge()
         await self.forward()
         # The receiver keeps what a restore has lost everywhere, and the forwarder says so.
