@@ -23,10 +23,7 @@ from gateway.upstreams.addresses import display_name
 from mesh.errors import LocalError, StorageError
 from mesh.shell.system.wal import durability_pragmas
 
-DAMAGE_REMEDY: Final = (
-    "stop the program, and move backends*.db* out of its directory. They are rebuilt from the logs, and every event is "
-    "sent again"
-)
+DAMAGE_REMEDY: Final = "the file is rebuilt from the logs, and every event is sent again"
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS backend (address TEXT PRIMARY KEY, told INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS refused (

@@ -14,8 +14,9 @@ from typing import Final, TypeVar
 
 import trio
 
-from gateway.backends.local_ledger import LocalLedger, open_local_ledger
+from gateway.backends.local_ledger import LocalLedger, discard_local_ledger, open_local_ledger
 from gateway.forward import Forwarder, LocalHead
+from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.api.service import find_bad_signatures
 from gateway.settlement_api import BatchResult, BatchStatus, HeadsResponse, OfferedBatch, StatementPage, UploadResponse
 from mesh.core.certificate import VenueRoot
@@ -122,8 +123,14 @@ async def open_ledger_updater(
 ) -> AsyncIterator[LedgerUpdater]:
     """Open the local ledger for the duration of the block. `money_heads` returns the device's money log heads."""
     ledger = await in_thread(partial(open_local_ledger, path, root))
+    is_damaged = False
     try:
         yield LedgerUpdater(ledger, yield_to_tap, in_thread, money_heads)
+    except* LedgerDamaged:
+        is_damaged = True
+        raise
     finally:
         with trio.CancelScope(shield=True):
             await in_thread(ledger.close)
+            if is_damaged:
+                await in_thread(partial(discard_local_ledger, path))

@@ -180,12 +180,16 @@ def open_local_ledger(path: Path, root: VenueRoot) -> LocalLedger:
     if generation is not None and not has_accounts and TAP_GENERATION <= generation < POSTING_GENERATION:
         _adopt_current_generation(path, root)
     elif path.exists() and generation != POSTING_GENERATION:
-        try:
-            for name in (path, Path(f"{path}-wal"), Path(f"{path}-shm")):
-                name.unlink(missing_ok=True)
-        except OSError as error:
-            raise StorageError(f"{path} is damaged and cannot be deleted ({error.strerror}): move it away") from error
+        discard_local_ledger(path)
     return AccountsLedger(path, root) if has_accounts else LocalLedger(path, root)
+
+
+def discard_local_ledger(path: Path) -> None:
+    try:
+        for name in (path, Path(f"{path}-wal"), Path(f"{path}-shm")):
+            name.unlink(missing_ok=True)
+    except OSError as error:
+        raise StorageError(f"{path} is damaged and cannot be deleted ({error.strerror}): move it away") from error
 
 
 def _stored_generation(path: Path, root: VenueRoot) -> int | None:

@@ -88,7 +88,7 @@ class DeviceLogs:
 
         # A selling device does not force an early flush, so that its disk writes stay batched.
         chunk = await self._device.read_store(target.log_id, read_from, hurry=not self._sells)
-        if chunk is None:
+        if chunk is None or chunk.next_seq - chunk.count != first_seq:
             raise StoreDamaged(f"this device's copy is damaged at or after entry {first_seq}; run 'tapmesh doctor'")
         return OfferedBatch(target.log_id, chunk.count, chunk.blob)
 

@@ -77,7 +77,7 @@ class Located:
 
 @dataclass(frozen=True, slots=True)
 class ReadBackDone:
-    """The result of a :class:`ReadBack`: one list of raw entries per requested range."""
+    """The result of a :class:`ReadBack`: one list of raw entries per requested range, or none after damage."""
 
     token: int
     entries: Sequence[Sequence[bytes]]

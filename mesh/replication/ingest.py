@@ -371,6 +371,8 @@ class Ingester:
 
     def on_read_back(self, token: int, entries: Sequence[Sequence[bytes]], effects: list[Effect]) -> None:
         pending = self._pending_reads.pop(token)
+        if not entries:
+            return  # The store is damaged, so nothing can be concluded.
         match pending:
             case _PendingAttachment():
                 self._finish_attachment(pending, entries, effects)

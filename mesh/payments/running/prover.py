@@ -89,7 +89,13 @@ class Prover:
             self.restore(proof)
 
     async def _prove(self, conflicts: Sequence[Conflict]) -> None:
-        taps = await self._read_taps(self.proofs.to_read(conflicts))
+        try:
+            taps = await self._read_taps(self.proofs.to_read(conflicts))
+        except StoreDamaged:  # It has raised an alert. The views block the wristband even without a proof.
+            if len(conflicts) > 1:
+                for conflict in conflicts:
+                    await self._prove([conflict])
+            return
         proven: list[tuple[Conflict, DoubleSpendProof]] = []
         for conflict in conflicts:
             proof, forged = self.proofs.prove(conflict, taps)

@@ -39,6 +39,7 @@ from mesh.shell.storage.loading import load_stores
 from mesh.shell.storage.own_logs import AppendResult, LogWriter, OwnLogs
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore
+from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.alerts import Alerts
 from mesh.shell.system.runtime import Runtime
 
@@ -344,7 +345,10 @@ class Host(ABC):
             await self.write_own(partial(BatchStore.put_statement, digest=digest, body=statement.body))
 
     async def _read_back(self, effect: events.ReadBack) -> None:
-        chunks = [await self.read_entries(effect.log_id, segments) for segments in effect.pieces]
+        try:
+            chunks = [await self.read_entries(effect.log_id, segments) for segments in effect.pieces]
+        except StoreDamaged:  # It has raised an alert.
+            chunks = []
         self.post(events.ReadBackDone(effect.token, chunks))
         self._comparisons.pop(effect.token).set()
 

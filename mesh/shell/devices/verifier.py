@@ -101,7 +101,8 @@ class Verifier:
 
         async with trio.open_nursery() as nursery:
             for number, log_id, entries in batches:
-                nursery.start_soon(verify, number, log_id, entries)
+                if entries:  # A damaged batch stays unverified.
+                    nursery.start_soon(verify, number, log_id, entries)
         self._progress.set()
         self._progress = trio.Event()
         if batches:

@@ -220,14 +220,16 @@ class BatchStore:
         """Read as many whole batches from the start of `segment` as fit into one frame; None if there are none.
 
         The result ends with a stored batch, whose last signature was verified, or at the end of the segment.
-        Damage raises `StoreDamaged`. With `on_damage`, the result is None instead, so a sender goes on to other logs.
+        Damage raises `StoreDamaged`. With `on_damage`, the result instead ends before the damaged row, or is None.
         """
-        try:
-            return self._read_intact(log_id, segment)
-        except StoreDamaged:
-            if self.on_damage is None:
-                raise
-            return None
+        while True:
+            try:
+                return self._read_intact(log_id, segment)
+            except StoreDamaged:
+                if self.on_damage is None:
+                    raise
+            half = min(segment.last_seq - segment.first_seq + 1, BATCH_ENTRIES_MAX) // 2
+            segment = Segment(segment.branch, segment.first_seq, segment.first_seq + half - 1)
 
     def _read_intact(self, log_id: bytes, segment: Segment) -> Chunk | None:
         try:
@@ -381,15 +383,26 @@ class BatchStore:
         return count
 
     def unverified(self, after: int, limit: int) -> list[tuple[int, bytes, list[bytes]]]:
-        """Return (row number, log id, entries) for up to `limit` unverified batches after row `after`."""
+        """Return (row number, log id, entries) for up to `limit` unverified batches after row `after`.
+
+        With `on_damage`, a damaged batch has no entries.
+        """
         sql = (
             "SELECT run.number, log_id, last_seq - first_seq + 1, entries, tip FROM run "
             "JOIN log ON log.number = run.log WHERE verified = 0 AND run.number > ? ORDER BY run.number LIMIT ?"
         )
         rows: Iterator[Any] = self._execute(sql, (after, limit))
-        return [
-            (number, log_id, self._split_intact(log_id, count, blob, tip)) for number, log_id, count, blob, tip in rows
-        ]
+        found = []
+        for number, log_id, count, blob, tip in rows:
+            try:
+                entries = self._split_intact(log_id, count, blob, tip)
+            except StoreDamaged as error:
+                if self.on_damage is None:
+                    raise
+                self.on_damage(self.path, error)
+                entries = []
+            found.append((number, log_id, entries))
+        return found
 
     # -- Intents and evidence (own.db) -----------------------------------------------------------------------------
 

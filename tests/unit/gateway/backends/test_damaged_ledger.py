@@ -3,7 +3,9 @@
 from contextlib import closing
 
 import pytest
+import trio
 
+from gateway.backends.ledger_updater import open_ledger_updater
 from gateway.backends.local_ledger import LOCAL_LEDGER_FILE, LocalLedger
 from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement_api import OfferedBatch
@@ -14,7 +16,7 @@ from tests.support.fiscal.sales import BEERS, sold
 
 
 @pytest.mark.parametrize(("outbox", "seq"), [("outbox", 1), ("sales", 2)])
-def test_damaged_entry_is_reported_instead_of_delivered(tmp_path, outbox, seq):
+async def test_damaged_ledger_is_discarded_instead_of_delivered(tmp_path, outbox, seq):
     venue = Venue()
     log = LogWriter(venue.device("Bar", Role.READER, Role.TILL))
     Wristband(venue, 1).issue(log, 100)
@@ -26,5 +28,7 @@ def test_damaged_entry_is_reported_instead_of_delivered(tmp_path, outbox, seq):
             pass
         assert len(getattr(ledger, outbox).changes_after(0, 10)) == 1
     flip_bit(path, log.entries[seq])
-    with closing(LocalLedger(path, venue.root)) as ledger, pytest.raises(LedgerDamaged, match="rebuilt from the logs"):
-        getattr(ledger, outbox).changes_after(0, 10)
+    with pytest.RaisesGroup(pytest.RaisesExc(LedgerDamaged, match="rebuilt from the logs"), allow_unwrapped=True):
+        async with open_ledger_updater(path, venue.root, trio.lowlevel.checkpoint) as updater:
+            await updater.use(lambda ledger: getattr(ledger, outbox).changes_after(0, 10))
+    assert not path.exists()

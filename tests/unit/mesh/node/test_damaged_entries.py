@@ -53,9 +53,8 @@ async def test_link_carries_the_other_logs_and_the_advice_repairs_the_hub(mesh, 
             await fill_and_damage(mesh, hub)
             async with mesh.open("new", hub) as new:
                 events = new.follow()
-                assert (await anext(events)).body == b"intact"
-                while not re.search(REPORT, caplog.text):
-                    assert await hub.append(1000, b"intact") == await anext(events)
+                assert {(await anext(events)).body for _ in range(2)} == {b"depth 1", b"intact"}
+                assert re.search(REPORT, caplog.text)
                 assert re.search(REPORT, hub.status().errors["store_damaged"])
                 assert not new.status().errors
         for path in (tmp_path / "hub").glob("replica.db*"):
@@ -72,7 +71,7 @@ async def test_folder_gets_the_other_logs(mesh, tmp_path):
         (problem,) = (await hub.exchange(tmp_path / "stick")).problems
         assert re.search(REPORT, problem)
         assert not (await new.exchange(tmp_path / "stick")).problems
-        assert await bodies(new) == {b"intact"}
+        assert await bodies(new) == {b"depth 1", b"intact"}
 
 
 async def test_phone_gets_the_other_logs(mesh):
@@ -82,7 +81,7 @@ async def test_phone_gets_the_other_logs(mesh):
         for node in (hub, new):
             await phone.visit(Place(urlsplit(await node.serve_couriers(host=HOST, port=0)).port))
         assert re.search(REPORT, hub.status().errors["store_damaged"])
-        assert await bodies(new) == {b"intact"}
+        assert await bodies(new) == {b"depth 1", b"intact"}
 
 
 async def test_reading_and_forwarding_raise(mesh):
@@ -123,3 +122,13 @@ async def test_map_is_rebuilt_whichever_copy_of_a_field_changes(mesh, tmp_path, 
         path.write_bytes(damaged)
         async with mesh.open("sensor") as sensor:
             assert (await sensor.map("stock")).versions("lemonade") == versions
+
+
+async def test_comparison_with_damaged_entries_neither_stops_the_node_nor_finds_a_fork(mesh, tmp_path):
+    async with mesh.open("sensor") as sensor, mesh.open("hub") as hub:
+        await sensor.append_many(1000, [b"depth %d" % number for number in range(5)])
+        await carry(sensor, hub)
+        damage_entries(tmp_path / "sensor/own.db", b"depth 2")
+        await carry(hub, sensor)
+        assert "store_damaged" in sensor.status().errors
+        assert not host_of(sensor).node.untrusted_from

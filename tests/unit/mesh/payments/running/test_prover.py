@@ -10,7 +10,7 @@ from mesh.payments.views.wristbands.evidence import verify_proof
 from mesh.payments.views.wristbands.standing import WristbandStatus
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore
 from tests.support.deadline import DEADLINE_S
-from tests.support.devices.replicas import store_logs
+from tests.support.devices.replicas import damage_entries, store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.rules import config_log
 
@@ -93,3 +93,15 @@ async def test_proof_omits_a_forged_tap(tmp_path):
     async with open_device(scene.replicate(tmp_path, liar)) as device:
         proof = verify_proof((await next_double_spend(device.subscribe())).case, device.root)
         assert {tap.device.name for tap in proof.taps} == {"A", "C"}
+
+
+async def test_damaged_tap_stops_neither_the_reader_nor_other_proofs(tmp_path):
+    scene = Scene()
+    damaged, intact = (scene.spend_twice(scene.issue(number)) for number in (1, 2))
+    directory = scene.replicate(tmp_path)
+    async with open_device(directory) as device:
+        damage_entries(directory / REPLICA_FILE, scene.bar_a.entries[1][-64:])
+        proof = (await next_double_spend(device.subscribe())).case
+        assert verify_proof(proof, device.root).card == intact
+        assert device.cards.standing(damaged, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.HELD
+        assert "store_damaged" in [alert.code for alert in device.alerts.current()]

@@ -244,7 +244,8 @@ def test_a_row_lost_below_the_checkpoint_is_reported_when_it_is_read(bar):
             pytest.raises(StoreDamaged, match=r"missing the entry at seq 10.*tapmesh device set-aside"),
         ):
             await device.read_entries(log.log_id, [Segment(0, 0, 30)])
-        assert not await device.read_store(log.log_id, lambda store: store.read_batch(log.log_id, Segment(0, 0, 30)))
+        chunk = await device.read_store(log.log_id, lambda store: store.read_batch(log.log_id, Segment(0, 0, 30)))
+        assert chunk.next_seq <= 10
         (alert,) = device.alerts.current()
         assert "missing the entry at seq 10" in alert.text and "tapmesh device set-aside" in alert.todo
 

@@ -411,3 +411,7 @@ def test_changed_entry_is_neither_read_nor_blamed_on_its_author(store, damaged_s
         store.read_at(log.log_id, damaged_seq)
     with pytest.raises(StoreDamaged, match="has a damaged entry"):
         store.unverified(0, 1)
+    damaged_files = []
+    store.on_damage = lambda path, error: damaged_files.append(path)
+    assert store.unverified(0, 1) == [(1, log.log_id, [])]
+    assert damaged_files == [store.path]
