@@ -24,7 +24,7 @@ from mesh.office.payouts.earlier_runs import ask_about_payments_by_hand, check_e
 from mesh.office.payouts.guest_page import page_errors
 from mesh.office.payouts.page_holds import encode_holds
 from mesh.office.payouts.payer import complete_payers
-from mesh.office.payouts.planning import Plan, assume_posted, event_config, plan_run
+from mesh.office.payouts.planning import Plan, assume_posted, plan_run
 from mesh.office.payouts.procedure import Entries, Export, Heads, export_runs, sign_runs
 from mesh.office.payouts.release import Exporter, ExportOptions
 from mesh.office.payouts.run_limits import RunLimits, apply_limits
@@ -77,18 +77,16 @@ class DirectoryOffice:
 
         The guest page is told what the plan holds back, even if it is only a preview.
         """
-        with self.holdings() as holdings:
-            if page is None:
-                page = event_config(holdings.views).guest_page or ""
-            with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("Nothing was signed"):
-                if claims.page is not None:
-                    on_fetched(claims.fetch())
+        with open_claims(self.venue, page, use_page=use_page) as claims, page_errors("Nothing was signed"):
+            if claims.page is not None:
+                on_fetched(claims.fetch())
+            with self.holdings() as holdings:
                 stored = claims.store.load()
                 posted = assume_posted(holdings, {one.claim.wristband for one in stored}) if allow_missing_taps else []
                 plan = plan_run(holdings, stored, allow_missing_taps=allow_missing_taps)
-                if claims.page is not None:
-                    claims.page.send_holds(encode_holds(plan, stored))
-        del holdings  # Signing loads the views again.
+            del holdings  # Signing loads the views again.
+            if claims.page is not None:
+                claims.page.send_holds(encode_holds(plan, stored))
         plan = apply_limits(plan, limits)
         plan = replace(plan, obstacles=[*restore_obstacles(self.venue), *plan.obstacles])
         if not (review(plan) and plan.runs):

@@ -419,7 +419,7 @@ def test_run_and_export_do_not_load_the_event_for_each_step(ended):
     ended.import_rows(f"Ann,{IBAN}")
     with patch.object(CheckpointFile, "open", autospec=True, side_effect=CheckpointFile.open) as open_event:
         ended.run("run", "--sign")
-        assert open_event.call_count == 2  # To plan and to sign.
+        assert open_event.call_count == 3  # To find the guest page, to plan after fetching from it, and to sign.
         open_event.reset_mock()
         ended.export("--no-page")
         assert open_event.call_count == 3 + 2  # To draft, sign and finish. The desk's ledger also reads it twice.
