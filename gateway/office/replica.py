@@ -110,7 +110,7 @@ class Loader:
         self, venue: Path, sync: BackgroundSync, on_report: Callable[[NightReport], None] = lambda report: None
     ) -> None:
         self._on_report = on_report
-        self._venue, self._sync, self._sales = venue, sync, SalesReader(venue)
+        self._venue, self._sync, self._sales = venue, sync, SalesReader(venue, self._is_awaited)
         self.latest: Replica | None = None
         """Without borrowing it, use only its immutable parts."""
         self._changed, self._in_use = threading.Condition(), threading.RLock()
@@ -118,6 +118,8 @@ class Loader:
         self._version: object = None
         self._error: str | None = None
         self._attempted_at = -math.inf
+        self._required_at = 0.0
+        """Some page needs a snapshot that was started at this time or later."""
         self._due_at = self._rested_at = self._load_cpu_s = 0.0
         self._is_stopped = self._is_released = False
         self._wal_bytes_max = WAL_GROWTH_BYTES_MAX
@@ -135,6 +137,7 @@ class Loader:
         """
         now = time.monotonic()
         with self._changed:
+            self._required_at = max(self._required_at, not_before)
             if self._attempted_at < not_before or not self._is_current(now):
                 self._due_at = min(self._due_at, now if self._attempted_at < not_before else self._rested_at)
                 self._changed.notify_all()
@@ -148,6 +151,9 @@ class Loader:
             if self.latest is None or (with_stores and self._is_released):
                 raise StillLoading(Progress(_LOADING))
             yield self.latest
+
+    def _is_awaited(self) -> bool:
+        return self._is_stopped or self._attempted_at < self._required_at
 
     def _is_current(self, now: float) -> bool:
         is_recent = self._error is None and now - self._attempted_at <= AGE_S_MAX

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -12,6 +12,7 @@ from typing import Final
 
 from gateway.office.progress import Progress
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, place_adjustments
+from gateway.settlement.journal.entries import EventJournal, build_journal
 from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.takings_index import TakingsIndex
 from mesh.errors import LocalError
@@ -20,6 +21,7 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.views.config.bars import Bars
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.night.adjustments import night_adjustments
+from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.drawers import adjust_drawers, drawer_shifts, drawers_of_night
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
@@ -33,9 +35,9 @@ from mesh.progress import show_step
 
 CACHE_DIRECTORY: Final = "sales-cache"
 TURN_CPU_S: Final = 5.0
-"""Indexing a large event takes a minute. It pauses after this long, so that the other pages get a snapshot."""
-LATER_TURN_CPU_S: Final = 45.0
-"""About ten times what such an event's snapshot costs, because each pause needs a new one."""
+"""Indexing a large event takes a minute. It pauses after this long if a page is waiting for a snapshot."""
+TURN_CPU_S_MAX: Final = 45.0
+"""Otherwise it runs for about ten times what such an event's snapshot costs, because each pause needs a new one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +72,8 @@ class Sales:
 
 
 class SalesReader:
-    def __init__(self, venue: Path) -> None:
+    def __init__(self, venue: Path, is_awaited: Callable[[], bool] = lambda: True) -> None:
+        self._is_awaited = is_awaited
         self.top_ups = TopUpIndex()
         self._index = TakingsIndex(venue / CACHE_DIRECTORY)
         self._resume_at = 0
@@ -80,15 +83,17 @@ class SalesReader:
     def read(self, holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]]) -> Sales | Progress:
         """Return the sales, or the progress so far if indexing has to continue with the next snapshot."""
         views, nights = holdings.views, find_nights(holdings.views)
-        night_index, deadline = NightIndex(nights), math.inf
+        night_index = NightIndex(nights)
+        resumed_at = math.inf
         self.top_ups.update(holdings)
         for done, total in self._index.update_in_steps(holdings, unposted, night_index):
             self._progress.update(max(done, self._resume_at), total)
-            if time.thread_time() >= deadline:
+            turn_s = TURN_CPU_S if self._is_awaited() else TURN_CPU_S_MAX
+            if time.thread_time() >= resumed_at + turn_s:
                 self._resume_at = done
                 return self._progress
             if done == self._resume_at:  # Each turn gets further, however long it takes to return to this register.
-                deadline = time.thread_time() + (LATER_TURN_CPU_S if self._resume_at else TURN_CPU_S)
+                resumed_at = time.thread_time()
         self._resume_at = 0
         registers = read_registers(holdings, unposted, night_index).values()
         shifts = [shift for logs in registers for shift in drawer_shifts(holdings, logs, night_index)]
@@ -104,14 +109,15 @@ class SalesReader:
         return Sales(currency, copy(self._index), name_of, periods, adjustments, cashiers, bars, Sellers(holdings))
 
 
-def cached_takings(venue: Path, holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int]]) -> TakingsReport:
-    """Return the whole event's takings for a command, reading only the sales that the office's cache lacks."""
+def cached_journal(venue: Path, holdings: Holdings, reporter: NightReporter) -> EventJournal:
+    """Return the journal for a command or a job, reading only the sales that the office's cache lacks."""
     views = holdings.views
     nights = find_nights(views)
     index = TakingsIndex(venue / CACHE_DIRECTORY)
     with show_step("Reading sales") as update:
-        for done, total in index.update_in_steps(holdings, unposted, NightIndex(nights)):
+        for done, total in index.update_in_steps(holdings, reporter.money.unposted, NightIndex(nights)):
             update(done, total)
-    report = index.report(None, product_names(views.catalogue.known()))
-    report.add_adjustments(place_adjustments((signed.body for signed in night_adjustments(views, nights)), views), None)
-    return report
+    takings = index.report(None, product_names(views.catalogue.known()))
+    adjustments = (signed.body for signed in night_adjustments(views, nights))
+    takings.add_adjustments(place_adjustments(adjustments, views), None)
+    return build_journal(holdings, reporter.money, reporter.report(), takings, Sellers(holdings))

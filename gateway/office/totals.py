@@ -8,8 +8,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from gateway.office.sales_reader import cached_journal
 from gateway.settlement.journal.entries import EventJournal
-from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind
 from mesh.limits import TOTAL_MINOR_MAX
 from mesh.office.manager import append_entries, as_manager, manager_holdings
@@ -18,6 +18,7 @@ from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.entries.takings import CashAndCard
 from mesh.payments.formats.currency import Currency
 from mesh.payments.remedies import EndEvent, Refusal
+from mesh.payments.views.night.assemble import NightReporter
 from mesh.shell.system.runtime import unix_ms
 
 CASH_HINT: Final = (
@@ -71,7 +72,7 @@ def record_totals(venue: Path, cash: str, card: str, review: Callable[[TotalsPre
             raise Refusal("nothing was signed, because ", obstacle)
         if holdings.views.closes.last_night() is None:
             raise Refusal("nothing was signed, because the totals cover the whole event. First ", EndEvent())
-        journal = read_journal(holdings)
+        journal = cached_journal(venue, holdings, NightReporter(holdings, unix_ms(), None, None))
         takings = holdings.views.takings.draft(None, received, journal.totals.recorded, unix_ms())
     del holdings  # Signing loads the views again.
     review(TotalsPreview(journal, received))

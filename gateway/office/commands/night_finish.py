@@ -11,11 +11,10 @@ from gateway.office.closing_steps import TITLES, closing_steps
 from gateway.office.commands.adjust import signing_options
 from gateway.office.commands.publish import decide_and_publish
 from gateway.office.payout_steps import Status
-from gateway.office.sales_reader import cached_takings
+from gateway.office.sales_reader import cached_journal
 from gateway.office.text.closing import closing_document, preview_lines, settled_text
-from gateway.settlement.journal.entries import EventJournal, build_journal
+from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.reading import add_claims, read_unpaid_claims
-from gateway.settlement.reports.sellers import Sellers
 from mesh.commands.inspection import print_json
 from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.office.adjustments.plan import CannotAdjust
@@ -103,8 +102,7 @@ def _print_result(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: b
         report = reporter.report()
 
         def read_journal() -> EventJournal:
-            takings = cached_takings(venue, holdings, reporter.money.unposted)
-            journal = build_journal(holdings, reporter.money, report, takings, Sellers(holdings))
+            journal = cached_journal(venue, holdings, reporter)
             return add_claims(journal, holdings, read_unpaid_claims(venue, reporter.money.wristbands.payouts, {}))
 
         steps = closing_steps(venue, holdings, report, read_journal)

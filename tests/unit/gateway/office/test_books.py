@@ -15,6 +15,7 @@ from mesh.core.kinds import Kind
 from mesh.office.payouts.directory import DirectoryOffice
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.till import TillAction, TillBody
+from mesh.payments.service.night import open_night
 from mesh.payments.service.night_archive import ARCHIVED_FILE
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE
@@ -62,9 +63,19 @@ def download(browser, page, name):
     return browser.get(next(link for link in page.links if name in link)).body
 
 
+@pytest.mark.parametrize("is_awaited", [True, False])
+def test_indexing_pauses_early_only_for_a_page_that_waits(event, monkeypatch, is_awaited):
+    monkeypatch.setattr(sales_reader, "TURN_CPU_S", 0)
+    (event.home / "manager" / REPLICA_FILE).unlink()
+    store_logs(event.home / "manager", *event.logs)
+    with open_night(event.home / "manager") as (holdings, reporter):
+        sales = sales_reader.SalesReader(event.home, lambda: is_awaited).read(holdings, reporter.money.unposted)
+    assert isinstance(sales, sales_reader.Progress if is_awaited else sales_reader.Sales)
+
+
 def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatch):
     monkeypatch.setattr(sales_reader, "TURN_CPU_S", 0)  # One register for each snapshot.
-    monkeypatch.setattr(sales_reader, "LATER_TURN_CPU_S", 0)
+    monkeypatch.setattr(sales_reader, "TURN_CPU_S_MAX", 0)
     with office_of(event) as browser:
         for night, sold, owed in (("", "21.70", "17.35"), ("1", "17.35", "13.00"), ("2", "4.35", "4.35")):
             page = browser.get(f"/sales?night={night}")
