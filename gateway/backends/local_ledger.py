@@ -21,7 +21,7 @@ from gateway.backends.sale_event import AnyEvent
 from gateway.backends.sale_outbox import SaleChange, SaleOutbox
 from gateway.backends.webhook import encode_events
 from gateway.settlement.accounting.logs import LedgerLog, LedgerLogs
-from gateway.settlement.accounting.rebuild import POSTING_GENERATION, TAP_GENERATION
+from gateway.settlement.accounting.rebuild import CARRY_OVER_GENERATION, POSTING_GENERATION, TAP_GENERATION
 from gateway.settlement.accounting.revisions import WristbandHistory, wristband_revision
 from gateway.settlement.accounting.rows import LedgerRows
 from gateway.settlement.sqlite_store import SqliteLedger
@@ -177,7 +177,8 @@ def open_local_ledger(path: Path, root: VenueRoot) -> LocalLedger:
     """Open the ledger, recreating it if it is damaged or if its generation posts taps differently."""
     generation = _stored_generation(path, root)
     has_accounts = path.name == ACCOUNTS_LEDGER_FILE
-    if generation is not None and not has_accounts and TAP_GENERATION <= generation < POSTING_GENERATION:
+    oldest = CARRY_OVER_GENERATION if has_accounts else TAP_GENERATION
+    if generation is not None and oldest <= generation < POSTING_GENERATION:
         _adopt_current_generation(path, root)
     elif path.exists() and generation != POSTING_GENERATION:
         discard_local_ledger(path)
@@ -202,7 +203,7 @@ def _stored_generation(path: Path, root: VenueRoot) -> int | None:
 
 
 def _adopt_current_generation(path: Path, root: VenueRoot) -> None:
-    """Avoid a rebuild that would change only the stock, bank payouts and adjustments, which this file ignores."""
+    """Avoid a rebuild that would change only what this file ignores, or recomputes at every start."""
     db = open_database(path, root.venue_id)
     try:
         with transaction(db):

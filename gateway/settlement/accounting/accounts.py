@@ -12,6 +12,7 @@ classified only when totals are requested.
 
 from __future__ import annotations
 
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, TypeAlias
@@ -199,6 +200,21 @@ class WristbandAccounts:
         return ledger.history_has_gaps(
             self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap, adjustments
         )
+
+    def stored_balances(self) -> dict[bytes, int]:
+        """Return the posted balances that are not zero."""
+        overdrawn = {wristband: -overdraft for wristband, overdraft in self._rows.debtors()}
+        return dict(self._rows.creditors(sys.maxsize)) | overdrawn
+
+    def stale_wristbands(self) -> list[bytes]:
+        """Return the irregular and adjusted wristbands whose balances would change if they were recomputed."""
+        stored = self.stored_balances()
+        claims = self._ingest.claims
+        adjusted = (wristband for wristband in claims if has_adjustment(claims[wristband], EXCEPT_EXPIRY))
+        wristbands = self._rows.prefetch_taps(sorted({*self._rows.irregular_cards(), *adjusted}))
+        return [
+            wristband for wristband in wristbands if self.account(wristband).balance_minor != stored.get(wristband, 0)
+        ]
 
     def account(self, wristband: bytes) -> WristbandAccount:
         """Compute a wristband's account from all its taps."""

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
-from typing import Final
 
 from gateway.settlement.accounting import closing, results
 from gateway.settlement.accounting.accounts import WristbandAccounts
@@ -52,8 +51,6 @@ from mesh.payments.views.wristbands.corroboration import SoleWitness, find_sole_
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount
 from mesh.payments.views.wristbands.reissues import paid_before_reissue_minor
 from mesh.payments.views.wristbands.statement import unspent_allowances
-
-_UNLIMITED: Final = 2**63 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,8 +244,7 @@ class LedgerReports:
         if not self._is_up_to_date:
             balances = ((history.card, history.books.account.balance_minor) for history in self.cards())
             return {wristband: balance for wristband, balance in balances if balance}
-        overdrawn = {wristband: -overdraft for wristband, overdraft in self._rows.debtors()}
-        return dict(self._rows.creditors(_UNLIMITED)) | overdrawn
+        return self._accounts.stored_balances()
 
     def paid_before_reissue(self, wristband: bytes, account: WristbandAccount | None = None) -> int:
         """Return the part of a balance that an offline till moved here, although the office had paid it out."""

@@ -20,7 +20,7 @@ from gateway.settlement.accounting.rows import GenerationRow, LedgerDamaged, Led
 from mesh.errors import PeerError
 from mesh.payments.formats.rules_history import rules_of
 
-POSTING_GENERATION: Final = 7
+POSTING_GENERATION: Final = 8
 """Increase this whenever a stored entry would be posted differently, or would move other stock."""
 TAP_GENERATION: Final = 3
 """The oldest generation that posts and quarantines entries as the current one does, except for managers' entries."""
@@ -30,6 +30,8 @@ PAYOUT_GENERATION: Final = 5
 """The oldest generation that also posts bank payouts. It does not know the accounting rules with adjustments."""
 ADJUSTMENT_GENERATION: Final = 6
 """The oldest generation that also posts adjustments. It carries no balance over to a replacement."""
+CARRY_OVER_GENERATION: Final = 7
+"""The oldest generation that also carries balances over. It may miss managers' refunds, and late aborts."""
 PROGRESS_INTERVAL_ENTRIES: Final = 50_000
 REBUILD_NEEDED: Final = (
     "this ledger was written by an earlier version of tapmesh with different posting rules. No entries are lost: "
@@ -49,21 +51,26 @@ def is_posted_since(oldest: int, rows: LedgerRows, logs: LedgerLogs) -> bool:
 
 
 def _oldest_equivalent(logs: LedgerLogs, ingest: LedgerIngest) -> int:
-    """Return the oldest generation that posts this event as the current one does."""
+    """Return the oldest generation that can have posted this event as the current one does."""
     if rules_of(logs.rules_version()).carries_over:
-        return POSTING_GENERATION
+        return CARRY_OVER_GENERATION
     if rules_of(logs.rules_version()).has_adjustments:
         return ADJUSTMENT_GENERATION
     return TAP_GENERATION if ingest.payouts.is_empty else PAYOUT_GENERATION
 
 
-def has_current_postings(rows: LedgerRows, logs: LedgerLogs, ingest: LedgerIngest) -> bool:
+def has_current_postings(rows: LedgerRows, logs: LedgerLogs, ingest: LedgerIngest, accounts: WristbandAccounts) -> bool:
     """Return True if a rebuild would change no posting and no quarantine verdict."""
-    return is_posted_since(_oldest_equivalent(logs, ingest), rows, logs)
+    if is_posted_since(POSTING_GENERATION, rows, logs):
+        return True
+    if not is_posted_since(_oldest_equivalent(logs, ingest), rows, logs):
+        return False
+    # Few ledgers of the carry-over generation have missed anything, and checking costs far less than a rebuild.
+    return not (rules_of(logs.rules_version()).carries_over and accounts.stale_wristbands())
 
 
 def has_current_stock(rows: LedgerRows, logs: LedgerLogs, ingest: LedgerIngest) -> bool:
-    """Return True if a rebuild would not change the stored stock movements either."""
+    """Return True if a rebuild would not change the stored stock movements."""
     return is_posted_since(max(STOCK_GENERATION, _oldest_equivalent(logs, ingest)), rows, logs)
 
 

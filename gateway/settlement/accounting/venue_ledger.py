@@ -60,7 +60,7 @@ class VenueLedger:
             self._ingest.load_decisions()  # Before an upload stores more. The night report needs none of them.
         self._accounts = WristbandAccounts(rows, self._logs, self._ingest, self._checks, read_only=read_only)
         self._stock = LedgerStock(rows, self._logs)
-        self.is_up_to_date = has_current_postings(rows, self._logs, self._ingest)
+        self.is_up_to_date = has_current_postings(rows, self._logs, self._ingest, self._accounts)
         """True if everything was posted under the current rules. Otherwise the service rebuilds at its next start."""
         self._unverified = VerificationQueue(rows, self._logs, self._ingest)
 
@@ -76,7 +76,7 @@ class VenueLedger:
     @property
     def needs_rebuild(self) -> bool:
         """True if :meth:`book_anew` must be called before the first write."""
-        return not has_current_stock(self._rows, self._logs, self._ingest)
+        return not (self.is_up_to_date and has_current_stock(self._rows, self._logs, self._ingest))
 
     def begin_epoch(self) -> None:
         """Durably begin a new epoch, keeping every entry."""
