@@ -52,9 +52,11 @@ class Festival(Event):
             self.office("venue", "enrol", role, f"--role={role}", "--device", self.directory / role)
         self.office("venue", "enrol", "Bar A", "--role=reader", "--role=till", "--device", self.directory / "bar")
 
-    def open(self):
+    def open(self, *backends):
         service, ready = self.start("settlement", "settlement", *LOCAL_OPTIONS)
-        gateway = self.enter_context(start_gateway(self.directory / "gateway", port_of(service), tree=self.tree))
+        upstreams = (f"--upstream={address}" for address in backends)
+        gateway = start_gateway(self.directory / "gateway", port_of(service), *upstreams, tree=self.tree)
+        self.enter_context(gateway)
         self.servers = gateway, service
         self.ledger, self.network = ready["address"], (peer_option(gateway), "--no-mdns", "--interface", HOST)
         self.start_reader("bar", *self.network)

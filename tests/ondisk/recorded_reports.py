@@ -46,19 +46,17 @@ def with_current_wording(recorded):
     return recorded.replace("less payouts, as cash", "less payouts")
 
 
-def assert_same_reports(event):
+def assert_same_reports(event, *, predates_closing_steps=True):
     recorded = json.loads(with_current_wording((event.directory / "office.json").read_text("utf-8")))
     for command, output in recorded["printed"].items():
         printed = event.print_report(command, recorded["numbers"])
+        if predates_closing_steps and command.startswith("settlement journal"):
+            printed = without_closing_steps(printed)
         if command.endswith("--json"):
             expected = [json.loads(line, object_hook=without_clock_keys) for line in output.splitlines()]
-            assert_includes(
-                [json.loads(without_closing_steps(line)) for line in printed.splitlines()], expected, command
-            )
+            assert_includes([json.loads(line) for line in printed.splitlines()], expected, command)
         elif command.startswith(("night --dir", "settlement show")):
             assert without_clock_text(printed) == without_clock_text(output), command
-        elif command.startswith("settlement journal"):
-            assert without_closing_steps(printed) == output, command
         else:
             assert printed == output, command
     for command, device, lines in json.loads(

@@ -1,0 +1,108 @@
+"""Accounting rules 7 and the hosted ledger of 8ee07756 open whole, and continue. See `make_crew_event.py`.
+
+A beer costs 6.00 plus 2.00 for the cup, and fries cost 4.00. Tess has the register Truck and the till Booth.
+
+Guest  Paid in                         Bought  Then
+ann    20.00                           a beer  has 4.00 left of an allowance of 10.00, which did not pay for the cup
+bob    20.00 with the ticket           a beer  a manager refunded 3.00, and the bank paid him 15.00
+cem    20.00                                   his wristband was blocked, and replaced with the PIN
+deb    20.00                           fries   was credited 1.00; the closing accepted the interrupted void of a beer
+eve    5.00, and 15.00 at a lost till  fries
+fay    20.00                                   her wristband is blocked
+"""
+
+import json
+import re
+import subprocess
+
+import pytest
+
+from mesh.core.kinds import Kind
+from mesh.office.backup import read_backup_time_ms
+from mesh.office.hosted import HostedState, read_hosted_state
+from mesh.payments.formats import tap_labels
+from tests.ondisk.make_crew_event import open_office, read_replacement_pin
+from tests.ondisk.make_team_event import TeamFestival, open_second_night
+from tests.ondisk.recorded_reports import assert_same_reports, totals
+from tests.support.devices.stored_logs import inspect_directory
+from tests.support.hardware.wristbands import until_gone
+from tests.support.processes.deployment import peer_option
+from tests.support.processes.event import unpack_event
+from tests.support.processes.programs import eventually
+
+pytestmark = pytest.mark.full
+OWED = {"ann": 1800 + 400, "cem": 2000, "deb": 1700, "eve": 1600, "fay": 2000}
+TOTALS = ("paid_in", "bank_payouts", "owed")
+
+
+@pytest.fixture
+def event(tmp_path, monkeypatch):
+    monkeypatch.setenv("TZ", "UTC")
+    with TeamFestival(unpack_event("8ee07756-crew", tmp_path).directory) as unpacked:
+        yield unpacked
+
+
+def test_recording_has_every_new_entry_kind_and_label(event):
+    stores = inspect_directory(event.directory / "gateway")
+    entries = [seen.entry for log in stores.logs() for seen in stores.entries(log)]
+    new_kinds = {kind for kind in Kind if Kind.BACKEND_PROGRESS <= kind <= Kind.MANAGER_REFUND}
+    assert new_kinds <= {entry.kind for entry in entries}
+    for label in (
+        tap_labels.ALLOWANCE,
+        tap_labels.PURCHASE_REFUND,
+        tap_labels.CONFIRMED_OWNER,
+        tap_labels.VOIDED_DEPOSITS,
+        tap_labels.REPAID_DEPOSITS,
+        tap_labels.with_goods(b"", 600),
+    ):
+        assert any(label in entry.body for entry in entries), label
+
+
+def test_read_only_commands_print_what_the_release_printed(event):
+    assert_same_reports(event, predates_closing_steps=False)
+
+
+@pytest.fixture
+def restored(event, tmp_path):
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--file=hosted-backup.tar.gz"], cwd=tmp_path, check=True)
+    return tmp_path / "event"
+
+
+def test_moved_ledger_stays_moved_and_its_earlier_backup_opens(event, restored):
+    assert read_hosted_state(event.directory / "office/ledger") is HostedState.MOVED
+    assert read_hosted_state(restored / "ledger") is HostedState.COPIED
+    assert read_backup_time_ms(restored) is not None
+    (ledger,) = event.report("settlement show", restored / "ledger")
+    assert ledger["accounts"]["top_up_cash"] == 2000
+
+
+@pytest.mark.soak  # The office looks for devices until it times out.
+def test_hosted_ledger_resumes_from_its_backup(event, restored):
+    with open_office(event, venue=restored) as browser:
+        browser.confirm(browser.submit(browser.get("/devices"), "/computer/resume", original_is_off="on"))
+        browser.wait_for("/", "The ledger is running")
+
+
+def test_office_keeps_its_files_and_the_till_honours_allowances_and_blocks(event, tmp_path):
+    lost = json.loads((tmp_path / "office.json").read_bytes())["numbers"]["fay-lost"]
+    shared = tmp_path / "office/team/address"
+    shared.write_bytes(re.sub(rb"\d+]", b"0]", shared.read_bytes()))  # The recorded port may be in use.
+    event.open()
+    with open_office(event, peer_option(event.bar)) as browser:
+        assert "https://127.0.0.1:" in browser.get("/team").text
+        browser.wait_for("/payouts", "EUR 1.00 more than")
+        browser.wait_for("/sales", "Beer")
+        pin = read_replacement_pin(browser, lost)
+
+    assert totals(event, *TOTALS) == [12000, 1500, sum(OWED.values())]
+    event.publish("night", "end-event", "--undo", peer_option(event.bar))
+    open_second_night(event)
+    event.type("float 100", "drawer")
+    with event.present("fay-lost"):
+        assert event.bar.until("objection", "balance")["reason"] == "lost"
+    until_gone(event.bar)
+    assert event.tap(f"reissue {lost} override {pin}", "fay") == OWED["fay"]
+    assert event.tap("order fries", "cem") == OWED["cem"] - 400
+    assert event.tap("payout", "ann") == 400
+    assert event.tap("order fries", "ann") == 0
+    eventually(lambda: totals(event, *TOTALS) == [12000, 1500, sum(OWED.values()) - OWED["ann"] - 400])
