@@ -12,7 +12,6 @@ classified only when totals are requested.
 
 from __future__ import annotations
 
-import sys
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, TypeAlias
@@ -39,6 +38,7 @@ PostedCallback: TypeAlias = Callable[[Mapping[bytes, Sequence[Transaction]], Col
 """Receives the new independent taps by wristband, and the wristbands that were recomputed."""
 _COLUMN: Final = {account: column for column, account in enumerate(SUMMED_ACCOUNTS)}
 _LIABILITY_COLUMN: Final = _COLUMN[ledger.Account.CARD_LIABILITY]
+_UNLIMITED: Final = 2**63 - 1
 _OVERDRAFTS_EXAMINED_MAX: Final = 16
 """Overdrawn wristbands that one upload recomputes, to find and announce a double spend at a missing tap. In a backlog
 most overdrafts are top-ups that come later, and the next tap of a copy brings its wristband up again.
@@ -204,7 +204,7 @@ class WristbandAccounts:
     def stored_balances(self) -> dict[bytes, int]:
         """Return the posted balances that are not zero."""
         overdrawn = {wristband: -overdraft for wristband, overdraft in self._rows.debtors()}
-        return dict(self._rows.creditors(sys.maxsize)) | overdrawn
+        return dict(self._rows.creditors(_UNLIMITED)) | overdrawn
 
     def stale_wristbands(self) -> list[bytes]:
         """Return the irregular and adjusted wristbands whose balances would change if they were recomputed."""
