@@ -4,8 +4,8 @@ import argparse
 import gzip
 import json
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -53,6 +53,26 @@ def measure(label: str, count: int = 1) -> Iterator[None]:
     start = time.process_time()
     yield
     print(f"{label}: {(time.process_time() - start) / count * 1000:,.1f} ms", flush=True)
+
+
+@asynccontextmanager
+async def measure_stalls(label: str) -> AsyncIterator[None]:
+    stalls = [0.0]
+
+    async def watch() -> None:
+        while True:
+            start = time.process_time()
+            await trio.sleep(0.01)
+            stalls.append(time.process_time() - start)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(watch)
+        await trio.sleep(0.02)
+        with measure(label):
+            yield
+        await trio.sleep(0.02)
+        nursery.cancel_scope.cancel()
+    print(f"  longest stall of the event loop: {max(stalls) * 1000:,.0f} ms", flush=True)
 
 
 def replay_on_binding(steps: list[Step]) -> list[str]:
@@ -131,11 +151,29 @@ async def measure_edits(directory: Path) -> None:
                     async with document.edit() as root:
                         make_edit(root, kind, number)
     async with open_node(directory / "0", host=HOST) as node:
-        with measure("opening"):
+        async with measure_stalls("opening"):
             document = await node.document("edits")
-        with measure("pasting a million characters"):
-            async with document.edit() as root:
-                root["text"] += "ten chars " * 100_000
+        async with measure_stalls("undoing an edit"):
+            with suppress(InterruptedError):
+                async with document.edit() as root:
+                    root["undone"] = []
+                    raise InterruptedError
+        async with measure_stalls("pasting a million characters"), document.edit() as root:
+            root["text"] += "ten chars " * 100_000
+
+
+async def measure_records(directory: Path) -> None:
+    async with open_node(directory / "1", host=HOST) as node:
+        for kind in ("new key", "existing key"):
+            document = await node.document(kind)
+            for start in range(0, 2500, 500):
+                with measure(f"{kind}, records {start} to {start + 500}, per edit", 500):
+                    for key in map(str, range(start, start + 500)):
+                        async with document.edit() as root:
+                            notes = root.setdefault("notes", {})
+                            if kind == "existing key":
+                                notes[key] = None
+                            notes[key] = {"title": "A note", "tags": ["new"]}
 
 
 def measure_trace(directory: Path, path: Path) -> None:
@@ -164,6 +202,7 @@ def main() -> None:
             measure_trace(directory, trace)
         else:
             trio.run(measure_edits, directory)
+            trio.run(measure_records, directory)
 
 
 if __name__ == "__main__":

@@ -24,11 +24,11 @@ class LastErrors:
         self._errors: dict[str, tuple[float, str]] = {}
         """By source, with the time of expiry."""
 
-    def report(self, source: str, text: str, *, expires: bool = False) -> None:
+    def report(self, source: str, text: str, *, expires: bool = False, level: int = logging.WARNING) -> None:
         """Record an error, and log it unless it repeats. Set `expires` if nothing is certain to clear it."""
         text = redact(text)[:TEXT_CHARS_MAX]
         if self.by_source.get(source) != text:
-            LOGGER.warning("%s: %s", source, text)
+            LOGGER.log(level, "%s: %s", source, text)
         self._errors[source] = trio.current_time() + (EXPIRY_S if expires else math.inf), text
         if len(self._errors) > SOURCES_MAX:
             self.clear(min(self._errors, key=lambda other: self._errors[other][0]))

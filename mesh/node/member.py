@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
@@ -148,7 +149,7 @@ class Node:
         from mesh.node.documents.merger import DocumentMerger  # noqa: PLC0415
 
         check_name(name, "a document's name")
-        self._document_merger = self._document_merger or DocumentMerger(self._host)
+        self._document_merger = self._document_merger or DocumentMerger(self._host, partial(fetch_refused, self))
         opened = self._documents.setdefault(name, Document(name, self._document_merger, self._host.calls))
         await opened._open()  # noqa: SLF001
         return opened
@@ -291,7 +292,10 @@ async def run_and_merge(
             await merger.catch_up()
         return result
 
-    return await host_of(node).calls.run(call)
+    result = await host_of(node).calls.run(call)
+    for document in list(node._documents.values()):  # noqa: SLF001
+        await document._catch_up()  # noqa: SLF001
+    return result
 
 
 async def fetch_refused(node: Node, serial: int) -> None:

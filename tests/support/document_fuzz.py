@@ -41,7 +41,8 @@ def entry_of(author, *raw_changes):
 
 def deliver(history, *entries):
     entries = [entry for entry in entries if entry.id not in history._trusted]
-    history.update(entries, {entry.id: True for entry in entries})
+    history.receive(entries, {entry.id: True for entry in entries})
+    history.merge()
     return history
 
 
@@ -55,6 +56,7 @@ def edit(history, make_edits):
         return entry, deliver(history, entry).pending
     finally:
         history.end_edit()
+        history.merge()
 
 
 def rewrite(change, alter_columns=lambda columns: None, **fields):
@@ -144,6 +146,7 @@ def state_of(history):
     assert repr(core.extract(saved)) == contents
     assert {change.hash for change in saved.get_changes([])} == history.graph.applied.keys()
     assert not history._unreadable
+    assert history.omits_edits() == bool(history.waiting() or history.rejected())
     conflicts = list(find_conflicts(history.automerge, history.graph, core.ROOT, ()))
     return contents, repr(conflicts), saved.get_heads(), history.waiting(), history.rejected(), history.to_review()
 
@@ -175,11 +178,15 @@ def run(rng):
             deliver(member, entry)
     for retracted in ([], entries[-8::2]):
         fresh = History("fresh")
-        fresh.update(entries, {entry.id: entry not in retracted for entry in entries})
+        fresh.receive(entries, {entry.id: entry not in retracted for entry in entries})
+        fresh.merge()
         assert {entry.author for entry in fresh.rejected()} <= {"faulty"}
         for member in members:
-            member.update([], {entry.id: False for entry in retracted})
-            assert state_of(member) == state_of(fresh)
+            member.receive([], {entry.id: False for entry in retracted})
+            forked = member.fork()
+            forked.merge()
+            member.merge()
+            assert state_of(member) == state_of(forked) == state_of(fresh)
 
 
 if __name__ == "__main__":

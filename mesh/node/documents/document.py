@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, ItemsView, Iterator, Mapping, MutableMapping, ValuesView
+from collections.abc import AsyncIterator, Callable, ItemsView, Iterator, Mapping, MutableMapping, ValuesView
 from contextlib import asynccontextmanager, contextmanager, suppress
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, TypeAlias
 from weakref import WeakSet
 
 import trio
 from automerge import core
-from automerge.core import ROOT
+from automerge.core import ROOT, ObjType
 
 from mesh.core.kinds import DOCUMENT_KIND
 from mesh.node.calls import Calls
@@ -20,6 +21,9 @@ from mesh.node.documents.merger import DocumentMerger
 from mesh.node.documents.values import extract, find_conflicts
 from mesh.node.events import Entry
 from mesh.node.maps import ChangedKeys
+
+_Update: TypeAlias = Callable[[History], None]
+_QUICK_BYTES_MAX: Final = 64 * 1024
 
 
 class Document(Mapping[str, Any]):
@@ -42,8 +46,11 @@ class Document(Mapping[str, Any]):
         self._lock = calls.create_lock()
         self._editor: object = None
         self._transaction: Transaction | None = None
-        self._arrived: list[Entry] = []
-        self._trust: dict[bytes, bool] = {}
+        self._updates: list[_Update] = []
+        self._queued_bytes = 0
+        self._merging: trio.Event | None = None
+        """Exists while a worker thread prepares the next history. The current one is read-only until then."""
+        self._reported = (False, False)
         self._subscribers = WeakSet[ChangedKeys]()
         self._changed: trio.Event | None = None
 
@@ -96,14 +103,22 @@ class Document(Mapping[str, Any]):
             raise RuntimeError(f"this task is already editing {self._name!r}; use the root of that edit")
         async with self._lock:
             self._calls.require_open()
+            while self._merging is not None:
+                await self._catch_up()
             try:
                 with self._transact() as transaction:
                     yield MapDraft(transaction, ROOT)
                 if changes := self._history.pending:
-                    await self._calls.run(self._merger.append, encode_edit(self._name, changes))
+                    bodies = encode_edit(self._name, changes)
+                    self._merge()
+                    await self._catch_up()
+                    self._history.check_pending()
+                    await self._calls.run(self._merger.append, bodies, changes)
             finally:
-                self._history.end_edit()
+                self._updates.append(History.end_edit)
                 self._merge()
+                with suppress(trio.ClosedResourceError):
+                    await self._catch_up(shield=True)
 
     @contextmanager
     def _transact(self) -> Iterator[Transaction]:
@@ -111,7 +126,7 @@ class Document(Mapping[str, Any]):
         transaction = self._transaction = Transaction(self._history)
         try:
             yield transaction
-            transaction.flush()
+            transaction.commit()
         finally:
             self._editor = self._transaction = None
             transaction.close()
@@ -122,10 +137,11 @@ class Document(Mapping[str, Any]):
         self._subscribers.add(changes)
         return changes
 
-    def conflicts(self) -> dict[tuple[str | int, ...], list[Any]]:
+    def conflicts(self) -> dict[tuple[str | int | None, ...], list[Any]]:
         """Return the values that a concurrent assignment or deletion has hidden, by the path of their key.
 
-        Assigning a new value to the key resolves them. This reads the whole document.
+        Assigning a new value to the key resolves them. Deleted list items have the index None, and stay until the
+        whole list is assigned. This reads the whole document.
         """
         return dict(find_conflicts(self._flush(), self._history.graph, ROOT, ()))
 
@@ -141,6 +157,17 @@ class Document(Mapping[str, Any]):
         """Return the trusted edits with a malformed or unsupported change, which every node ignores."""
         return self._history.rejected()
 
+    async def as_of(self, entry: Entry) -> dict[str, Any]:
+        """Return what an edit and its dependencies add up to, for example to recover one that is :meth:`waiting`.
+
+        Raises:
+            ValueError: The edit, or one that it depends on, is missing or malformed.
+        """
+        self._flush()
+        history = self._history.fork()
+        await self._calls.run(trio.to_thread.run_sync, history.rewind, entry)
+        return dict(extract(history.automerge, ObjType.Map, ROOT))
+
     def save(self) -> bytes:
         """Export the document and its history in Automerge's format, which its other implementations can load."""
         return self._flush().save()
@@ -152,17 +179,60 @@ class Document(Mapping[str, Any]):
 
     async def _open(self) -> None:
         await self._calls.run(self._merger.open_document, self._name, self._receive)
+        await self._catch_up()
+
+    async def _catch_up(self, *, shield: bool = False) -> None:
+        """Wait for the merge in progress, and then for that of the updates which were queued behind it."""
+        for _ in range(2):
+            if self._merging is not None:
+                await self._calls.run(_wait, self._merging, shield)
 
     def _receive(self, entries: list[Entry], trust: dict[bytes, bool]) -> None:
-        self._arrived += entries
-        self._trust |= trust
-        if not self._transaction:
-            self._merge()
+        self._updates.append(lambda history: history.receive(entries, trust))
+        self._queued_bytes += sum(len(entry.body) for entry in entries)
+        self._merge()
 
     def _merge(self) -> None:
-        self._history.update(self._arrived, self._trust)
-        self._arrived.clear()
-        self._trust.clear()
+        """Apply the queued updates. Long work goes to a thread, because links time out if the event loop stalls."""
+        if self._transaction or self._merging is not None:
+            return
+        updates = self._updates
+        self._updates = []
+        while updates and self._queued_bytes <= _QUICK_BYTES_MAX:
+            updates.pop(0)(self._history)
+        self._queued_bytes = 0
+        if updates or not self._history.can_merge_quickly():
+            with suppress(trio.ClosedResourceError):  # A closed node has no links.
+                merged = trio.Event()
+                self._calls.run_sync(self._merger.start_task, partial(self._merge_in_thread, updates, merged))
+                self._merging = merged
+                return
+        _apply(updates, self._history)
+        self._publish()
+
+    @trio.lowlevel.enable_ki_protection
+    async def _merge_in_thread(self, updates: list[_Update], merged: trio.Event) -> None:
+        try:
+            with trio.CancelScope(shield=True):
+                history = await trio.to_thread.run_sync(self._history.fork)
+                await trio.to_thread.run_sync(_apply, updates, history)
+            self._calls.notify(partial(self._adopt, history))
+        finally:
+            merged.set()
+
+    def _adopt(self, history: History) -> None:
+        self._history = history
+        self._merging = None
+        self._publish()
+        self._merge()
+
+    def _publish(self) -> None:
+        if (state := (self._history.omits_edits(), self._history.lacks_dependencies())) != self._reported:
+            self._reported = state
+            with suppress(trio.ClosedResourceError):
+                self._calls.run_sync(self._merger.report, self._name, *state)
+        if self._history.pending:  # Subscribers hear of an edit once it has ended.
+            return
         keys = dict.fromkeys(sorted(self._history.changed_keys))
         self._history.changed_keys.clear()
         for subscriber in self._subscribers:
@@ -176,3 +246,14 @@ class Document(Mapping[str, Any]):
         if self._changed is None:
             self._changed = trio.Event()
         await self._calls.run(self._changed.wait)
+
+
+def _apply(updates: list[_Update], history: History) -> None:
+    for update in updates:
+        update(history)
+    history.merge()
+
+
+async def _wait(event: trio.Event, shield: bool) -> None:
+    with trio.CancelScope(shield=shield):
+        await event.wait()

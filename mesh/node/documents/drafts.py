@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, MutableMapping, MutableSequence
 from itertools import takewhile
 from operator import eq
-from typing import Any, Self
+from typing import Any, NoReturn, Self
 
 from automerge.core import ObjType
 
@@ -42,6 +42,12 @@ class Transaction:
         return self._binding
 
     def flush(self) -> None:
+        """Apply the edit so far, or raise ValueError if peers would reject it."""
+        self.commit()
+        self._history.merge()
+        self._history.check_pending()
+
+    def commit(self) -> None:
         """Turn the operations so far into a pending change."""
         if self._binding is None:
             return
@@ -52,7 +58,7 @@ class Transaction:
             self._history.add_pending(decode_change(change.raw_bytes))
 
     def close(self) -> None:
-        """Discard the operations that were not flushed."""
+        """Discard the operations that were not committed."""
         self._has_ended = True
         if self._binding is not None:
             self._binding.rollback()
@@ -84,6 +90,7 @@ class Transaction:
             while self.reader.get(parent, key) is None:
                 self.flush()
                 self._history.add_pending(self._history.graph.creation(operation_id(parent), key, action))
+                self.flush()
                 if (created := self.reader.get(parent, key)) and created[0] == kind:
                     return self.view(*created)
         create = self.writer.insert_object if insert else self.writer.put_object
@@ -139,12 +146,6 @@ class _Draft:  # noqa: PLW1641  It is mutable.
 
     def __repr__(self) -> str:
         return repr(self.copy())
-
-    def __add__(self, other: Any) -> Any:
-        return self.copy() + other
-
-    def __radd__(self, other: Any) -> Any:
-        return other + self.copy()
 
     def is_view_of(self, transaction: Transaction, handle: bytes) -> bool:
         return transaction is self._transaction and operation_id(handle) == operation_id(self._handle)
@@ -228,11 +229,13 @@ class ListDraft(_Draft, MutableSequence[Any]):
     def pop(self, index: int = -1) -> Any:
         return _detach(super().pop(index))
 
-    def reverse(self) -> None:
-        self[:] = self[::-1]
+    def sort(self, **_: object) -> NoReturn:
+        raise TypeError(
+            "a document cannot move list items without hiding concurrent edits to them; "
+            "use sorted() or reversed() when you read the list"
+        )
 
-    def sort(self, *, key: Any = None, reverse: bool = False) -> None:
-        self[:] = sorted(self.copy(), key=key, reverse=reverse)
+    reverse = sort
 
 
 def _count_equal(first: Iterable[str], second: Iterable[str]) -> int:
@@ -240,13 +243,10 @@ def _count_equal(first: Iterable[str], second: Iterable[str]) -> int:
 
 
 class TextDraft(_Draft):
-    """Indices count code points, like those of a `str`, whose methods it also has."""
+    """Indices count code points, like those of a `str`."""
 
     def __str__(self) -> str:
         return str(self.copy())
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(str, name).__get__(str(self))
 
     def __contains__(self, text: str) -> bool:
         return text in str(self)

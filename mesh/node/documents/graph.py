@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from mesh.node.documents.changes import (
     ORIGIN,
@@ -59,13 +59,16 @@ class AppliedChange:
 class ChangeGraph:
     def __init__(self) -> None:
         self.applied: dict[bytes, AppliedChange] = {}
-        self.versions = defaultdict[OperationId, dict[str, dict[OperationId, list[AppliedChange]]]](dict)
-        """By map and key, the values that nobody has knowingly replaced, each with its latest edits."""
+        self.versions = defaultdict[OperationId, dict[Any, dict[OperationId, list[AppliedChange]]]](dict)
+        """By container and key or item, the values that nobody has knowingly replaced, each with its latest edits."""
         self._by_actor = defaultdict[bytes, list[AppliedChange]](list)
         self._generations = Counter[tuple[object, ...]]()
 
-    def add(self, change: Change) -> AppliedChange:
-        """Record a change whose dependencies are applied, or raise ValueError and record nothing."""
+    def add(self, change: Change, validated: AppliedChange | None) -> AppliedChange:
+        """Record a change whose dependencies are applied, or raise ValueError and record nothing.
+
+        `validated` is its record in an earlier graph, if any, which saves decoding its operations.
+        """
         parents = [self.applied[dependency] for dependency in change.dependencies]
         index = len(self.applied)
         concurrent = (2 << index) - 2
@@ -75,10 +78,13 @@ class ChangeGraph:
         own = self._by_actor[change.actor]
         require(change.seq == len(own) + 1 and all(map(added.has_seen, own[-1:])), "the sequence number is wrong")
         require(change.start_op == max((parent.next_op for parent in parents), default=1), "the counter is wrong")
-        distinct: dict[_Slot, _Slot] = {}
-        for operation in decode_operations(change):
-            slot = self._check(operation, added)
-            added.slots.append(distinct.setdefault(slot, slot))
+        if validated:
+            added.slots = validated.slots
+        else:
+            distinct: dict[_Slot, _Slot] = {}
+            for operation in decode_operations(change):
+                slot = self._check(operation, added)
+                added.slots.append(distinct.setdefault(slot, slot))
         own.append(added)
         self.applied[change.hash] = added
         self._record_versions(added)
@@ -142,16 +148,19 @@ class ChangeGraph:
             self._record_version(slot, (counter, added.change.actor), added, replaces=True)
 
     def _record_version(self, slot: _Slot, value: OperationId, added: AppliedChange, *, replaces: bool) -> None:
-        if not isinstance(slot.key, str):
+        if slot.key is None and replaces:  # Nobody can replace an insertion without having seen it.
             return
+        key = value if slot.key is None else slot.key
         if slot.container == ORIGIN:
-            added.root_keys.add(slot.key)
-        versions = self.versions[slot.container].setdefault(slot.key, {})
+            added.root_keys.add(str(key))
+        versions = self.versions[slot.container].setdefault(key, {})
         for version in list(versions) if replaces else [value]:
             if unseen := [edit for edit in versions.pop(version, ()) if not added.has_seen(edit)]:
                 versions[version] = unseen
         if slot.action is not Action.DELETE:
             versions.setdefault(value, []).append(added)
+        if not versions:
+            del self.versions[slot.container][key]
 
 
 def _suits(operation: Operation, container: Action) -> bool:

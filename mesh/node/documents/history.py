@@ -8,16 +8,23 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
+from copy import copy
 from hashlib import sha256
+from typing import Any, Final, TypeAlias
 
 from automerge import core
 
-from mesh.node.documents.changes import Change
+from mesh.node.documents.changes import Change, count_rows
 from mesh.node.documents.columns import encode_bytes, encode_list, require
 from mesh.node.documents.entries import decode_edit, decode_part, new_actor
-from mesh.node.documents.graph import ChangeGraph
+from mesh.node.documents.graph import AppliedChange, ChangeGraph
 from mesh.node.events import Entry
+
+_PartId: TypeAlias = tuple[bytes, int, bytes]
+"""A log, a seq and the hash of the data."""
+_QUICK_CHANGES_MAX: Final = 32
+_QUICK_ROWS_MAX: Final = 20_000
 
 
 class History:
@@ -26,13 +33,16 @@ class History:
     def __init__(self, author: str) -> None:
         self._author = author
         self._trusted: set[bytes] = set()
-        self._parts: dict[tuple[bytes, int, bytes], bytes] = {}
-        self._incomplete: set[Entry] = set()
-        self._malformed: set[Entry] = set()
+        self._parts: dict[_PartId, bytes] = {}
+        self._awaited = defaultdict[_PartId, set[Entry]](set)
+        """The last entries of incomplete edits, by a part that they lack."""
+        self._incomplete: dict[bytes, Entry] = {}
+        self._malformed: dict[bytes, Entry] = {}
         self._changes: dict[bytes, Change] = {}
         self._sources = defaultdict[bytes, set[Entry]](set)
         """The last entry of each edit that contains a change."""
         self._unreadable: set[bytes] = set()
+        self._validated: dict[bytes, AppliedChange] = {}
         self.pending: list[Change] = []
         """The changes of the local edit that is not stored yet."""
         self.changed_keys: set[str] = set()
@@ -41,80 +51,124 @@ class History:
     def _reset(self) -> None:
         self.automerge = core.Document(new_actor(self._author))
         self.graph = ChangeGraph()
+        self._needs_rebuild = False
+        self._unmerged: list[Change] = []
         self._wanted: set[bytes] = set()
         self._claims = defaultdict[tuple[bytes, int], set[bytes]](set)
         """The wanted changes by actor and sequence number. Automerge can apply only one of each."""
         self._blocked = defaultdict[bytes, list[Change]](list)
         self._rejected = dict.fromkeys(self._unreadable, "Automerge cannot apply the change")
 
-    def update(self, entries: Iterable[Entry], trust: dict[bytes, bool]) -> None:
+    def receive(self, entries: Iterable[Entry], trust: dict[bytes, bool]) -> None:
         """Add entries, and change the trust in those with the given ids. An entry starts untrusted."""
         retracted = {entry_id for entry_id, is_trusted in trust.items() if not is_trusted}
         self._trusted.update(trust)
         self._trusted -= retracted
         arrived = self._assemble(entries)
         wanted = self._want([digest for digest in arrived if digest in self._wanted or self._is_trusted(digest)])
+        self._unmerged += wanted
         if retracted or any(len(self._claims[change.actor, change.seq]) > 1 for change in wanted):
-            self.rebuild()
-        else:
-            self._apply(self._admit(wanted))
+            self._needs_rebuild = True
 
     def add_pending(self, change: Change) -> None:
-        """Add a change of the local edit, or raise ValueError if peers would reject it."""
         self.pending.append(change)
         self._changes[change.hash] = change
-        admitted = self._admit(self._want([change.hash]))
-        if change.is_shared:  # The binding made the others itself.
-            self._apply(admitted)
-        require(change.hash in self.graph.applied, self._rejected.get(change.hash, "the edit cannot be applied"))
+        self._unmerged += self._want([change.hash])
+
+    def check_pending(self) -> None:
+        """Raise ValueError if peers would reject the latest pending change, once it is merged."""
+        for change in self.pending[-1:]:
+            require(change.hash in self.graph.applied, self._rejected.get(change.hash, "the edit cannot be applied"))
 
     def end_edit(self) -> None:
-        """Undo the local edit unless its entries have arrived."""
+        """Discard the local edit unless its entries have arrived."""
         unstored = [change for change in self.pending if not self._is_trusted(change.hash)]
         self.pending = []
         for change in unstored:
             if not self._sources[change.hash]:
                 del self._changes[change.hash], self._sources[change.hash]
         if unstored:
-            self.rebuild()
+            self._needs_rebuild = True
+
+    def can_merge_quickly(self) -> bool:
+        changes = [change for change in self._unmerged if change.hash not in self.graph.applied]
+        for change in changes:
+            changes.extend(self._blocked.get(change.hash, ()))
+            if len(changes) > _QUICK_CHANGES_MAX:
+                return False
+        return not self._needs_rebuild and sum(map(count_rows, changes)) <= _QUICK_ROWS_MAX
+
+    def merge(self) -> None:
+        """Bring the document up to date with what was received, added or discarded."""
+        if self._needs_rebuild or not self._apply(self._admit(self._unmerged)):
+            self._rebuild()
+
+    def fork(self) -> History:
+        """Return a copy that another thread can change while this one is read."""
+        forked: History = _copy_containers(self)
+        forked.automerge = self.automerge.fork()
+        forked.automerge.set_actor(self.automerge.get_actor())
+        return forked
+
+    def rewind(self, entry: Entry) -> None:
+        """Keep only one edit, and those that it depends on."""
+        self._trusted = {entry.id}
+        self.pending = []
+        self._rebuild()
+        is_complete = self.graph.applied and not self.omits_edits()
+        require(is_complete, "the edit, or one that it depends on, is missing or malformed")
+
+    def omits_edits(self) -> bool:
+        """Return True if any edit is waiting or rejected."""
+        undecoded = self._incomplete.keys() & self._trusted or self._malformed.keys() & self._trusted
+        return bool(undecoded) or len(self._wanted) > len(self.graph.applied)
+
+    def lacks_dependencies(self) -> bool:
+        return not self._blocked.keys() <= self._changes.keys()
 
     def to_review(self) -> list[Entry]:
-        return _sort(self._find_entries(lambda digest: digest in self.graph.applied and not self._is_trusted(digest)))
+        return _sort(self._entries_of(digest for digest in self.graph.applied if not self._is_trusted(digest)))
 
     def waiting(self) -> list[Entry]:
-        entries = self._find_entries(lambda digest: digest not in self.graph.applied) | self._incomplete
-        return _sort(entry for entry in entries.difference(self.rejected()) if entry.id in self._trusted)
-
-    def rejected(self) -> list[Entry]:
-        entries = self._find_entries(lambda digest: digest in self._rejected) | self._malformed
+        blocked = self._entries_of(change.hash for changes in self._blocked.values() for change in changes)
+        entries = blocked.union(self._incomplete.values()).difference(self.rejected())
         return _sort(entry for entry in entries if entry.id in self._trusted)
 
-    def _find_entries(self, matches: Callable[[bytes], bool]) -> set[Entry]:
-        return {entry for digest in filter(matches, self._changes) for entry in self._sources[digest]}
+    def rejected(self) -> list[Entry]:
+        entries = self._entries_of(self._rejected).union(self._malformed.values())
+        return _sort(entry for entry in entries if entry.id in self._trusted)
+
+    def _entries_of(self, hashes: Iterable[bytes]) -> set[Entry]:
+        return {entry for digest in hashes for entry in self._sources[digest]}
 
     def _is_trusted(self, digest: bytes) -> bool:
         return any(entry.id in self._trusted for entry in self._sources[digest])
 
     def _assemble(self, entries: Iterable[Entry]) -> list[bytes]:
         """Return the hashes of the changes whose edits these entries complete."""
+        candidates: list[Entry] = []
         for entry in entries:
             if (part := decode_part(entry)).earlier is None:
-                self._parts[entry.log_id, entry.seq, sha256(part.data).digest()] = part.data
+                key = entry.log_id, entry.seq, sha256(part.data).digest()
+                self._parts[key] = part.data
+                candidates += self._awaited.pop(key, ())
             else:
-                self._incomplete.add(entry)
-        return [change.hash for entry in list(self._incomplete) for change in self._complete(entry)]
+                candidates.append(entry)
+        return [change.hash for entry in candidates for change in self._complete(entry)]
 
     def _complete(self, last: Entry) -> list[Change]:
         _, earlier, data = decode_part(last)
         assert earlier is not None
         keys = [(last.log_id, seq, digest) for seq, digest in enumerate(earlier, last.seq - len(earlier))]
-        if not all(key in self._parts for key in keys):
+        if missing := [key for key in keys if key not in self._parts]:
+            self._awaited[missing[-1]].add(last)
+            self._incomplete[last.id] = last
             return []
-        self._incomplete.remove(last)
+        self._incomplete.pop(last.id, None)
         try:
             changes = decode_edit(last, b"".join(self._parts[key] for key in keys) + data)
         except ValueError:
-            self._malformed.add(last)
+            self._malformed[last.id] = last
             return []
         for change in changes:
             self._changes.setdefault(change.hash, change)
@@ -134,7 +188,7 @@ class History:
         return found
 
     def _admit(self, changes: list[Change]) -> list[Change]:
-        """Add to the graph what is valid and has its dependencies, and return that with ancestors first."""
+        """Empty the list. Add to the graph what is valid and has its dependencies, and return it, ancestors first."""
         admitted = []
         changes.sort(key=lambda change: (change.start_op, change.hash), reverse=True)
         while changes:
@@ -145,7 +199,7 @@ class History:
                 self._blocked[missing[0]].append(change)
                 continue
             try:
-                self.changed_keys |= self.graph.add(change).root_keys
+                self.changed_keys |= self.graph.add(change, self._validated.get(change.hash)).root_keys
             except ValueError as error:
                 self._rejected[change.hash] = str(error)
             else:
@@ -153,12 +207,16 @@ class History:
                 changes += self._blocked.pop(change.hash, ())
         return admitted
 
-    def _apply(self, changes: Sequence[Change]) -> None:
-        if changes and not _try_to_apply(self.automerge, changes):
-            self.rebuild()
+    def _apply(self, changes: Sequence[Change]) -> bool:
+        if len(changes) > _QUICK_CHANGES_MAX:  # The binding holds the GIL, and rewrites a document for each new actor.
+            self.automerge = core.Document(self.automerge.get_actor())
+            return _try_to_apply(self.automerge, [applied.change for applied in self.graph.applied.values()])
+        committed = [change for change in self.pending[-1:] if not change.is_shared]
+        unknown = [change for change in changes if change not in committed]
+        return not unknown or _try_to_apply(self.automerge, unknown)
 
-    def rebuild(self) -> None:
-        before = self.graph.applied
+    def _rebuild(self) -> None:
+        before = self._validated = self.graph.applied
         changed_keys = self.changed_keys.copy()
         while True:
             self._reset()
@@ -178,8 +236,20 @@ class History:
         return wanted
 
     def _rank(self, digest: bytes) -> tuple[bool, int, bytes]:
-        times = [entry.time_ms for entry in self._sources[digest] if entry.id in self._trusted]
-        return not times, min(times, default=0), digest
+        sources = self._sources[digest]
+        return *min(((entry.id not in self._trusted, entry.time_ms) for entry in sources), default=(True, 0)), digest
+
+
+def _copy_containers(value: Any) -> Any:
+    """Unlike `deepcopy`, share the entries and changes, which are never modified."""
+    if not isinstance(value, (dict, list, set, History, ChangeGraph)):
+        return value
+    copied = copy(value)
+    if not isinstance(copied, (list, set)):
+        contents = copied if isinstance(copied, dict) else vars(copied)
+        for key, item in contents.items():
+            contents[key] = _copy_containers(item)
+    return copied
 
 
 def _sort(entries: Iterable[Entry]) -> list[Entry]:

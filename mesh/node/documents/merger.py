@@ -6,16 +6,19 @@ opening a document reads no other entries, and a retraction is the removal of a 
 
 from __future__ import annotations
 
+import logging
 from base64 import b64decode, b64encode
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import groupby
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 import trio
 
 from mesh.core.kinds import DOCUMENT_KIND
+from mesh.node.documents.changes import Change
 from mesh.node.documents.entries import decode_part
 from mesh.node.events import Entry
 from mesh.node.host import IndexHost
@@ -25,7 +28,11 @@ from mesh.node.map_writes import Version, Write
 from mesh.node.reading import find_untrusted, read_untrusted
 
 Listener: TypeAlias = Callable[[list[Entry], dict[bytes, bool]], None]
-"""Takes the arguments of `History.update`, in the application's thread."""
+"""Takes the arguments of `History.receive`, in the application's thread."""
+_OMITS_EDITS: Final = (
+    "some edits are not applied; if syncing does not help, list them with Document.waiting() and rejected(), "
+    "and recover their values with as_of()"
+)
 
 
 def _document_of(entry: Entry) -> str | None:
@@ -56,8 +63,13 @@ def _deliver(listener: Listener, contents: Contents) -> None:
 class DocumentMerger(MapMerger):
     """Also follows the untrusted entries, because trusted changes may depend on them."""
 
-    def __init__(self, host: IndexHost) -> None:
+    def __init__(self, host: IndexHost, fetch_refused: Callable[[int], Awaitable[None]]) -> None:
         super().__init__(host)
+        self._fetch_refused = fetch_refused
+        self._durable_changes: set[bytes] = set()
+        self._lacks_dependencies: dict[str, bool] = {}
+        self._exempt_authors: set[int] = set()
+        self._exemptions = ExitStack()
         self._documents: dict[str, Listener] = {}
         self._untrusted = defaultdict[str, set[Entry]](set)
         self._untrusted_version = -1
@@ -72,9 +84,14 @@ class DocumentMerger(MapMerger):
             self._host.calls.notify(partial(listener, list(self._untrusted[name]), {}))
         await self.open(name, partial(_deliver, listener))
 
-    async def append(self, bodies: Sequence[bytes]) -> None:
+    async def append(self, bodies: Sequence[bytes], changes: Sequence[Change]) -> None:
         """Store an edit. Once it is durable, its document receives the entries even if this is cancelled."""
+        hashes = {change.hash for change in changes}
+        dependencies = {digest for change in changes for digest in change.dependencies} - hashes
+        if not dependencies <= self._durable_changes:  # Entries that arrive are flushed only periodically.
+            await self._host.make_durable(hurry=True)
         await self._host.appender.append(DOCUMENT_KIND, bodies)
+        self._durable_changes |= hashes | dependencies
         merged = trio.Event()
         self._host.tasks.start_soon(self._merge_appended, merged)
         with trio.CancelScope(shield=True):
@@ -94,7 +111,39 @@ class DocumentMerger(MapMerger):
             for start in find_untrusted(self._host, index.changed_since(self._untrusted_version)):
                 self._add_untrusted(await read_untrusted(self._host, *start))
             self._untrusted_version = version
+        self._adjust_budgets()
         await super().catch_up()
+
+    def start_task(self, function: Callable[[], Awaitable[None]]) -> None:
+        self._host.calls.require_open()
+        self._host.tasks.start_soon(function)
+
+    def report(self, name: str, omits_edits: bool, lacks_dependencies: bool) -> None:
+        self._host.calls.require_open()
+        if omits_edits:  # No warning, because edits also wait briefly during an ordinary sync.
+            self._host.errors.report(f"document {name}", _OMITS_EDITS, level=logging.INFO)
+        else:
+            self._host.errors.clear(f"document {name}")
+        self._lacks_dependencies[name] = lacks_dependencies
+        self._adjust_budgets()
+
+    def _adjust_budgets(self) -> None:
+        """Accept untrusted entries up to their quota while a dependency is missing. Its hash names no author."""
+        if not any(self._lacks_dependencies.values()):
+            self._exemptions.close()
+            self._exempt_authors.clear()
+            return
+        node = self._host.node
+        for log_id, log in node.frontier.logs.items():
+            serial = log.genesis.certificate.serial
+            if log_id in node.frontier.quarantined and serial not in self._exempt_authors and node.is_full(log_id):
+                self._exempt_authors.add(serial)
+                self._exemptions.enter_context(node.lift_untrusted_budget(serial))
+                self._host.tasks.start_soon(self._fetch, serial)
+
+    async def _fetch(self, serial: int) -> None:
+        with suppress(trio.ClosedResourceError), self._host.calls.track():
+            await self._fetch_refused(serial)
 
     def _is_up_to_date(self) -> bool:
         return super()._is_up_to_date() and self._untrusted_version == self._index_version

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any, Final, TypeAlias
 
@@ -11,7 +12,7 @@ from mesh.node.documents.changes import ORIGIN, OperationId
 from mesh.node.documents.columns import Reader
 from mesh.node.documents.graph import ChangeGraph
 
-Path: TypeAlias = tuple[str | int, ...]
+Path: TypeAlias = tuple[str | int | None, ...]
 _SCALAR_TYPES: Final = {
     str: ScalarType.Str,
     bool: ScalarType.Boolean,
@@ -59,17 +60,26 @@ def extract(source: Any, value: Any, handle: bytes) -> Any:
 
 
 def find_conflicts(source: Any, graph: ChangeGraph, handle: bytes, path: Path) -> Iterator[tuple[Path, list[Any]]]:
-    """Yield the hidden values of the keys within a map or list."""
+    """Yield the hidden values within a map or list. A deleted list item has the index None."""
     children: dict[Any, Any]
     if source.object_type(handle) == ObjType.List:
         children = dict(enumerate(source.values(handle)))
     else:
         children = {key: source.get(handle, key) for key in source.keys(handle)}
+    visible = {operation_id(child): key for key, (_, child) in children.items()}
+    hidden = defaultdict[Path, list[Any]](list)
     for key, versions in sorted(graph.versions.get(operation_id(handle), {}).items()):
-        winner = operation_id(children[key][1]) if key in children else None
-        writes = [graph.change_of(version).change for version in sorted(versions) if version != winner]
-        if hidden := list(filter(None, (source.get(handle, key, [write.hash]) for write in writes))):
-            yield (*path, key), [extract(source, *found) for found in hidden]
+        for version in sorted(version for version in versions if version not in visible):
+            heads = [graph.change_of(version).change.hash]
+            if isinstance(key, str):
+                place: str | int | None = key
+                found = source.get(handle, key, heads)
+            else:
+                place = next((visible[winner] for winner in versions if winner in visible), None)
+                found = next((item for item in source.values(handle, heads) if operation_id(item[1]) == version), None)
+            if found:
+                hidden[*path, place].append(extract(source, *found))
+    yield from hidden.items()
     for key, (value, child) in children.items():
         if value in (ObjType.Map, ObjType.List):
             yield from find_conflicts(source, graph, child, (*path, key))

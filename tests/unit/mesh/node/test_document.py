@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+import threading
 from contextlib import AsyncExitStack
 
 import pytest
@@ -9,7 +10,13 @@ import trio
 
 from mesh.errors import LocalError
 from mesh.node import Document, Text, feed
+from mesh.node.documents.changes import decode_change
+from mesh.node.documents.entries import encode_edit, new_actor
+from mesh.node.documents.graph import ChangeGraph
+from mesh.node.documents.history import History
+from mesh.node.member import host_of
 from tests.support.deadline import DEADLINE_S
+from tests.support.document_fuzz import edit, rewrite
 from tests.support.library_mesh import Mesh, carry
 
 
@@ -107,7 +114,7 @@ async def test_text_indices_count_code_points_and_assignments_merge(mesh):
         await put(a, text=Text("👩‍🚒 at gate 1"))
         await merge(a, b)
         async with (await notes(a)).edit() as root:
-            root["text"].insert(root["text"].index("at"), "waits ")
+            root["text"].insert(str(root["text"]).index("at"), "waits ")
             root["text"][0] = "👨"
             root["text"] += "!"
         await put(b, text="👩‍🚒 at door 1")
@@ -122,9 +129,7 @@ async def test_drafts_behave_like_dicts_and_lists(mesh):
         items.insert(-99, items.pop())
         items[3:1] = "xy"
         items.remove([2])
-        items.reverse()
         root["list"] += [len(items), items[-2:]]
-        items.sort(key=repr)
         root["moved"] = root.pop("list")
         root["moved"] = [item for item in root["moved"] if item != "x"]
 
@@ -295,3 +300,121 @@ async def test_revocation_keeps_only_the_changes_on_which_trusted_ones_depend(tm
             assert document.waiting() == document.rejected() == []
         await mesh.authority.revoke("stolen", office, keep=document.to_review())
         assert document.to_review() == []
+
+
+@pytest.mark.parametrize("method", ["sort", "reverse"])
+async def test_reordering_in_place_is_refused(mesh, method):
+    async with mesh.open("a") as a, (await notes(a)).edit() as root:
+        with pytest.raises(TypeError, match="cannot move"):
+            getattr(root.setdefault("list", [2, 1]), method)()
+
+
+async def test_hidden_list_items_are_conflicts(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await put(a, tasks=[{"n": 0}, {"n": 1}, "old", {"n": 3}])
+        await merge(a, b)
+        async with (await notes(a)).edit() as root:
+            root["tasks"][1] = "replaced"
+            root["tasks"][2] = "a"
+            del root["tasks"][3], root["tasks"][0]
+        async with (await notes(b)).edit() as root:
+            root["tasks"][0]["n"] = 10
+            root["tasks"][1]["n"] = 11
+            root["tasks"][2] = "b"
+        merged = await merge(a, b)
+        loser = "ab".replace(merged["tasks"][1], "")
+        deleted = {("tasks", None): [{"n": 10}]}
+        assert merged.conflicts() == {("tasks", 0): [{"n": 11}], ("tasks", 1): [loser]} | deleted
+        async with merged.edit() as root:
+            root["tasks"][0] = root["tasks"][1] = "resolved"
+        assert merged.conflicts() == deleted
+        await put(a, tasks=merged["tasks"])
+        assert (await merge(a, b)).conflicts() == {}
+
+
+async def test_edits_behind_a_rejected_change_are_reported_and_recoverable(mesh):
+    actor = new_actor("c")
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        shutil.copytree(mesh.directory / "c", mesh.directory / "copy")
+        for directory, node in (("c", a), ("copy", b)):
+            _, (change,) = edit(History("c"), lambda root, name=directory: root.update(source=name))
+            bodies = encode_edit("notes", [decode_change(rewrite(change, actor=actor))])
+            async with mesh.open(directory) as faulty:
+                await host_of(faulty).appender.append(Document.KIND, bodies)
+                await carry(faulty, node)
+            await put(node, honest=node.name)
+        for _ in range(2):
+            merged = await merge(a, b)
+            assert "waiting()" in a.status().errors["document notes"]
+            assert merged == {"source": "c", "honest": "a"}
+            assert await merged.as_of(merged.waiting()[-1]) == {"source": "copy", "honest": "b"}
+            await mesh.authority.revoke("c", a, keep=[])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_linked", [False, True])
+async def test_dependencies_beyond_the_untrusted_budget_are_fetched(mesh, is_linked):
+    async with mesh.open("a") as a:
+        async with mesh.open("c") as c:
+            await put(c, photo=bytes(2_700_000))
+            await carry(c, a)
+        await put(a, honest=1)
+        await mesh.authority.revoke("c", a, keep=[])
+        async with mesh.open("b", *[a] * is_linked) as b:
+            with trio.fail_after(DEADLINE_S):
+                await (b.wait_synced() if is_linked else b.sync(("127.0.0.1", a.port)))
+                document = await notes(b)
+                if not is_linked:
+                    assert "document notes" in b.status().errors
+                    with pytest.raises(ValueError, match="missing or malformed"):
+                        await document.as_of(document.waiting()[0])
+                    await b.sync(("127.0.0.1", a.port))
+                while "honest" not in document:
+                    await anext(document.changes())
+            assert document == await notes(a)
+            assert "document notes" not in b.status().errors
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("run", [trio.run, lambda main: asyncio.run(main())], ids=["trio", "asyncio"])
+def test_long_merges_stay_off_the_event_loop(mesh, monkeypatch, run):
+    paste = "x" * 21_000
+    threads = []
+    add = ChangeGraph.add
+
+    def record_thread(graph, change, *arguments):
+        if len(change.raw) > len(paste):
+            threads.append(threading.current_thread())
+        return add(graph, change, *arguments)
+
+    async def main():
+        async with mesh.open("a") as a, mesh.open("b") as b:
+            document = await notes(b)
+            await put(a, text=Text(paste))
+            await b.sync(("127.0.0.1", a.port))
+            assert document == {"text": paste}
+            with pytest.raises(TypeError):
+                await put(b, undone=[], bad={1})
+            assert document == {"text": paste}
+            await put(b, after=1)
+        async with mesh.open("b") as b:
+            assert await notes(b) == {"text": paste, "after": 1}
+
+    monkeypatch.setattr(ChangeGraph, "add", record_thread)
+    run(main)
+    assert len(threads) == len(["paste", "arrival", "undo", "opening"])
+    assert threading.current_thread() not in threads
+
+
+async def test_dependencies_are_durable_before_an_edit_is_stored(mesh, monkeypatch):
+    async def fail(*, hurry):
+        raise OSError("the replica cannot be flushed")
+
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await put(b, remote=1)
+        await merge(a, b)
+        with monkeypatch.context() as patch:
+            patch.setattr(host_of(a), "make_durable", fail)
+            with pytest.raises(OSError, match="flushed"):
+                await put(a, local=1)
+        assert await merge(a, b) == {"remote": 1}

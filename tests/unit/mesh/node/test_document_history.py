@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from dataclasses import replace
 from itertools import permutations
 
 import pytest
@@ -66,6 +67,17 @@ def test_change_on_which_the_binding_fails_is_rejected(monkeypatch):
     apply = history._try_to_apply
     monkeypatch.setattr(history, "_try_to_apply", lambda into, batch: apply(into, batch) and changes[1] not in batch)
     assert_in_any_order(entries, {"a": 1, "c": 1}, [entries[1]])
+
+
+def test_incomplete_edits_are_not_decoded_again(monkeypatch):
+    incomplete = replace(entry_of("faulty"), body=b"\0\2" + bytes(33))
+    member = deliver(History("a"), incomplete)
+    decoded = set()
+    decode = history.decode_part
+    monkeypatch.setattr(history, "decode_part", lambda entry: decoded.add(entry) or decode(entry))
+    entry, _ = put(member, key=1)
+    assert decoded == {entry}
+    assert member.waiting() == [incomplete]
 
 
 def test_shared_change_keeps_its_bytes():
