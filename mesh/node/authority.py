@@ -37,6 +37,7 @@ from mesh.node.key_sharing import publish_keys
 from mesh.node.last_errors import LOGGER
 from mesh.node.member import Node, fetch_refused, host_of, run_and_merge
 from mesh.node.opening import ALL_INTERFACES, open_from_any_loop
+from mesh.node.recovery import import_directory
 from mesh.node.retirement import sign_retirement
 from mesh.shell.identity.authority import ROOT_KEY_FILE, create_authority, open_authority
 from mesh.shell.identity.enrolment import make_device
@@ -225,32 +226,42 @@ class Authority:
             node: Any member's node, which stores the retirement durably and spreads it.
 
         Raises:
-            LocalError: There is no such member, or `node` is revoked or belongs to another mesh.
+            LocalError: The member is unknown or revoked, or `node` is revoked or belongs to another mesh.
         """
         await run_and_merge(node, self._retire, name, host_of(node))
 
     async def _retire(self, name: str, host: IndexHost) -> None:
         member = self._identify(name, host, "retired")
         if member.serial not in host.index.retired:
+            if member.serial in host.node.revocations:
+                raise LocalError(f"{member.name} is revoked, so it cannot retire; keep its work with accept_entries()")
             body = sign_retirement(self._registry.key.sign, member.serial)
             await host.append_control([EntryDraft(Lane.CONTROL, RETIREMENT_KIND, body)])
 
-    async def accept_entries(self, name: str, node: Node) -> int:
+    async def accept_entries(self, name: str, node: Node, *, directory: str | PathLike[str] | None = None) -> int:
         """Trust the entries of a revoked member that `Status.untrusted` counts, and return their number.
 
         The member stays revoked. This includes the entries beyond the limit on untrusted ones, which `node` first
         fetches from its peers and from the folders that it has used since it was opened.
         If a thief may have written some, choose with the `keep` of :meth:`revoke` instead.
 
-        Raises:
-            LocalError: The member is not revoked, or as for :meth:`revoke`.
-        """
-        return await run_and_merge(node, self._accept_entries, name, node)
+        Args:
+            name, node: As for :meth:`revoke`.
+            directory: The member's directory, or a copy, for the entries that only it has. It receives no entries.
 
-    async def _accept_entries(self, name: str, node: Node) -> int:
+        Raises:
+            LocalError: The member is not revoked, `directory` is in use or not its own, or as for :meth:`revoke`.
+            PeerError, StorageError: `directory` is damaged.
+        """
+        path = None if directory is None else require_directory(directory, "member")
+        return await run_and_merge(node, self._accept_entries, name, node, path)
+
+    async def _accept_entries(self, name: str, node: Node, directory: Path | None) -> int:
         host = host_of(node)
         member = self._identify(name, host, "accepted")
         known = host.node.revocations
+        if directory is not None and member.serial in known:  # First, since its logs may resolve a chained cutoff.
+            await import_directory(host, member, directory)
         if self._registered_number(member) > known.number(member.serial) or not known.is_resolved(member.serial):
             raise LocalError(f"{node.name} does not know which entries are kept; nothing was accepted. Sync it first")
         if member.serial not in known:

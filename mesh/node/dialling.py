@@ -17,7 +17,7 @@ from mesh.replication.close_reasons import REPLACED, Cause
 from mesh.replication.flush import DURABLE, request_flush
 from mesh.shell.net.causes import describe_dial_error
 from mesh.shell.net.link import Link
-from mesh.shell.net.network import Endpoint
+from mesh.shell.net.network import Endpoint, LinkInterrupted
 
 STALL_S: Final = 60.0
 _PORT_MAX: Final = 65_535
@@ -25,16 +25,12 @@ _ATTEMPTS_MAX: Final = 5
 _ROUTINE_CAUSES: Final = REPLACED | {Cause.SYNC_ENDED, Cause.ROTATED}
 
 
-class _Interrupted(PeerError):
-    """The link was closed although nothing is wrong, for example by another sync that shared it."""
-
-
 def parse_endpoint(address: object, *, lowest_port: int) -> Endpoint:
     match address:
         case (str(host), int(port)) if host and lowest_port <= port <= _PORT_MAX:
             return Endpoint(host, port)
         case _:
-            raise ValueError(f"{address!r} is not a host name with a port from {lowest_port} to {_PORT_MAX}")
+            raise ValueError(f"{address!r} is not a (host, port) tuple with an int from {lowest_port} to {_PORT_MAX}")
 
 
 async def sync(host: IndexHost, endpoint: Endpoint) -> str:
@@ -42,7 +38,7 @@ async def sync(host: IndexHost, endpoint: Endpoint) -> str:
     try:
         async with host.sync_locks.setdefault(endpoint, trio.Lock()):
             for _ in range(_ATTEMPTS_MAX - 1):
-                with suppress(_Interrupted):
+                with suppress(LinkInterrupted):
                     return await _connect_and_sync(host, endpoint)
             return await _connect_and_sync(host, endpoint)
     except (OSError, UnicodeError, trio.TooSlowError) as error:
@@ -106,5 +102,5 @@ async def _poll(
 
 def _require_open(link: Link) -> None:
     if link.closing is not None:
-        failure = _Interrupted if link.closing.cause in _ROUTINE_CAUSES else PeerError
+        failure = LinkInterrupted if link.closing.cause in _ROUTINE_CAUSES else PeerError
         raise failure(link.closing.describe())

@@ -5,13 +5,16 @@ from __future__ import annotations
 import inspect
 import random
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final, TypeAlias
 
 import trio
 
+from mesh.core.kinds import DOCUMENT_KIND
 from mesh.errors import LocalError
 from mesh.node.backlog import Backlog
 from mesh.node.corrections import find_corrections, is_undecided
+from mesh.node.cursor import Cursor
 from mesh.node.events import Entry, Retraction
 from mesh.node.feed import Feed, find_lost_logs
 from mesh.node.host import IndexHost
@@ -28,7 +31,8 @@ async def forward(host: IndexHost, name: str, send: Send, batch_size: int, *, fo
     if type(batch_size) is not int or not 1 <= batch_size <= _BATCH_EVENTS_MAX:
         raise ValueError(f"batch_size must be from 1 to {_BATCH_EVENTS_MAX:,}, not {batch_size!r}")
     calls = host.calls
-    outbox = await calls.run(trio.to_thread.run_sync, load_outbox, host.identity.directory, name)
+    find_skipped = partial(trio.from_thread.run, partial(_find_skipped_edits, host))
+    outbox = await calls.run(trio.to_thread.run_sync, load_outbox, host.identity.directory, name, find_skipped)
     forwarder = _Forwarder(host, name, outbox, batch_size, follow=follow)
     await calls.run(forwarder.start)
     while batch := forwarder.batch:
@@ -41,6 +45,18 @@ async def forward(host: IndexHost, name: str, send: Send, batch_size: int, *, fo
             await calls.run(forwarder.back_off, error)
         else:
             await calls.run(forwarder.confirm)
+
+
+async def _find_skipped_edits(host: IndexHost, cursor: Cursor) -> list[Entry]:
+    """Return the edits to documents behind a cursor. Releases before 0.5 did not know their kind."""
+    feed = Feed(host, Cursor(), ordered=False)
+    skipped = []
+    while event := await feed.next_event():
+        if isinstance(event, Entry) and event.kind == DOCUMENT_KIND:
+            bookmark = cursor.bookmarks.get(event.log_id)
+            if bookmark and event.seq <= bookmark.seq:
+                skipped.append(event)
+    return skipped
 
 
 def _describe(event: Entry | Retraction) -> str:

@@ -59,7 +59,7 @@ async def join(
 
     Raises:
         ValueError: The address is malformed.
-        LocalError: The code is mistyped, its invitation was not found, or the directory has other contents.
+        LocalError: The code is mistyped, its invitation was not found, or something else created the directory.
         PeerError: The authority refused, or the connection was lost.
     """
     path = Path.cwd() / directory
@@ -120,7 +120,7 @@ def request_join(directory: str | PathLike[str], name: str, folder: str | PathLi
         The request's fingerprint. Tell it to whoever approves by another route, such as a phone call.
 
     Raises:
-        LocalError: The name is invalid, the directory has other contents, or the folder cannot be written.
+        LocalError: The name is invalid, something else created the directory, or the folder cannot be written.
     """
     path = Path(directory)
     request = _prepare_request(path, name)
@@ -139,11 +139,13 @@ def accept_approval(directory: str | PathLike[str], folder: str | PathLike[str],
         fingerprint: `Authority.fingerprint`. Ask whoever approved for it: anybody may have written to the folder.
 
     Raises:
-        LocalError: The folder has no approval of this request, or the directory is a member of another mesh.
+        LocalError: The approval is missing, the fingerprint is the request's, or the directory is in another mesh.
         PeerError: The approval is damaged, or is for another request or from another authority.
     """
     path = Path(directory)
     request = read_request(path / REQUEST_FILE)
+    if plain_fingerprint(fingerprint) == plain_fingerprint(request.fingerprint):
+        raise LocalError("that is this member's own fingerprint; ask whoever approved for Authority.fingerprint")
     file = transfer_path(folder, request.fingerprint, APPROVAL_SUFFIX)
     data = read_file(file, bytes_max=ENROLMENT_BYTES_MAX, meaning=f"the approval of {request.name!r}")
     try:

@@ -41,7 +41,9 @@ class MemberKeyring:
         self._by_subject: dict[int, bytes] = {}
         self._grants_read = 0
         for path in directory.glob(f"*{GRANT_SUFFIX}"):
-            self._open_grant(read_file(path, bytes_max=ENTRY_BODY_BYTES_MAX, meaning="an encryption key"))
+            if not self._open_grant(read_file(path, bytes_max=ENTRY_BODY_BYTES_MAX, meaning="an encryption key")):
+                remedy = "Restore it, or delete it and sync after Authority.share_keys(); then reopen the node"
+                host.errors.report(f"file {path}", f"this key for folders and phones is damaged. {remedy}")
 
     @property
     def problem(self) -> str | None:
@@ -96,8 +98,10 @@ class MemberKeyring:
             self._open_grant(body)
         return self._by_subject
 
-    def _open_grant(self, body: bytes) -> None:
+    def _open_grant(self, body: bytes) -> bool:
+        """Return False if the grant is invalid."""
         if grant := parse_grant(body, self._host.root):
             subject, sealed = grant
             if box := sealed.boxes.get(self._host.certificate.serial):
                 self._by_subject[subject] = open_box(sealed.name, box, self._link_seed)
+        return grant is not None

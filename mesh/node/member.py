@@ -208,7 +208,7 @@ class Node:
 
         if not folder:
             raise ValueError("the folder's path is empty")
-        self._folders = self._folders or Folders(host_of(self))
+        self._folders = self._folders or host_of(self).calls.run_sync(Folders, self._host)
         return await run_and_merge(self, self._folders.exchange, Path.cwd() / folder)
 
     async def serve_couriers(self, *, host: str, port: int) -> str:

@@ -11,13 +11,13 @@ Its checksum is the sum of the rows' CRCs. Earlier releases wrote a plain file: 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from copy import copy
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 from zlib import crc32
 
 import apsw
@@ -32,6 +32,8 @@ from mesh.node.last_errors import LOGGER
 from mesh.shell.system.files import sync_directory
 from mesh.shell.system.wal import durability_pragmas
 
+_FindSkipped: TypeAlias = Callable[[Cursor], list[Entry]]
+"""Returns the entries that an earlier release passed without sending them."""
 _VERSION: Final = 1
 _DIGEST_BYTES: Final = 32
 _SCHEMA: Final = """
@@ -96,12 +98,12 @@ class Outbox:
         self.logs_checksum += crc32(log_id + saved)
 
 
-def load_outbox(directory: Path, name: str) -> Outbox:
+def load_outbox(directory: Path, name: str, find_skipped: _FindSkipped = lambda cursor: []) -> Outbox:
     """A missing or damaged file starts from the beginning, which is safe because the receiver ignores repeats."""
     released_path = directory / f"forward-{sha256(name.encode()).hexdigest()[:32]}"
     path = released_path.with_suffix(".db")
     try:
-        return _migrate(released_path, path) if released_path.exists() else _load(path)
+        return _migrate(released_path, path, find_skipped) if released_path.exists() else _load(path)
     except (apsw.CorruptError, apsw.NotADBError, apsw.SQLError, TypeError, ValueError):  # Damage can change a type.
         LOGGER.warning("%s is damaged, so everything is forwarded to %s again", path, name)
         released_path.unlink(missing_ok=True)
@@ -139,12 +141,13 @@ def _load(path: Path) -> Outbox:
     return outbox
 
 
-def _migrate(released_path: Path, path: Path) -> Outbox:
+def _migrate(released_path: Path, path: Path, find_skipped: _FindSkipped) -> Outbox:
     """If both files exist, a migration was interrupted, or an earlier release has run since."""
     saved = released_path.read_bytes()
     if sha256(saved[_DIGEST_BYTES:]).digest() != saved[:_DIGEST_BYTES]:
         raise ValueError("wrong checksum")
     outbox = _decode(path, saved[_DIGEST_BYTES:])
+    outbox.entries[:0] = find_skipped(outbox.cursor)
     outbox.cursor.unsaved_logs.update(outbox.cursor.bookmarks, outbox.corrections)
     path.unlink(missing_ok=True)
     outbox.save()

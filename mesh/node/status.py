@@ -128,8 +128,13 @@ def _count_untrusted(host: IndexHost) -> tuple[dict[str, int], dict[str, str]]:
     for serial, member in host.known_members().items():
         if serial in host.node.revocations and (excluded := find_excluded(host, member)):
             counts[member.name] += sum(map(len, excluded.values()))
+            if serial == host.certificate.serial:
+                errors[f"untrusted {member.name}"] = (
+                    f"its revocation excludes {counts[member.name]:,} of its entries. To keep them, close this node, "
+                    "and take its directory to Authority.accept_entries(name, another_node, directory=...)"
+                )
             # A second revocation has decided about the entries that were here.
-            if serial in host.recent_authors or serial not in host.node.revocations.corrected:
+            elif serial in host.recent_authors or serial not in host.node.revocations.corrected:
                 errors[f"untrusted {member.name}"] = (
                     f"its revocation excludes at least {counts[member.name]:,} of its entries; unless a thief wrote "
                     "them, keep them with Authority.accept_entries()"
@@ -142,6 +147,9 @@ def _current_errors(host: IndexHost, gaps: Sequence[Gap]) -> dict[str, str]:
     if gaps:
         authors = ", ".join(dict.fromkeys(gap.author or "a revoked member" for gap in gaps))
         errors["gaps"] = f"entries of {authors} are missing; sync with a peer, or copy the whole folder again"
+        revoked = {member.name for member in _list_members(host) if member.revoked}
+        if any(gap.author is None or gap.author in revoked for gap in gaps):
+            errors["gaps"] += ". If only a revoked member has them, pass its directory to Authority.accept_entries()"
     for alert in host.alerts.current():
         errors[alert.code] = "; ".join(filter(None, (errors.get(alert.code), alert.text, alert.todo)))
     usages = (usage for usage in host.node.quotas.all() if usage.device.serial not in host.node.revocations)

@@ -30,7 +30,7 @@ from mesh.advice import Advice
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_device_certificate, parse_venue_root
 from mesh.core.entry import SIGNATURE_BYTES
 from mesh.core.text import decode_text
-from mesh.errors import LocalError
+from mesh.errors import LocalError, PeerError
 from mesh.limits import KEY_FILE_BYTES_MAX, TOKEN_URI_CHARS_MAX
 from mesh.ports import Signer
 from mesh.shell.identity.pkcs11_uri import TokenUri, parse_token_uri
@@ -192,10 +192,9 @@ def load_identity(directory: Path) -> Identity:
     signer = load_log_signer(directory)
     link_key = load_private_key(directory / LINK_KEY_FILE).public_key().public_bytes_raw()
     if (link_key, signer.public_key) != (certificate.link_key, certificate.log_key):
-        raise KeysDoNotMatch(
-            f"the keys in {directory} do not match its certificate: files from two devices were mixed up. Restore the "
-            "device's own files, or enrol it again; its signed entries stay valid either way."
-        )
+        log_key_file = LOG_KEY_FILE if (directory / LOG_KEY_FILE).exists() else LOG_TOKEN_FILE
+        file = log_key_file if link_key == certificate.link_key else LINK_KEY_FILE
+        raise KeysDoNotMatch(f"the keys in {directory} do not match its certificate: {_describe_damage(file)}")
     return Identity(directory, root, certificate, signer)
 
 
@@ -204,6 +203,16 @@ def read_device_certificates(directory: Path) -> tuple[VenueRoot, DeviceCertific
     certificate_file = directory / CERTIFICATE_FILE
     if not certificate_file.exists():
         raise NotEnrolled(f"there is no enrolled device in {directory}. {Advice.NOT_A_DEVICE.text()}")
-    root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the root certificate"))
-    certificate = parse_device_certificate(read_certificate(certificate_file, "the device's certificate"), root)
-    return root, certificate
+    try:
+        root = parse_venue_root(read_certificate(directory / ROOT_FILE, "the root certificate"))
+        return root, parse_device_certificate(read_certificate(certificate_file, "the device's certificate"), root)
+    except PeerError as error:
+        files = f"{certificate_file} or {ROOT_FILE}"
+        raise type(error)(f"{error}: {_describe_damage(files)}") from error
+
+
+def _describe_damage(file: str) -> str:
+    return (
+        f"{file} is damaged, or belongs to another device. Restore the device's own files, or enrol it again; its "
+        "signed entries stay valid either way."
+    )

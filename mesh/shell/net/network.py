@@ -91,6 +91,10 @@ class NetworkSettings:
     """The port closes soon, as an office command's does, so peers should not remember it."""
 
 
+class LinkInterrupted(PeerError):
+    """The link was closed although nothing is wrong, for example by another sync that shared it."""
+
+
 class _WrongDevice(Exception):
     """Another device than the dialled one has the address now."""
 
@@ -310,8 +314,11 @@ class Network:
         if self._policy.link_to(peer) is None:  # Going on would replace the link.
             instance = await exchange_instances(stream, self._duplicates.instance)
             self._duplicates.connected(peer, instance)
+            is_crossing = self._policy.link_to(peer) is not None
             if link := await self._admit(stream, Connection(peer, instance, candidate), trio.CancelScope()):
                 return link
+            if is_crossing and self._policy.link_to(peer) is None:
+                raise LinkInterrupted(f"{peer.name} dialled at the same time, and has disconnected; try again")
         if (number := self._policy.link_to(peer)) is None:
             raise PeerError(f"there is no room for a link to {peer.name}, or it was refused recently; try again later")
         return self.links[number]

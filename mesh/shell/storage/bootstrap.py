@@ -11,13 +11,13 @@ isolated device can keep selling after losing replica.db.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 from mesh.advice import Advice
 from mesh.core import chain
-from mesh.core.certificate import VenueRoot
+from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.codec import decode_array, encode
 from mesh.core.enrolment import encode_bootstrap_bundle, parse_bootstrap_bundle
 from mesh.core.entry import LOG_ID_BYTES, NO_PREV, BadSignature
@@ -42,16 +42,13 @@ class BootstrapConflict(PeerError):
 
 
 def export_bootstrap(identity: Identity) -> tuple[bytes, ...]:
-    """Return this device's control logs as encoded batches. The device must not be open.
-
-    After a restore from a backup, the entries that peers have returned are in replica.db, and are included.
-    """
-    with lock_directory(identity.directory), ExitStack() as stack:
-        paths = [identity.directory / OWN_FILE]
-        if not is_missing_or_empty(replica := identity.directory / REPLICA_FILE):
-            paths.append(replica)
-        stores = [stack.enter_context(closing(BatchStore(path, Durability.POWER_CUT))) for path in paths]
-        return tuple(_encode_control_logs(stores, identity))
+    """Return this device's control logs as encoded batches. The device must not be open."""
+    with open_own_logs(identity.directory, identity.root, identity.certificate, Lane.CONTROL) as logs:
+        return tuple(
+            encode([log_id, len(batch), chain.encode_batch(batch)])
+            for log_id, entries in logs.items()
+            for batch in _split_into_batches(entries)
+        )
 
 
 def import_bootstrap(identity: Identity, batches: Iterable[bytes]) -> int:
@@ -104,22 +101,32 @@ def _import_batches(batches: Iterable[bytes], replica: Path, root: VenueRoot) ->
         return sum(len(new.entries) for new in additions)
 
 
-def _encode_control_logs(stores: Sequence[BatchStore], identity: Identity) -> Iterator[bytes]:
-    parts: dict[bytes, list[tuple[BatchStore, Branch]]] = {}
-    for store in stores:
-        for log in store.logs():
-            if _is_own_control_log(log, identity):
-                parts.setdefault(log.log_id, []).extend((store, branch) for branch in log.branches)
-    for log_id, branches in parts.items():
-        for entries in _split_into_batches(_read_chain(log_id, branches)):
-            yield encode([log_id, len(entries), chain.encode_batch(entries)])
+@contextmanager
+def open_own_logs(
+    directory: Path, root: VenueRoot, author: DeviceCertificate, lane: Lane
+) -> Iterator[dict[bytes, Iterator[bytes]]]:
+    """Lock a device's directory, and yield its own entries in a lane, by log. Their signatures are not verified.
+
+    After a restore from a backup, the entries that peers have returned are in replica.db, and are included.
+    """
+    with lock_directory(directory), ExitStack() as stack:
+        paths = [directory / OWN_FILE]
+        if not is_missing_or_empty(replica := directory / REPLICA_FILE):
+            paths.append(replica)
+        parts: dict[bytes, list[tuple[BatchStore, Branch]]] = {}
+        for path in paths:
+            store = stack.enter_context(closing(BatchStore(path, Durability.POWER_CUT)))
+            for log in store.logs():
+                if _is_own_log(log, root, author, lane):
+                    parts.setdefault(log.log_id, []).extend((store, branch) for branch in log.branches)
+        yield {log_id: _read_chain(log_id, branches) for log_id, branches in parts.items()}
 
 
-def _is_own_control_log(log: StoredLog, identity: Identity) -> bool:
-    if identity.certificate.der not in log.genesis:  # Saves verifying the genesis of every device's logs.
+def _is_own_log(log: StoredLog, root: VenueRoot, author: DeviceCertificate, lane: Lane) -> bool:
+    if author.der not in log.genesis:  # Saves verifying the genesis of every device's logs.
         return False
-    genesis = chain.parse_genesis(log.genesis, identity.root)
-    return genesis.lane is Lane.CONTROL and genesis.certificate.serial == identity.certificate.serial
+    genesis = chain.parse_genesis(log.genesis, root)
+    return genesis.lane is lane and genesis.certificate.serial == author.serial
 
 
 def _read_chain(log_id: bytes, branches: Iterable[tuple[BatchStore, Branch]]) -> Iterator[bytes]:

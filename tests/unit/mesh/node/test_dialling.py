@@ -1,5 +1,7 @@
 """`Node.sync` connects, makes both ends durable and disconnects."""
 
+from contextlib import AsyncExitStack
+
 import pytest
 import trio
 
@@ -8,6 +10,7 @@ from mesh.node import Entry, appender, dialling
 from mesh.node.member import host_of
 from mesh.replication.barrier import SURVEY_STALE_S, Barrier
 from mesh.replication.messages import Digest
+from mesh.shell.net import network
 from mesh.shell.net.link import Link
 from tests.support.deadline import DEADLINE_S
 from tests.support.library import HOST
@@ -89,7 +92,7 @@ async def test_errors_name_their_cause(mesh, tmp_path):
             await a.sync((HOST, stranger.port))
         with pytest.raises(PeerError, match="a itself"):
             await a.sync((HOST, a.port))
-        with pytest.raises(ValueError, match="not a host name with a port"):
+        with pytest.raises(ValueError, match=r"not a \(host, port\) tuple"):
             await a.sync(HOST)
         await mesh.authority.revoke("b", a)
         with pytest.raises(LocalError, match="b was revoked"):
@@ -143,3 +146,34 @@ async def test_peer_that_does_not_know_flush_requests_is_synced(mesh, monkeypatc
         entry = await a.append(1000, b"")
         await a.sync((HOST, b.port))
         assert await entries(b) == {entry}
+
+
+async def test_sync_that_loses_crossing_dials_succeeds_after_the_other_has_ended(mesh, monkeypatch):
+    exchange_instances = network.exchange_instances
+
+    async def dial_back(stream, instance):
+        answer = await exchange_instances(stream, instance)
+        if trio.lowlevel.current_task() is caller:
+            monkeypatch.setattr(network, "exchange_instances", exchange_instances)
+            await winning_link.enter_async_context(host_of(winner).network.connect(network.Endpoint(HOST, loser.port)))
+            await until(lambda: loser.peers)
+        return answer
+
+    async def end_winning_link(stream, reason):
+        if trio.lowlevel.current_task() is caller:
+            await winning_link.aclose()
+            await until_disconnected(loser)
+
+    async def delay_admission(self, stream, connection, scope):
+        if self is host_of(winner).network and connection.candidate is None:
+            await until(lambda: host_of(loser).network.links)
+        return await admit(self, stream, connection, scope)
+
+    admit = network.Network._admit
+    caller = trio.lowlevel.current_task()
+    monkeypatch.setattr(network, "exchange_instances", dial_back)
+    monkeypatch.setattr(network, "_reject", end_winning_link)
+    monkeypatch.setattr(network.Network, "_admit", delay_admission)
+    async with mesh.open("a") as a, mesh.open("b") as b, AsyncExitStack() as winning_link:
+        winner, loser = sorted((a, b), key=lambda node: host_of(node).certificate.serial)
+        assert await dialling.sync(host_of(loser), network.Endpoint(HOST, winner.port)) == winner.name

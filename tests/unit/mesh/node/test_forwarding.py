@@ -1,12 +1,14 @@
 """A receiver that follows the manual ends up with exactly the trusted entries."""
 
 import shutil
+from hashlib import sha256
 
+import cbor2
 import pytest
 import trio
 
 from mesh.errors import LocalError
-from mesh.node import Entry, Retraction, forwarding
+from mesh.node import Cursor, Entry, Retraction, forwarding
 from mesh.node.cursor import Bookmark
 from mesh.node.member import host_of
 from tests.support.deadline import DEADLINE_S
@@ -343,3 +345,30 @@ async def test_batch_saves_only_the_bookmarks_that_moved(mesh, monkeypatch):
         monkeypatch.setattr(Bookmark, "as_value", record)
         await Receiver().drain(a)
     assert saved_ids == [entry.id]
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+async def test_upgrade_sends_the_document_edits_that_an_earlier_release_skipped(mesh, tmp_path, is_revoked):
+    receiver = Receiver()
+    async with mesh.open("a") as a, mesh.open("c") as c:
+        notes = await c.document("notes")
+        async with notes.edit() as root:
+            root["skipped"] = True
+        await write(c, 1)
+        cursor = Cursor()
+        skipped, sent = [entry async for entry in c.read(cursor)]
+        receiver.entries.add(sent)
+        saved = cbor2.dumps([1, bytes(cursor), [], [], {}])
+        (tmp_path / "a" / f"forward-{sha256(b'erp').hexdigest()[:32]}").write_bytes(sha256(saved).digest() + saved)
+        async with notes.edit() as root:
+            root["unread"] = True
+        unread = await anext(c.read(cursor))
+        await carry(c, a)
+        await receiver.take_one_batch_without_confirming(a)
+        assert receiver.batches == [[skipped, unread]]
+        if is_revoked:
+            await mesh.authority.revoke("c", a, keep=[])
+        else:
+            receiver.entries = {sent}  # The batch was lost.
+        await receiver.drain(a)
+    assert receiver.entries == (set() if is_revoked else {skipped, sent, unread})

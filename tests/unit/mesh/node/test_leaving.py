@@ -144,3 +144,41 @@ async def test_accepting_stops_at_a_fork_and_keeps_logs_that_the_node_lacks(mesh
         assert await mesh.authority.accept_entries("c", a) == 1
         await carry(a, b)
         assert await trusted(b) == {kept, late}
+
+
+async def test_work_that_only_the_revoked_member_has_is_accepted_from_its_directory(mesh, tmp_path, monkeypatch):
+    monkeypatch.setattr(ingest, "UNTRUSTED_BYTES_PER_LOG_MAX", 10_000)
+    async with mesh.open("a") as a:
+        async with mesh.open("c") as c:
+            early = await c.append(1000, b"early")
+            await carry(c, a)
+            late = await c.append_many(1000, [bytes(30_000)] * 30)
+        async with mesh.open("c") as c:
+            late.append(await c.append(1000, b"in another run"))
+            await mesh.authority.revoke("c", a)
+            await carry(a, c)
+            assert "directory=" in c.status().errors["untrusted c"]
+            with pytest.raises(LocalError, match="is in use"):
+                await mesh.authority.accept_entries("c", a, directory=tmp_path / "c")
+        secret = await a.append(1000, b"secret")
+        with pytest.raises(LocalError, match="accept_entries"):
+            await mesh.authority.retire("c", a)
+        with pytest.raises(LocalError, match="is not the directory of c"):
+            await mesh.authority.accept_entries("c", a, directory=tmp_path / "b")
+        shutil.copytree(tmp_path / "c", tmp_path / "copy", ignore=shutil.ignore_patterns("*.key"))
+        assert await mesh.authority.accept_entries("c", a, directory=tmp_path / "copy") == len(late)
+        assert await mesh.authority.accept_entries("c", a, directory=tmp_path / "c") == 0
+        assert await trusted(a) == {early, *late, secret}
+        assert a.status().errors == {}
+    async with mesh.open("c") as c:
+        assert await trusted(c) == {early}
+
+
+async def test_kept_entries_that_only_the_revoked_member_has_come_from_its_directory(mesh, tmp_path):
+    async with mesh.open("c") as c:
+        kept = await c.append(1000, b"")
+    async with mesh.open("a") as a:
+        await mesh.authority.revoke("c", a, keep=[kept])
+        assert "pass its directory" in a.status().errors["gaps"]
+        await mesh.authority.accept_entries("c", a, directory=tmp_path / "c")
+        assert (await trusted(a), a.status().errors) == ({kept}, {})

@@ -2,6 +2,7 @@
 
 import ast
 import os
+import shutil
 import socket
 from string import Formatter
 
@@ -10,7 +11,7 @@ import pytest
 from mesh.advice import Advice, use_advice
 from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.errors import TapmeshError
-from mesh.node import Authority, open_node
+from mesh.node import Authority, accept_approval, open_node, request_join
 from mesh.replication.close_reasons import Cause
 from mesh.shell.system.lock import lock_directory
 from tests.support.library import HOST
@@ -132,3 +133,34 @@ async def test_authority_errors_are_neutral(member, monkeypatch):
     (directory / "root.key").unlink()
     with pytest.raises(TapmeshError, match=r"has no root key\. Restore the directory from a backup$"):
         Authority(directory)
+
+
+@pytest.mark.parametrize(
+    ("file", "source"),
+    [("log.key", "link.key"), ("link.key", "log.key"), ("root.pem", "device.pem"), ("device.pem", "root.pem")],
+)
+async def test_wrong_key_or_certificate_is_named_with_a_remedy(member, file, source):
+    shutil.copy(member / source, member / file)
+    text = await failure(member)
+    assert all(part in text for part in (file, "damaged", "Restore"))
+
+
+async def test_damaged_grant_is_named_with_a_remedy_that_works(member):
+    (grant,) = member.glob("*.grant")
+    overwrite(grant)
+    async with open_node(member, host=HOST) as node:
+        with pytest.raises(TapmeshError, match="lacks the current encryption key"):
+            await node.exchange(member.parent / "stick")
+        assert "share_keys" in node.status().errors[f"file {grant}"]
+        await Authority(member.parent / "authority").share_keys(node)
+    grant.unlink()
+    async with open_node(member, host=HOST) as node:
+        assert (await node.exchange(member.parent / "stick")).exported == 1
+        assert node.status().errors == {}
+
+
+def test_own_fingerprint_is_not_blamed_on_the_approval(tmp_path):
+    fingerprint = request_join(tmp_path / "a", "a", tmp_path)
+    Authority.create(tmp_path / "authority", "Test").approve(tmp_path, fingerprint)
+    with pytest.raises(TapmeshError, match="own fingerprint"):
+        accept_approval(tmp_path / "a", tmp_path, fingerprint)

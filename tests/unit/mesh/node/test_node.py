@@ -459,6 +459,6 @@ async def test_mistakes_in_set_up_name_their_cause(start, authority, tmp_path):
             with pytest.raises(LocalError, match=cause):
                 async with open_node(tmp_path / name, host=HOST, port=port):
                     pass
-        with pytest.raises(ValueError, match="not a host name with a port"):
+        with pytest.raises(ValueError, match=r"not a \(host, port\) tuple"):
             async with open_node(tmp_path / "b", host=HOST, peers=[f"{HOST}:{a.port}"]):
                 pass
