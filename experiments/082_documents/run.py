@@ -163,17 +163,18 @@ async def measure_edits(directory: Path) -> None:
 
 
 async def measure_records(directory: Path) -> None:
+    record = {"title": "A note", "body": Text("Some text"), "tags": ["new"]}
     async with open_node(directory / "1", host=HOST) as node:
-        for kind in ("new key", "existing key"):
-            document = await node.document(kind)
-            for start in range(0, 2500, 500):
-                with measure(f"{kind}, records {start} to {start + 500}, per edit", 500):
-                    for key in map(str, range(start, start + 500)):
-                        async with document.edit() as root:
-                            notes = root.setdefault("notes", {})
-                            if kind == "existing key":
-                                notes[key] = None
-                            notes[key] = {"title": "A note", "tags": ["new"]}
+        document = await node.document("records")
+        for start in range(0, 10_000, 2500):
+            with measure(f"records {start} to {start + 2500}, per edit", 2500):
+                for number in range(start, start + 2500):
+                    async with document.edit() as root:
+                        root.setdefault("notes", {})[str(number)] = record
+        with measure("reading all records"):
+            records = document["notes"]
+        async with measure_stalls("importing all records"), (await node.document("import")).edit() as root:
+            root["notes"] = records
 
 
 def measure_trace(directory: Path, path: Path) -> None:

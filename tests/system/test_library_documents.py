@@ -98,6 +98,10 @@ def test_manuals_notes_merge_on_two_machines(tmp_path, stack):
     for call, keyword in {'invite("hut"': "host", "sys.argv[1]": "interface", "discover=True": "host"}.items():
         assert program.read_text().count(call) == 1
         program.write_text(program.read_text().replace(call, f"{call}, {keyword}={HOST!r}"))
+    interrupted = start("office").process
+    assert interrupted.stdout.readline().startswith("Code:")
+    interrupted.kill()
+    interrupted.wait()
     office = start("office")
     hut = start("hut", office.process.stdout.readline().split()[-1])
     finish(office)

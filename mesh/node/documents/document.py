@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, ItemsView, Iterator, Mapping, MutableMapping, ValuesView
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NoReturn, TypeAlias
 from weakref import WeakSet
 
 import trio
@@ -29,8 +29,8 @@ _QUICK_BYTES_MAX: Final = 64 * 1024
 class Document(Mapping[str, Any]):
     """An Automerge document that all members share; open it with `Node.document`.
 
-    Read it like a dict, and change it with :meth:`edit`. Each read returns a new copy of the value. As in a map, reads
-    show an edit before it is stored.
+    Read it like a dict, and change it with :meth:`edit`. Each read copies the whole value, so changing the result
+    changes nothing. As in a map, reads show an edit before it is stored.
 
     Attributes:
         KIND: The kind of the entries that documents write. Their body is binary.
@@ -63,6 +63,11 @@ class Document(Mapping[str, Any]):
             raise KeyError(key)
         return extract(self._source, *self._source.get(ROOT, key))
 
+    def __setitem__(self, key: str, value: object = None) -> NoReturn:
+        raise TypeError("change a document within `async with document.edit() as root`")
+
+    __delitem__ = __setitem__
+
     def __contains__(self, key: object) -> bool:
         return isinstance(key, str) and self._source.get(ROOT, key) is not None
 
@@ -90,9 +95,13 @@ class Document(Mapping[str, Any]):
         Other edits, local or remote, wait for the block. When it ends, the edit is stored as by `Node.append`, whose
         errors it can raise. If that fails, or the block raises an exception, the whole edit is undone.
 
+        Dicts, lists and texts that members create under the same new key merge. The exception is a record (a dict that
+        directly contains a scalar) assigned below the top level, or in an assignment of over 100 records: one wins, and
+        :meth:`conflicts` has the others.
+
         Yields:
             The document as a mutable dict, whose dicts, lists and texts are edited in place. Assigning copies a value.
-            Members that put a dict, list or `Text` under the same new key get one container with all their contents.
+            Deleting, replacing or reinserting a value or list item leaves concurrent edits to it in :meth:`conflicts`.
 
         Raises:
             TypeError: A value is not a dict with str keys, list, `Text`, str, bytes, int, float, bool or None.

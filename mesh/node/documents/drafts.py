@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, MutableMapping, MutableSequence
-from itertools import takewhile
-from operator import eq
-from typing import Any, NoReturn, Self
+from typing import Any, Final, NoReturn, Self
 
-from automerge.core import ObjType
+from automerge.core import ROOT, ObjType
 
 from mesh.node.documents.changes import INTEGERS, Action, OperationId, decode_change
 from mesh.node.documents.columns import require
+from mesh.node.documents.diff import diff
 from mesh.node.documents.graph import DEPTH_MAX
 from mesh.node.documents.history import History
 from mesh.node.documents.values import Text, extract, operation_id, scalar_type
+
+_SHARED_RECORDS_MAX: Final = 100
+"""A larger top-level assignment is an import. Each shared container is an actor, and slows down every later edit."""
 
 
 class Transaction:
@@ -71,32 +73,47 @@ class Transaction:
             return TextDraft(self, handle)
         return ListDraft(self, handle) if value == ObjType.List else MapDraft(self, handle)
 
-    def write(self, parent: bytes, key: str | int, value: Any, *, insert: bool = False) -> None:
+    def write(
+        self, parent: bytes, key: str | int, value: Any, *, insert: bool = False, share_records: bool = False
+    ) -> None:
         """Store a value that `_copy` has checked."""
         match value:
             case Text():
-                self._create(parent, key, ObjType.Text, Action.MAKE_TEXT, insert=insert).append(value)
+                TextDraft(self, self._create(parent, key, ObjType.Text, Action.MAKE_TEXT, insert=insert)).append(value)
             case list():
-                self._create(parent, key, ObjType.List, Action.MAKE_LIST, insert=insert).extend(value)
+                ListDraft(self, self._create(parent, key, ObjType.List, Action.MAKE_LIST, insert=insert)).extend(value)
             case dict():
-                self._create(parent, key, ObjType.Map, Action.MAKE_MAP, insert=insert).update(value)
+                share = share_records or parent == ROOT or not _is_record(value)
+                handle = self._create(parent, key, ObjType.Map, Action.MAKE_MAP, insert=insert, share=share)
+                for name, item in value.items():
+                    self.write(handle, name, item, share_records=share_records)
             case _:
                 store = self.writer.insert if insert else self.writer.put
                 store(parent, key, scalar_type(value), value)
 
-    def _create(self, parent: bytes, key: str | int, kind: ObjType, action: Action, *, insert: bool) -> Any:
-        if isinstance(key, str) and operation_id(parent) not in self._private:
+    def _create(
+        self, parent: bytes, key: str | int, kind: ObjType, action: Action, *, insert: bool, share: bool = True
+    ) -> Any:
+        if share and isinstance(key, str) and operation_id(parent) not in self._private:
             # Changes that were waiting for a shared container may delete it at once.
             while self.reader.get(parent, key) is None:
                 self.flush()
                 self._history.add_pending(self._history.graph.creation(operation_id(parent), key, action))
                 self.flush()
                 if (created := self.reader.get(parent, key)) and created[0] == kind:
-                    return self.view(*created)
+                    return created[1]
         create = self.writer.insert_object if insert else self.writer.put_object
         handle = create(parent, key, kind)
         self._private.add(operation_id(handle))
-        return self.view(kind, handle)
+        return handle
+
+
+def _is_record(value: dict[str, Any]) -> bool:
+    return not all(isinstance(item, (dict, list, Text)) for item in value.values())
+
+
+def _count_records(value: Any) -> int:
+    return _is_record(value) + sum(map(_count_records, value.values())) if isinstance(value, dict) else 0
 
 
 def _copy(value: Any, levels_left: int = DEPTH_MAX) -> Any:
@@ -138,6 +155,9 @@ class _Draft:  # noqa: PLW1641  It is mutable.
         """Return the contents as plain values, which stay valid after the edit."""
         return extract(self._reader, self._reader.object_type(self._handle), self._handle)
 
+    def __deepcopy__(self, memo: object) -> Any:
+        return self.copy()
+
     def __len__(self) -> int:
         return int(self._reader.length(self._handle))
 
@@ -156,8 +176,14 @@ class _Draft:  # noqa: PLW1641  It is mutable.
             return  # `+=` assigns what it has just edited in place.
         if current and current[0] == ObjType.Text and type(value) is str:
             TextDraft(self._transaction, current[1]).update(value)
-        else:
-            self._transaction.write(self._handle, key, _copy(value))
+            return
+        has_drafts = isinstance(value, list) and any(isinstance(item, _Draft) for item in value)
+        is_list = current and current[0] == ObjType.List
+        if has_drafts and is_list and ListDraft(self._transaction, current[1]).try_to_filter(slice(None), value):
+            return
+        value = _copy(value)
+        share_records = self._handle == ROOT and _count_records(value) <= _SHARED_RECORDS_MAX
+        self._transaction.write(self._handle, key, value, share_records=share_records)
 
     def _span(self, index: int | slice) -> range:
         try:
@@ -191,9 +217,14 @@ class MapDraft(_Draft, MutableMapping[str, Any]):
     def __iter__(self) -> Iterator[str]:
         return iter(self._reader.keys(self._handle))
 
+    def __ior__(self, other: Any) -> Self:
+        self.update(other)
+        return self
+
     def setdefault(self, key: str, default: Any = None) -> Any:
         """Return the document's value, because edits to `default` itself would be lost."""
-        super().setdefault(key, default)
+        if key not in self:
+            self._transaction.write(self._handle, key, _copy(default), share_records=True)
         return self[key]
 
     def pop(self, key: str, *default: Any) -> Any:
@@ -211,7 +242,10 @@ class ListDraft(_Draft, MutableSequence[Any]):
         if not isinstance(index, slice):
             self._assign(start, value)
             return
-        items = _copy(list(value))
+        items = list(value)
+        if self.try_to_filter(index, items):
+            return
+        items = _copy(items)
         del self[index]
         for position, item in enumerate(items, start):
             self._transaction.write(self._handle, position, item, insert=True)
@@ -219,6 +253,29 @@ class ListDraft(_Draft, MutableSequence[Any]):
     def __delitem__(self, index: int | slice) -> None:
         for position in reversed(self._span(index)):
             self._transaction.writer.delete(self._handle, position)
+
+    def __iter__(self) -> Iterator[Any]:
+        return (self._transaction.view(*item) for item in self._reader.values(self._handle))
+
+    def try_to_filter(self, index: slice, items: list[Any]) -> bool:
+        """If the slice has these items in this order, delete only its others, so that concurrent edits survive."""
+        unmatched = items.copy()
+        removed = []
+        for position in reversed(self._span(index)):
+            if unmatched and self._has_at(position, unmatched[-1]):
+                unmatched.pop()
+            else:
+                removed.append(position)
+        if unmatched:
+            return False
+        for position in removed:
+            del self[position]
+        return True
+
+    def _has_at(self, position: int, item: Any) -> bool:
+        if isinstance(item, _Draft):
+            return item.is_view_of(self._transaction, self._reader.get(self._handle, position)[1])
+        return type(item) is type(current := self[position]) and item == current
 
     def insert(self, index: int, value: Any) -> None:
         self[index:index] = [value]
@@ -236,10 +293,6 @@ class ListDraft(_Draft, MutableSequence[Any]):
         )
 
     reverse = sort
-
-
-def _count_equal(first: Iterable[str], second: Iterable[str]) -> int:
-    return sum(takewhile(bool, map(eq, first, second)))
 
 
 class TextDraft(_Draft):
@@ -275,8 +328,6 @@ class TextDraft(_Draft):
         self.insert(len(self), text)
 
     def update(self, text: str) -> None:
-        """Replace only the part from the first difference to the last."""
-        old = str(self)
-        start = _count_equal(old, text)
-        kept = _count_equal(reversed(old[start:]), reversed(text[start:]))
-        self[start : len(old) - kept] = text[start : len(text) - kept]
+        """Replace only the parts that differ, so that concurrent edits to the rest survive."""
+        for span, replacement in diff(str(self), _copy(text)):
+            self[span] = replacement

@@ -24,7 +24,10 @@ _SCALAR_TYPES: Final = {
 
 
 class Text(str):
-    """A string whose concurrent edits merge. A plain `str` in a document is replaced as a whole."""
+    """A string whose concurrent edits merge. A plain `str` in a document is replaced as a whole.
+
+    Within `Document.edit`, change it with slices, ``insert`` and ``+=``, or assign a `str`, which is applied as a diff.
+    """
 
     __slots__ = ()
 
@@ -56,7 +59,7 @@ def extract(source: Any, value: Any, handle: bytes) -> Any:
         return Text(source.text(handle))
     if value == ObjType.List:
         return [extract(source, *item) for item in source.values(handle)]
-    return {key: extract(source, *source.get(handle, key)) for key in source.keys(handle)}
+    return {key: extract(source, *item) for key, item in zip(source.keys(handle), source.values(handle), strict=True)}
 
 
 def find_conflicts(source: Any, graph: ChangeGraph, handle: bytes, path: Path) -> Iterator[tuple[Path, list[Any]]]:

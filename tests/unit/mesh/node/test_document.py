@@ -4,6 +4,7 @@ import asyncio
 import shutil
 import threading
 from contextlib import AsyncExitStack
+from copy import deepcopy
 
 import pytest
 import trio
@@ -418,3 +419,75 @@ async def test_dependencies_are_durable_before_an_edit_is_stored(mesh, monkeypat
             with pytest.raises(OSError, match="flushed"):
                 await put(a, local=1)
         assert await merge(a, b) == {"remote": 1}
+
+
+async def test_record_assigned_apart_is_a_conflict_with_its_later_edits(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        for node in (a, b):
+            async with (await notes(node)).edit() as root:
+                root.setdefault("notes", {})["id"] = {"title": node.name, "tags": []}
+            async with (await notes(node)).edit() as root:
+                root["notes"]["id"]["tags"].append(node.name)
+        merged = await merge(a, b)
+        winner = merged["notes"]["id"]["title"]
+        loser = "ab".replace(winner, "")
+        assert merged["notes"]["id"]["tags"] == [winner]
+        assert merged.conflicts() == {("notes", "id"): [{"title": loser, "tags": [loser]}]}
+
+
+async def test_initial_values_defaults_and_dicts_of_containers_merge(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        for node in (a, b):
+            async with (await notes(node)).edit() as root:
+                root["top"] = {"version": 1, "initial": {"version": 1, "tags": [node.name]}}
+                root["top"].setdefault("default", {"version": 1, "tags": [node.name]})
+                root["top"]["containers"] = {"body": Text(), "tags": [node.name]}
+        merged = await merge(a, b)
+        for key in ("initial", "default", "containers"):
+            assert sorted(merged["top"][key]["tags"]) == ["a", "b"]
+
+
+def test_imported_records_need_no_actors():
+    records = {str(number): {"title": "A note", "tags": []} for number in range(101)}
+    _, changes = edit(History("a"), lambda root: root.update(notes=records))
+    assert [change.is_shared for change in changes] == [True, False]
+
+
+async def test_assigned_text_keeps_concurrent_edits_between_its_differences(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await put(a, text=Text("Mon. Valve is open. Code 1234. Jo"), tasks=Text("[ ] pegs\n[ ] rope\n"))
+        await merge(a, b)
+        await put(a, text="Tue. Valve is open. Code 1234. Al", tasks="[ ] rope\n")
+        await put(b, text="Mon. Valve is NOT open. Jo", tasks="[ ] pegs\n[x] rope\n")
+        assert await merge(a, b) == {"text": "Tue. Valve is NOT open. Al", "tasks": "[x] rope\n"}
+
+
+async def test_filtered_list_keeps_concurrent_edits_to_the_remaining_items(mesh):
+    tasks = [{"n": 0}, {"n": 1}]
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await put(a, sliced=tasks, assigned=tasks, tags=["a", "b", "c"])
+        await merge(a, b)
+        async with (await notes(a)).edit() as root:
+            root["sliced"][:] = (task for task in root["sliced"] if task["n"])
+            root["assigned"] = [task for task in root["assigned"] if task["n"]]
+            root["tags"][:] = ["b", "c"]
+        async with (await notes(b)).edit() as root:
+            root["sliced"][1]["n"] = root["assigned"][1]["n"] = 2
+            root["tags"][:] = ["a", "c"]
+        merged = await merge(a, b)
+        assert merged == {"sliced": [{"n": 2}], "assigned": [{"n": 2}], "tags": ["c"]}
+        assert merged.conflicts() == {}
+
+
+async def test_dict_idioms_work_or_point_to_edit(mesh):
+    async with mesh.open("a") as a:
+        document = await notes(a)
+        async with document.edit() as root:
+            root["tent"] = {"pegs": [1]}
+            root["tent"] |= {"poles": 2}
+            copied = deepcopy(root)
+        assert copied == document == {"tent": {"pegs": [1], "poles": 2}}
+        with pytest.raises(TypeError, match=r"edit\(\)"):
+            document["tent"] = 1
+        with pytest.raises(TypeError, match=r"edit\(\)"):
+            del document["tent"]
