@@ -50,13 +50,13 @@ def closing_steps(
         steps["bars"] = steps["bars"]._replace(text=f"Night {report.night} is not complete. {report.verdict}")
     steps["settle"] = Step(Status.WAITING, "Only the taps of lost devices can be settled so far.")
     if not incomplete:
-        archived = archived_figures(venue / MANAGER_DIRECTORY)
-        outdated = [night.night for night in report.nights if archived.get(night.night) != night]
+        outdated = _nights_to_archive(venue, report)
         steps["archive"] = _nights_step(outdated, "has no up-to-date archive here", "Every night is archived.")
     if last_night is not None:
         steps["end"] = Step(Status.DONE, f"The event ended with night {last_night}.")
         if not awaited:
-            steps |= _money_steps(views, read_journal())
+            journal = read_journal()
+            steps |= _money_steps(views, journal, closing_verdict(venue, report, journal))
     if warnings := list(debit_warnings(venue, views)):
         guests = steps["guests"]
         if guests.status is Status.AVAILABLE:
@@ -72,13 +72,26 @@ def closing_steps(
     return steps
 
 
+def closing_verdict(venue: Path, report: NightReport, journal: EventJournal) -> str:
+    """Return the books' verdict, unless only archives remain: the books do not know about those."""
+    verdict = journal_verdict(journal)
+    if verdict.startswith(FINISHED) and (outdated := _nights_to_archive(venue, report)):
+        return f"Still to do: archive night {min(outdated)}. The office has no up-to-date archive of it."
+    return verdict
+
+
+def _nights_to_archive(venue: Path, report: NightReport) -> list[int]:
+    archived = archived_figures(venue / MANAGER_DIRECTORY)
+    return [night.night for night in report.nights if archived.get(night.night) != night]
+
+
 def _nights_step(numbers: Collection[int], problem: str, done: str) -> Step:
     if not numbers:
         return Step(Status.DONE, done)
     return Step(Status.AVAILABLE, f"Night {min(numbers)} {problem}.", min(numbers))
 
 
-def _money_steps(views: DeviceViews, journal: EventJournal) -> dict[str, Step]:
+def _money_steps(views: DeviceViews, journal: EventJournal, verdict: str) -> dict[str, Step]:
     debts = journal.open_accounts()
     # An outcome may still create a debt.
     no_debt = Step(Status.WAITING, "") if journal.has_unsigned_outcomes else Step(Status.DONE, "Nothing is owed.")
@@ -96,7 +109,6 @@ def _money_steps(views: DeviceViews, journal: EventJournal) -> dict[str, Step]:
     if Account.GUESTS in debts:
         owed = journal.summary.currency.format(journal.summary.owed_to_guests_minor)
         steps["expire"] = Step(Status.AVAILABLE, f"Guests are owed {owed}. Wait for the deadline for claims.")
-    verdict = journal_verdict(journal)
     if verdict.startswith(FINISHED):
         steps["summary"] = Step(Status.DONE, verdict)
     elif all(step.status is not Status.AVAILABLE for step in steps.values()):

@@ -29,6 +29,7 @@ from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.running import run_interruptible
 from mesh.errors import LocalError, StorageError
+from mesh.office.location import is_venue
 from mesh.payments.formats.csv_export import encode_csv
 from mesh.payments.formatting.table import join_sections
 from mesh.payments.service.program import EndpointType, metrics_option
@@ -248,6 +249,11 @@ def migrate(directory: Path, backup_file: Path | None, replace: bool) -> None:
 
 
 def _locate(directory: Path) -> LedgerStore:
+    if is_venue(directory):
+        raise LocalError(
+            f"{directory} is an event directory, and this command needs the ledger's directory. If the office runs "
+            f"the ledger, that is {directory / 'ledger'}. Nothing was changed"
+        )
     store = locate_ledger(directory, load_identity(directory).root)
     if (warning := store.warning()) is not None:
         click.echo(f"Note: {warning}", err=True)

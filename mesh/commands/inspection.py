@@ -14,6 +14,7 @@ from click.decorators import FC
 from mesh.commands.options import option_group
 from mesh.commands.output import echo, echo_lines
 from mesh.errors import LocalError, StorageError
+from mesh.office.location import device_of
 from mesh.shell.system.output import Json
 
 _HOME_AND_CLEAR: Final = "\x1b[H\x1b[J"
@@ -39,7 +40,7 @@ def inspection_options(*, refresh: str, unit: str = "") -> Callable[[FC], FC]:
 
 
 def resolve_device_directory(argument: Path | None, option: Path | None) -> Path:
-    """Return the directory given as DIR or with `--dir`, or raise `LocalError`."""
+    """Return the device directory that DIR or `--dir` stands for, or raise `LocalError`."""
     directory = argument or option
     if directory is None:
         raise LocalError("no device directory was given: pass DIR or --dir DIR; nothing was changed")
@@ -54,7 +55,7 @@ def resolve_device_directory(argument: Path | None, option: Path | None) -> Path
             f"directory {directory} does not exist; nothing was changed. Pass the device directory, as in 'tapmesh "
             "reader run --dir'"
         )
-    return directory
+    return device_of(directory)
 
 
 def print_json(document: Mapping[str, Json]) -> None:

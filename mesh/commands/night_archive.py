@@ -25,7 +25,6 @@ from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.remedies import Remedies
 from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.night.report_json import report_fields
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
@@ -56,8 +55,6 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
       tapmesh night close --dir ./gateway --night 1
     """
     path = resolve_device_directory(place, directory)
-    if (path / MANAGER_DIRECTORY).is_dir():
-        path /= MANAGER_DIRECTORY
     with open_holdings(path) as holdings:
         freeze_loaded_objects()
         number = number or _choose_night(holdings, find_nights(holdings.views))

@@ -10,7 +10,7 @@ from click.decorators import FC
 
 from mesh.commands.default_venue import default_venue
 from mesh.commands.output import exit_on_error
-from mesh.office.location import remember_venue
+from mesh.office.location import device_of, remember_venue
 from mesh.payments.service.device_directory import DeviceDirectory
 from mesh.shell.system.files import require_absent
 
@@ -48,7 +48,12 @@ venue_option = click.option(
 )
 dir_option = click.option("--dir", "directory", type=DIRECTORY, required=True, help="Device directory.")
 existing_dir_option = click.option(
-    "--dir", "directory", type=EXISTING_DIRECTORY, required=True, help="Device directory."
+    "--dir",
+    "directory",
+    type=EXISTING_DIRECTORY,
+    required=True,
+    callback=lambda _context, _parameter, path: path and device_of(path),
+    help="Device directory.",
 )
 out_option = click.option("--out", type=FILE, required=True, help="Output file; must not exist yet.")
 decimal_comma_option = click.option(

@@ -95,7 +95,7 @@ def report(
 
 
 def _read(request: ReportRequest, name: str | None) -> tuple[tuple[RegisterJournals, Scope, Finality], list[str]]:
-    path, _, night = request
+    path, _, night, _ = request
 
     def read(
         holdings: Holdings, finality: Callable[[int | None], Finality]

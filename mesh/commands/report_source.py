@@ -46,6 +46,8 @@ class ReportRequest(NamedTuple):
     """An existing directory, or else an archive."""
     root_file: Path | None
     night: NightChoice | None
+    venue: Path | None = None
+    """The event directory, if one was given. `path` is then its manager's."""
 
 
 def source_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -66,7 +68,9 @@ def source_options(command: Callable[..., None]) -> Callable[..., None]:
     def with_request(
         place: Path | None, directory: Path | None, root_file: Path | None, night: NightChoice | None, **others: object
     ) -> None:
-        request = ReportRequest(_resolve_source(place, directory, root_file), root_file, night)
+        given = place or directory
+        path = _resolve_source(place, directory, root_file)
+        request = ReportRequest(path, root_file, night, venue=None if path == given else given)
         command(request=request, **others)
 
     return with_request
@@ -102,7 +106,7 @@ def open_verified_archive(request: ReportRequest) -> Iterator[OpenArchive]:
     # These imports would take a tenth of the time that `tapmesh night` has.
     from mesh.payments.archive.archive import open_archive, read_stated_root  # noqa: PLC0415
 
-    path, root_file, _ = request
+    path, root_file, *_ = request
     if root_file is None:
         root = read_stated_root(path)
     else:

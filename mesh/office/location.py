@@ -10,12 +10,18 @@ from typing import Final
 from mesh.payments.service.settings import STATE_VARIABLE
 from mesh.shell.system.files import replace_advisory_file
 
+_MANAGER: Final = "manager"
 _ROOT_KEY: Final = Path("authority", "root.key")
 """Spelled out, because most commands start without importing the office's modules."""
 
 
 def is_venue(directory: Path) -> bool:
     return os.path.isfile(directory / _ROOT_KEY)  # noqa: PTH113 - `Path.is_file` raises for another user's directory
+
+
+def device_of(path: Path) -> Path:
+    """Return the manager's directory for an event directory, and any other path as it is."""
+    return path / _MANAGER if os.path.isdir(path / _MANAGER) else path  # noqa: PTH112 - as in `is_venue`
 
 
 def remember_venue(directory: Path) -> None:

@@ -47,7 +47,6 @@ from mesh.payments.service.cases import open_cases
 from mesh.payments.views.reports.top_up_search import MATCHES_SHOWN, WITHIN_MINUTES, TopUpQuery, parse_moment
 from mesh.payments.views.wristbands.cases import find_cases, prove_case, select_case, select_wristband
 from mesh.payments.views.wristbands.evidence import InvalidProof, verify_proof
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.system.files import read_file, write_new_file
 from mesh.shell.system.lock import StoreInUse
@@ -69,12 +68,12 @@ def _source_directory(place: Path | None, directory: Path | None, venue: Path | 
     """
     if click.get_current_context().get_parameter_source("venue") is ParameterSource.COMMANDLINE:
         directory = None  # It takes precedence over a device directory from the environment.
-    is_office = place is None and directory is None
-    chosen = resolve_device_directory(place, (venue or default_venue()) if is_office else directory)
-    if is_office and network and is_venue(chosen):
-        remember_venue(chosen)
-        _fetch_if_possible(chosen, **network)
-    return chosen / MANAGER_DIRECTORY if (chosen / MANAGER_DIRECTORY).is_dir() else chosen
+    if place is None and directory is None:
+        directory = venue or default_venue()
+        if network and is_venue(directory):
+            remember_venue(directory)
+            _fetch_if_possible(directory, **network)
+    return resolve_device_directory(place, directory)
 
 
 def _fetch_if_possible(venue: Path, **network: Any) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 from typing import Any, Final
 
@@ -10,7 +11,7 @@ import click
 from gateway.office.closing_steps import TITLES, closing_steps
 from gateway.office.commands.adjust import signing_options
 from gateway.office.commands.publish import decide_and_publish
-from gateway.office.payout_steps import Status
+from gateway.office.payout_steps import Status, Step
 from gateway.office.sales_reader import cached_journal
 from gateway.office.text.closing import closing_document, preview_lines, settled_text
 from gateway.settlement.journal.entries import EventJournal
@@ -28,16 +29,16 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.system.runtime import unix_ms
 
 _COMMANDS: Final = {
-    "bars": "night show",
-    "end": "night end-event",
-    "settle": "night finish",
-    "totals": "adjust totals",
-    "archive": "night close",
-    "guests": "payouts",
-    "traders": "traders",
-    "tickets": "tickets export",
-    "expire": "adjust expire",
-    "summary": "settlement journal",
+    "bars": "night show {venue}",
+    "end": "night end-event --venue {venue}",
+    "settle": "night finish --venue {venue}",
+    "totals": "adjust totals --cash AMOUNT --card AMOUNT --venue {venue}",
+    "archive": "night close {venue}",
+    "guests": "payouts --help",
+    "traders": "traders --help",
+    "tickets": "tickets export refunds.csv --venue {venue}",
+    "expire": "adjust expire --venue {venue}",
+    "summary": "settlement journal {venue}",
 }
 
 
@@ -96,6 +97,11 @@ def finish(
     decide_and_publish(venue, network, decide)
 
 
+def _command(name: str, step: Step, venue: Path) -> str:
+    command = "tapmesh " + _COMMANDS[name].format(venue=shlex.quote(str(venue)))
+    return command if step.night is None else f"{command} --night {step.night}"
+
+
 def _print_result(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: bool) -> None:
     with manager_holdings(venue) as holdings:
         reporter = NightReporter(holdings, unix_ms(), None, None)
@@ -111,7 +117,7 @@ def _print_result(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: b
         print_json({**closing_document(plan), "is_signed": is_signed, "steps": listed})
         return
     echo(settled_text(plan) if is_signed else "Preview: nothing was signed.")
-    rows = [(TITLES[name], step.status, f"tapmesh {_COMMANDS[name]}") for name, step in steps.items()]
+    rows = [(TITLES[name], step.status, _command(name, step, venue)) for name, step in steps.items()]
     echo_lines(["", *format_table([("Step", "Status", "Command"), *rows], "<<<"), ""])
     for name, step in steps.items():
         if step.status in {Status.NEXT, Status.CHECK} or (name == "summary" and step.text):

@@ -34,6 +34,7 @@ from mesh.commands.report_source import NightType, ReportRequest, open_source
 from mesh.core.certificate import parse_venue_root
 from mesh.errors import LocalError
 from mesh.limits import NIGHTS_MAX
+from mesh.office.location import device_of
 from mesh.office.traders import actions, drafts, text
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.evidence import check_documents, verify_evidence
@@ -41,7 +42,6 @@ from mesh.office.traders.office import Presentation, TraderOffice, at_office, to
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.scope import NightChoice
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import read_certificate
 from mesh.translations import LANGUAGES, load_catalogue
 
@@ -260,8 +260,7 @@ def _open_logs(path: Path, root_file: Path | None) -> AbstractContextManager[Hol
     """Also accept an event directory."""
     if not path.exists():
         raise LocalError(f"{path} does not exist")
-    manager = path / MANAGER_DIRECTORY
-    return open_source(ReportRequest(manager if manager.is_dir() else path, root_file, None))
+    return open_source(ReportRequest(device_of(path), root_file, None))
 
 
 @traders.command()

@@ -131,6 +131,7 @@ def archive(form: Submission) -> Done:
     def review(report: NightReport) -> None:
         awaited = [bar.label or bar.name for bar in report.devices if not bar.is_complete]
         facts = {"is_complete": report.is_complete, "night": report.nights[number - 1], "awaited": awaited}
+        facts["has_ended"] = holdings.views.closes.last_night() is not None
         form.confirm("archive_preview.html", button="Archive" if report.is_complete else "Archive anyway", **facts)
 
     with open_holdings(directory) as holdings:

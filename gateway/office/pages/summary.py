@@ -7,6 +7,7 @@ from typing import Final
 
 from gateway.office.backup import EXPORTS_DIRECTORY
 from gateway.office.bank_debits import debit_warnings
+from gateway.office.closing_steps import closing_verdict
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.sales import csv_download
 from gateway.office.replica import Replica
@@ -52,7 +53,7 @@ def summary_page(visit: Visit) -> Page:
     journal, numbers = _read(visit)
     with visit.replica() as replica:
         warnings = list(debit_warnings(visit.venue, replica.holdings.views))
-    verdict = text.journal_verdict(journal)
+        verdict = closing_verdict(visit.venue, replica.report, journal)
     return Page(
         "summary.html",
         journal=journal,

@@ -21,7 +21,6 @@ from mesh.payments.formats.csv_export import encode_csv
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.night.scope import find_scope
 from mesh.payments.views.wristbands.payout_totals import PayoutTotals
-from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
@@ -48,9 +47,7 @@ def show_journal(
     if accounts is not None:
         data = read_list_file(accounts, csv_bytes_max=NUMBERS_CSV_BYTES_MAX, meaning="the list of accounts")
         numbers = read_numbers(data, note)
-    venue = request.path if (request.path / MANAGER_DIRECTORY).is_dir() else None
-    if venue is not None:
-        request = request._replace(path=venue / MANAGER_DIRECTORY)
+    venue = request.venue
     with open_source(request) as holdings:
         freeze_loaded_objects()
         night = find_scope(holdings.views, request.night).night

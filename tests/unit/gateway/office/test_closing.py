@@ -2,13 +2,16 @@
 
 import json
 import re
+import shlex
 from dataclasses import replace
 from unittest.mock import Mock, patch
 
 import pytest
+from click.testing import CliRunner
 
 from gateway.office import replica
 from gateway.office.form_data import FIELDS_MAX
+from mesh.cli import main
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.office.closing import plan
 from mesh.payments.entries.end import EndBody, UnfinishedTap
@@ -201,3 +204,54 @@ def test_second_preview_reads_no_sale_and_syncs_with_one_open_manager(ended, mon
         assert ended.command("night", "finish", "--dry-run") == first
     assert not read_log.called
     assert open_event.call_count == 3  # The sync, the preview and the steps.
+
+
+def test_listed_commands_run_as_printed(ended, monkeypatch):
+    monkeypatch.chdir(ended.directory)
+    network = "--no-mdns", "--interface=127.0.0.1"
+    printed = tapmesh("night", "finish", "--venue", ended.home, *network)
+    commands = [shlex.split(line.replace("AMOUNT", "0")) for line in re.findall(r"  tapmesh (.*)", printed)]
+    assert len(commands) == 9
+    for words in commands:
+        result = CliRunner().invoke(main, [*words, *(network if "--venue" in words else ())], catch_exceptions=False)
+        assert not re.search("Missing|No such|no device directory|no enrolled device", result.output), words
+        assert "--help" in words or str(ended.home) in words
+
+
+@pytest.mark.parametrize("command", ["night", "report", "status", "settlement takings", "log ls"])
+def test_read_only_command_reads_the_manager_of_an_event_directory(ended, command):
+    of_event = CliRunner().invoke(main, [*command.split(), "--dir", str(ended.home)])
+    of_manager = CliRunner().invoke(main, [*command.split(), "--dir", str(ended.home / "manager")])
+    assert of_event.stdout and of_event.exit_code == of_manager.exit_code
+
+
+def test_ledger_report_of_an_event_directory_asks_for_the_ledger(event):
+    assert "ledger's directory" in " ".join(tapmesh("settlement", "summary", "--dir", event.home, code=2).split())
+
+
+def test_settled_books_are_not_finished_until_every_archive_is_up_to_date(ended, monkeypatch):
+    monkeypatch.setattr("gateway.office.closing_steps.journal_verdict", lambda _: "Finished: nothing is owed.")
+
+    def is_finished():
+        answers = {"Finished" in browser.get(path).text for path in ("/summary", "/closing")}
+        (answer,) = answers | {"Check the summary Done" in browser.get("/closing").text}
+        return answer
+
+    with running_office(ended.home) as browser:
+        assert not is_finished()
+        assert "Still to do: archive night 1" in browser.get("/summary").text
+        browser.confirm(browser.submit(browser.get("/closing"), "/closing/archive"))
+        assert is_finished()
+        browser.confirm(preview_of(browser))
+        assert not is_finished()
+
+
+@pytest.mark.parametrize("state", ["event", "ended"])
+def test_archiving_announces_a_next_night_only_until_the_event_has_ended(request, state):
+    event = request.getfixturevalue(state)
+    event.deliver()
+    with running_office(event.home) as browser:
+        preview = browser.submit(browser.get("/closing"), "/closing/archive").text
+    printed = tapmesh("night", "close", event.home, "--incomplete", "--out", event.directory / "night.zip")
+    for text in (preview, printed):
+        assert ("The next night begins" in text) == (state == "event")
