@@ -150,7 +150,10 @@ def _money(report: NightReport, amounts: PartialAmounts) -> Markup:
     bar = tag("progress", max=settled_minor + pending_minor, value=settled_minor, aria_label="Settled share of sales")
     is_share_known = bool(settled_minor or pending_minor) and not amounts.bars
     caveat = sections.note(amounts.caveat()) if amounts.bars else None
-    content = steps, bar if is_share_known else None, caveat
+    unposted = None
+    if report.totals.other_unposted_minor > 0:
+        unposted = sections.note("Balances include top-ups or refunds that have not synced. The other amounts do not.")
+    content = steps, bar if is_share_known else None, caveat, unposted
     return sections.section("money", f"Where the money is, whole event, {report.currency}", content)
 
 

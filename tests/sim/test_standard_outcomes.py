@@ -4,12 +4,18 @@ import pytest
 
 from gateway.office.closing_steps import closing_steps
 from gateway.office.payout_steps import Status
+from gateway.office.text.cases import history_lines
+from gateway.office.text.cases_json import history_document
+from gateway.office.text.closing import summarise_closing
 from gateway.settlement.journal.reading import read_journal
+from gateway.settlement.journal.text import balance_tables
+from mesh.office.adjustments.expiry import plan_restoration
 from mesh.office.adjustments.plan import CannotAdjust
 from mesh.office.closing.outcome import OPEN, Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.office.payouts.planning import plan_run
 from mesh.payments.views.night.assemble import night_report
+from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats_minor
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.scenes import TICKET, after, play
@@ -172,3 +178,66 @@ def test_a_torn_ticket_load_that_another_till_repeated_counts_once():
         closing.gather(event)
         plan_closing(event.office)
         assert sum(event.payable(band).amount_minor for _, band in event.wristbands()) == 5000
+
+
+def sign(event, plan):
+    for kind, body in plan.entries:
+        event.venue.publish(kind, body)
+    event.venue.sync()
+
+
+def preview(event, *, is_honest=False):
+    snapshot = event.copy_office("Office", event.venue.office).as_holdings()
+    serials = [device.serial for device in snapshot.views.devices.all()]
+    return plan_closing(snapshot, Answers(not_stolen=serials if is_honest else ()))
+
+
+@pytest.mark.parametrize(
+    ("story", "effect"),
+    [
+        (STOLEN_READER, "The guest is not charged, and so gains EUR 10.00."),
+        (f"{STOLEN_READER} find", "The guest is not charged, and so gains EUR 10.00."),
+        (STOLEN_TILL, "The guest does not get EUR 50.00."),
+    ],
+)
+def test_a_rejection_says_what_it_means_for_the_guest(story, effect):
+    assert close(story)[0].outcomes[0].detail.endswith(effect)
+    assert "guest" not in close_with(story, "accept")[0].outcomes[0].detail
+
+
+@pytest.mark.parametrize(
+    ("story", "is_honest", "chosen"),
+    [
+        (STOLEN_READER, True, ["accept"]),
+        (STOLEN_READER, False, ["reject"]),
+        ("top_up=50 partition@C buy@C buy@C lose@C buy revoke", True, ["reject", "reject"]),
+    ],
+)
+def test_a_tap_that_arrives_after_its_decision_names_that_decision(story, is_honest, chosen):
+    with after(story) as event:
+        closing.gather(event)
+        sign(event, preview(event, is_honest=is_honest))
+        play(event, "find")
+        plan = preview(event)
+        assert [row.chosen for row in plan.outcomes] == chosen
+        assert all(f"A manager {'accepted' if is_honest else 'rejected'}" in row.detail for row in plan.outcomes)
+        sign(event, plan)
+        history = history_document(HeldCases(event.office), plan.outcomes[0].card)
+        assert ("accepted by a manager" in " ".join(history_lines(history))) == (chosen == ["accept"])
+
+
+def test_a_purchase_that_an_expired_balance_covers_is_explained_until_the_next_expiry():
+    with after("top_up=50 partition@C buy@C lose@C revoke") as event:
+        closing.gather(event)
+        play(event, "expire find")
+        plan = preview(event, is_honest=True)
+        assert "Expired balances cover EUR 10.00" in plan.notes[0]
+        assert "Expired balances cover EUR 10.00" in summarise_closing(plan)
+        sign(event, plan)
+        assert plan_restoration(event.office).notes[0] == "This restores EUR 40.00 to guests."
+        label = "Counted as both expired and lost, until you expire balances again"
+        assert balance_tables(read_journal(event.office))["For information"][label] == 1000
+        play(event, "expire")
+        journal = read_journal(event.office)
+        assert label not in balance_tables(journal)["For information"]
+        assert (journal.summary.expired_minor, journal.summary.lost_minor) == (4000, 0)

@@ -171,7 +171,7 @@ def _history_row(tap: Fields, money: _Money) -> tuple[str, ...]:
     disputed = "disputed" if tap["is_disputed"] else ""
     if tap["operation"] == "none":
         return tap["name"], "", "", "missing tap", "", "", disputed
-    notes = (tap["moved_to"] and f"to {tap['moved_to']}", "" if tap["is_valid"] else "not valid", disputed)
+    notes = (tap["moved_to"] and f"to {tap['moved_to']}", "" if tap["is_valid"] else _invalid_note(tap), disputed)
     return (
         *(tap["name"], _time(tap["time_ms"], "%Y-%m-%d %H:%M:%S"), tap["device"], describe_operation(tap)),
         money(tap["amount_minor"]),
@@ -421,7 +421,11 @@ def _amount(tap: Fields, money: _Money) -> str:
     amount = f"{describe_operation(tap)} {money(tap['amount_minor'])}"
     if tap.get("moved_to"):
         return f"{amount} to {tap['moved_to']}"
-    return amount if tap.get("is_valid", True) else f"{amount} (not valid)"
+    return amount if tap.get("is_valid", True) else f"{amount} ({_invalid_note(tap)})"
+
+
+def _invalid_note(tap: Fields) -> str:
+    return "accepted by a manager" if tap.get("is_accepted") else "not valid"
 
 
 def _time(time_ms: int | None, pattern: str) -> str:

@@ -30,6 +30,7 @@ from mesh.payments.views.wristbands.cases import (
     select_wristband,
 )
 from mesh.payments.views.wristbands.evidence import DoubleSpendProof
+from mesh.payments.views.wristbands.losses import settled_taps
 from mesh.payments.views.wristbands.movement_text import describe_items, describe_movement
 from mesh.payments.views.wristbands.movements import Activity, Movement, account_history
 from mesh.payments.views.wristbands.number import wristband_number
@@ -223,6 +224,9 @@ def _branch_fields(source: CaseSource, case: DoubleSpendCase, branch: Branch) ->
 def tap_fields(tap: BranchTap, account: WristbandAccount) -> Fields:
     transaction = tap.transaction
     fields = _entry_fields(transaction, tap.genesis.certificate, tap.entry)
+    is_accepted = any(
+        signed.body.wristband_minor and settled_taps(signed.body, [transaction]) for signed in account.adjustments
+    )
     return {
         "name": branch_name(transaction.written),
         **fields,
@@ -230,6 +234,7 @@ def tap_fields(tap: BranchTap, account: WristbandAccount) -> Fields:
         "balance_minor": None if (record := tap.record) is None else record.balance,
         "moved_to": None if tap.moved_to is None else wristband_number(tap.moved_to),
         "is_valid": transaction.is_posted,
+        **({"is_accepted": True} if is_accepted else {}),
         "is_top_up_void": tap.is_top_up_void,
         "is_credit": tap.is_credit,
         **({"is_allowance": True} if is_allowance(transaction) else {}),

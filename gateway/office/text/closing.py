@@ -59,9 +59,10 @@ def summarise_closing(plan: ClosingPlan) -> str:
     money = plan.currency.format
     credited = money(sum(max(0, row.guest_minor) for row in settled))
     charged = money(sum(max(0, -row.guest_minor) for row in settled))
+    covered = f" Expired balances cover {money(plan.covered_minor)} of that." if plan.covered_minor else ""
     return (
         f"Settled {format_count(len(settled), 'item')} of {len(plan.outcomes):,}: guests get {credited} and are "
-        f"charged {charged}, at a cost of {money(plan.cost_minor)} to the organiser."
+        f"charged {charged}, at a cost of {money(plan.cost_minor)} to the organiser.{covered}"
     )
 
 

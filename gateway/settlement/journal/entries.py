@@ -40,6 +40,7 @@ from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.register.vat import apportion, net_amount
 from mesh.payments.views.sales.postings import Posting, SalesAccount
 from mesh.payments.views.sales.totals import merge_postings
+from mesh.payments.views.wristbands.adjustments import spent_expired_minor
 from mesh.payments.views.wristbands.losses import LossAccount, LossReason, WristbandLoss
 from mesh.payments.views.wristbands.payout_totals import PayoutGroup
 from mesh.payments.views.wristbands.payouts import PayoutState
@@ -59,6 +60,7 @@ class EventJournal:
     awaits_lost_tills: bool
     """True until the treasurer has recorded what traders' lost tills took."""
     unsold_returns_minor: int
+    spent_expired_minor: int
     has_unsigned_outcomes: bool
     """Always False during the event, when searching every wristband would slow the office down."""
     unanswered_claims: int | None = None
@@ -90,6 +92,7 @@ def build_journal(
     lost = lost_devices(holdings)
     totals = builder.post_cash_received(recorded, has_lost_device=bool(lost))
     last_night = holdings.views.closes.last_night()
+    overdrawn = {card for card, loss, _ in money.wristbands.losses if loss.account is LossAccount.LOSS}
     return EventJournal(
         entries=draft.entries(),
         summary=summary,
@@ -100,6 +103,7 @@ def build_journal(
         risks=find_risks(holdings, takings.placed, sellers, lost, lost_tills),
         awaits_lost_tills=any(till.credits.awaits_takings for till in lost_tills.values()),
         unsold_returns_minor=0 if summary.finality.is_provisional else unsold_returns_minor(holdings.views),
+        spent_expired_minor=sum(spent_expired_minor(holdings.views.cards.account(card)) for card in overdrawn),
         has_unsigned_outcomes=last_night is not None and has_unsigned_outcomes(holdings),
     )
 

@@ -37,7 +37,7 @@ _RISK_LABELS: Final = {
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
     Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
     Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
-    Risk.REJECTED: "Rejected taps, such as a stolen device's, if they were real",
+    Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
     Risk.GUESSED: "Sales and refunds whose seller is a guess",
     Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
     Risk.RESERVATIONS: "Released reservations, if a lost device used them",
@@ -84,9 +84,12 @@ def balance_tables(journal: EventJournal) -> dict[str, dict[str, int]]:
                 tables[title][name.replace(":", ": ", 1)] = sign * balances[name]
     tables = {title: rows | {"Total": sum(rows.values())} for title, rows in tables.items()}
     without_accounts = replace(journal.summary, pending_minor=0, unloaded_credit_minor=0)
+    information = information_rows(without_accounts)
+    if journal.spent_expired_minor:
+        information["Counted as both expired and lost, until you expire balances again"] = journal.spent_expired_minor
     return tables | {
         "May still cost you": {_RISK_LABELS[risk]: minor for risk, minor in journal.risks.items() if minor},
-        "For information": information_rows(without_accounts),
+        "For information": information,
     }
 
 
@@ -124,7 +127,8 @@ def journal_verdict(journal: EventJournal) -> str:
         unknown = "that the office has" if journal.unanswered_claims is None else "that you have not collected"
         verdict += f" This leaves out any claim for an expired balance {unknown}."
     if risk_minor := sum(journal.risks.values()):
-        verdict += f" What the logs cannot prove may still cost you {summary.currency.format(risk_minor)}."
+        risk = summary.currency.format(risk_minor)
+        verdict += f" What the logs cannot prove may have cost you, or may still cost you, {risk}."
     return verdict
 
 

@@ -21,7 +21,7 @@ from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.payable import assess_payable
 from mesh.payments.views.unfinished_top_ups import unfinished_top_ups
 from mesh.payments.views.wristbands.account import SignedAdjustment
-from mesh.payments.views.wristbands.adjustments import expired_minor
+from mesh.payments.views.wristbands.adjustments import expired_minor, spent_expired_minor
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.carry import inherited_accounts
 from mesh.payments.views.wristbands.number import find_wristband
@@ -71,9 +71,8 @@ def plan_expiry(holdings: Holdings, claims: Iterable[StoredClaim]) -> Adjustment
         is_undecided = not awaited.isdisjoint((card, *previous)) or any(
             replaced.undecided_netted_minor or old in unfinished for old, (_, replaced) in previous.items()
         )
-        if earlier_minor and account.balance_minor < 0:
-            spent_late_minor = -account.balance_minor
-            total_minor = max(0, earlier_minor - spent_late_minor)
+        if spent_late_minor := spent_expired_minor(account):
+            total_minor = earlier_minor - spent_late_minor
         elif card in claimed or card in unfinished or payable.holds or is_undecided:
             kept_minor += payable.amount_minor
             continue
@@ -109,6 +108,11 @@ def plan_restoration(holdings: Holdings, wristband: str | None = None) -> Adjust
     else:
         adjustments = cards.adjustments()
     expiries = [signed.body for signed in adjustments if signed.body.reason is Reason.EXPIRY]
-    total = event_config(holdings.views).currency.format(-sum(expiry.wristband_minor for expiry in expiries))
+    money = event_config(holdings.views).currency.format
+    total_minor = -sum(expiry.wristband_minor for expiry in expiries)
+    spent_minor = sum(spent_expired_minor(cards.account(expiry.card)) for expiry in expiries)
+    notes = [f"This restores {money(total_minor - spent_minor)} to guests."]
+    if spent_minor:
+        notes.append(f"Another {money(spent_minor)} pays for debits that were posted after the expiry.")
     cancellations = [expiry.cancelled() for expiry in expiries]
-    return make_plan(holdings.views, cancellations, notes=[f"This restores {total} to guests."])
+    return make_plan(holdings.views, cancellations, notes=notes)

@@ -37,6 +37,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.tickets.duplicates import holders_of
+from mesh.payments.views.wristbands.adjustments import spent_expired_minor
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, explain_losses, suspense_transactions
 
@@ -63,6 +64,8 @@ class ClosingPlan:
     """The devices on whose theft an outcome depends."""
     clones_minor: int = 0
     """What it costs to reimburse the guests whose wristbands were cloned."""
+    covered_minor: int = 0
+    """The part of the cost that the same wristbands' expired balances cover."""
     notes: Sequence[str]
 
     @property
@@ -119,12 +122,18 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     suspects = {serial for outcome in outcomes for serial in outcome.suspects}
     early = advise("Cases, interrupted taps and ticket credit are settled later: ", join(". Also, ", awaited), ".")
     clones = {} if awaited else reimbursed | deferred
+    currency = event_config(views).currency
+    notes: list[str] = [early] if awaited else []
+    if covered_minor := planner.covered_minor():
+        covered = currency.format(covered_minor)
+        notes.append(f"Expired balances cover {covered} of the cost. To offset it, expire balances again afterwards.")
     return ClosingPlan(
-        currency=event_config(views).currency,
+        currency=currency,
         outcomes=outcomes,
         clones_minor=sum(clones.values()),
         revoked=[device for device in views.devices.all() if device.serial in suspects],
-        notes=[early] if awaited else [],
+        covered_minor=covered_minor,
+        notes=notes,
     )
 
 
@@ -182,6 +191,10 @@ class _Planner:
         if answer is not None and answer not in row.options and row.id not in self._rows:
             raise CannotAdjust(f"row {row.id} has no outcome {answer!r}. Choose one of: {', '.join(row.options)}")
         return row
+
+    def covered_minor(self) -> int:
+        settled = (card for card, row_id in self._last_rows.items() if self._rows[row_id].chosen != OPEN)
+        return sum(spent_expired_minor(self._holdings.views.cards.account(card)) for card in settled)
 
     def finish(self, unreimbursed_minor: Mapping[bytes, int]) -> list[Outcome]:
         """Return the rows with their costs, which are known only once all of a wristband's outcomes are."""

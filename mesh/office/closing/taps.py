@@ -18,7 +18,7 @@ from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.sign_off import lost_serials
 from mesh.payments.views.unfinished_top_ups import is_entered_again, unfinished_top_ups
-from mesh.payments.views.wristbands.adjustments import adjustment_id
+from mesh.payments.views.wristbands.adjustments import adjustment_id, lapsed_gap_decision
 from mesh.payments.views.wristbands.gap_split import CountAs
 
 _LOST: Final = "Taps at lost devices"
@@ -52,13 +52,20 @@ def missing_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outco
         if first.doubt is Doubt.IN_SERVICE or not (is_complete or _needs_no_other_device(first, lost)):
             yield rows.draft(parts, _AWAITED, OPEN, "Sync every device, or write it off.")
         elif first.doubt in {Doubt.STOLEN_KEY, Doubt.UNTRUSTED}:
-            yield rows.draft(parts, _SUSPECT, Verdict.ACCEPT if is_cleared else Verdict.REJECT)
+            is_accepted = is_cleared or all(_was_accepted(holdings, taps.draft) for taps in parts)
+            yield rows.draft(parts, _SUSPECT, Verdict.ACCEPT if is_accepted else Verdict.REJECT)
         elif first.suspects and first.doubt is not None:
             yield rows.draft(parts, _SUSPECT, Verdict.ACCEPT if is_cleared else Verdict.SALES_ONLY)
         elif views.has_allowances() and any(taps.draft.top_ups_minor > 0 for taps in parts):
             yield rows.draft(parts, _LOST, Verdict.ACCEPT, "If this was a crew allowance, accepting makes it payable.")
         else:
             yield rows.draft(parts, _LOST, Verdict.ACCEPT)
+
+
+def _was_accepted(holdings: Holdings, draft: ManagerAdjustment) -> bool:
+    """Return True if a manager accepted this record and amount while the tap's entry was missing."""
+    earlier = lapsed_gap_decision(holdings.views.cards.account(draft.card), draft)
+    return earlier is not None and (earlier.subject, earlier.wristband_minor) == (draft.subject, draft.wristband_minor)
 
 
 def _needs_no_other_device(taps: UnpostedTaps, lost: Container[int]) -> bool:
@@ -180,6 +187,16 @@ class _Rows:
                 yield f"If that replaced a lost wristband, {amount} may be paid twice."
         if _row_key(first.draft) in self._changed_hands:
             yield "The night is a guess, and decides which trader is paid."
+        if earlier := lapsed_gap_decision(self._holdings.views.cards.account(first.draft.card), first.draft):
+            verdict = "accepted" if any(earlier.amounts) else "rejected"
+            yield f"A manager {verdict} this wristband's missing taps. That lapsed when their entries arrived."
+        if adjustments and first.doubt is not Doubt.UNFINISHED:
+            posted_minor = sum(adjustment.wristband_minor for adjustment in adjustments)
+            gain_minor = posted_minor - sum(taps.draft.wristband_minor for taps in parts)
+            if gain_minor > 0:
+                yield f"The guest is not charged, and so gains {self._money(gain_minor)}."
+            elif gain_minor < 0:
+                yield f"The guest does not get {self._money(-gain_minor)}."
 
 
 def _risk_minor(taps: UnpostedTaps, verdict: Verdict | None, *, is_guess: bool) -> int:

@@ -135,6 +135,24 @@ def expired_minor(account: WristbandAccount) -> int:
     return -sum(signed.body.wristband_minor for signed in account.adjustments if signed.body.reason is Reason.EXPIRY)
 
 
+def spent_expired_minor(account: WristbandAccount) -> int:
+    """Return the part of an overdraft that the expired balance covers. It is a loss only until the next expiry."""
+    return min(expired_minor(account), max(0, -account.balance_minor))
+
+
+def lapsed_gap_decision(account: WristbandAccount, untrusted: ManagerAdjustment) -> ManagerAdjustment | None:
+    """Return what was decided before an untrusted tap arrived: about that tap, or else about others of its device."""
+    if untrusted.reason is not Reason.UNTRUSTED_TAP:
+        return None
+    in_effect = {signed.entry_id for signed in account.adjustments}
+    latest = latest_adjustments(signed_adjustments(account.claims))
+    lapsed = (signed.body for signed in latest if signed.entry_id not in in_effect)
+    gaps = [body for body in lapsed if body.gap not in {None, UNFINISHED_TOP_UP}]
+    of_tap = [body for body in gaps if body.subject == untrusted.subject]
+    of_device = [body for body in gaps if body.serial == untrusted.serial]
+    return next(iter(of_tap or of_device), None)
+
+
 def settled_records(account: WristbandAccount) -> set[bytes]:
     """Return the records written by the untrusted taps that a manager has taken out of suspense."""
     return {signed.body.subject for signed in account.adjustments if signed.body.reason is Reason.UNTRUSTED_TAP}

@@ -76,3 +76,10 @@ def test_queue_of_a_silent_gateway_is_unknown():
     report = replace(troubled_night(), gateways=(gateway,))
     assert text_of(parse(report), "gateways").endswith("unknown")
     assert re.search(r"Gateway Silent since \S+ Unknown Unknown", printed(report))
+
+
+@pytest.mark.parametrize("unposted_minor", [0, 200])
+def test_credits_that_only_wristbands_show_are_explained(unposted_minor):
+    report = troubled_night()
+    report = replace(report, totals=replace(report.totals, other_unposted_minor=unposted_minor))
+    assert ("top-ups or refunds that have not synced" in text_of(parse(report), "money")) == bool(unposted_minor)
