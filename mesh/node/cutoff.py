@@ -31,7 +31,8 @@ async def _trusted_head(host: IndexHost, log_id: bytes) -> Position | None:
         return head
     seq = min(head.seq, host.index.trust.log_trust(log_id).counted_to or 0)
     identifiers = map(entry_id, await host.read_entry(log_id, seq) if seq else ())
-    return next((Position(seq, one) for one in identifiers if host.index.trust.counts(log_id, seq, one)), None)
+    trusted = (entry_id for entry_id in identifiers if host.index.trust.counts(log_id, seq, entry_id))
+    return next((Position(seq, entry_id) for entry_id in trusted), None)
 
 
 def chosen_cutoff(entries: Iterable[object], author: str) -> dict[bytes, Position]:
