@@ -246,7 +246,7 @@ class Node:
         Raises:
             ValueError: The address is malformed.
             PeerError: The peer is unreachable, full, revoked or in another mesh, the link broke, the transfer made no
-                progress for a minute, or entries were refused because their author is over its quota.
+                progress for one to two minutes, or entries were refused because their author is over its quota.
             LocalError: This member is revoked.
         """
         return await run_and_merge(self, sync, self._host, parse_endpoint(address, lowest_port=1))

@@ -11,7 +11,9 @@ from operator import eq
 from typing import Final
 
 _LINE_END: Final = r"(?<=\n)"
-_WORD_END: Final = r"(?<=\W)"
+_UNSPACED: Final = r"\u0e00-\u109f\u1780-\u17ff\u3040-\u9fff"
+"""Thai, Lao, Tibetan, Burmese, Khmer, Japanese and Chinese put no spaces between words."""
+_WORD_END: Final = rf"(?<=[\W{_UNSPACED}])"
 _STEPS_PER_CHARACTER: Final = 50
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, MutableMapping, MutableSequence
 from typing import Any, Final, NoReturn, Self
 
@@ -28,6 +29,7 @@ class Transaction:
         self._binding: Any = None
         self._heads: list[bytes] = []
         self._has_ended = False
+        self.text_assignments = Counter[OperationId]()
 
     @property
     def reader(self) -> Any:
@@ -176,10 +178,7 @@ class _Draft:  # noqa: PLW1641  It is mutable.
             return  # `+=` assigns what it has just edited in place.
         if current and current[0] == ObjType.Text and type(value) is str:
             TextDraft(self._transaction, current[1]).update(value)
-            return
-        has_drafts = isinstance(value, list) and any(isinstance(item, _Draft) for item in value)
-        is_list = current and current[0] == ObjType.List
-        if has_drafts and is_list and ListDraft(self._transaction, current[1]).try_to_filter(slice(None), value):
+            self._transaction.text_assignments[operation_id(current[1])] += 1
             return
         value = _copy(value)
         share_records = self._handle == ROOT and _count_records(value) <= _SHARED_RECORDS_MAX
@@ -243,7 +242,7 @@ class ListDraft(_Draft, MutableSequence[Any]):
             self._assign(start, value)
             return
         items = list(value)
-        if self.try_to_filter(index, items):
+        if self._try_to_filter(index, items):
             return
         items = _copy(items)
         del self[index]
@@ -257,7 +256,7 @@ class ListDraft(_Draft, MutableSequence[Any]):
     def __iter__(self) -> Iterator[Any]:
         return (self._transaction.view(*item) for item in self._reader.values(self._handle))
 
-    def try_to_filter(self, index: slice, items: list[Any]) -> bool:
+    def _try_to_filter(self, index: slice, items: list[Any]) -> bool:
         """If the slice has these items in this order, delete only its others, so that concurrent edits survive."""
         unmatched = items.copy()
         removed = []
@@ -297,6 +296,24 @@ class ListDraft(_Draft, MutableSequence[Any]):
 
 class TextDraft(_Draft):
     """Indices count code points, like those of a `str`."""
+
+    def __init__(self, transaction: Transaction, handle: bytes) -> None:
+        super().__init__(transaction, handle)
+        self._assignments = transaction.text_assignments[operation_id(handle)]
+
+    @property
+    def _is_stale(self) -> bool:
+        """Assigning a `str` edits a text in place, whereas Python would leave earlier references their old value."""
+        return self._assignments != self._transaction.text_assignments[operation_id(self._handle)]
+
+    @property
+    def _reader(self) -> Any:
+        if self._is_stale:
+            raise RuntimeError("a str has been assigned over this text; to keep its old value, call copy() first")
+        return self._transaction.reader
+
+    def is_view_of(self, transaction: Transaction, handle: bytes) -> bool:
+        return super().is_view_of(transaction, handle) and not self._is_stale
 
     def __str__(self) -> str:
         return str(self.copy())

@@ -475,8 +475,34 @@ async def test_filtered_list_keeps_concurrent_edits_to_the_remaining_items(mesh)
             root["sliced"][1]["n"] = root["assigned"][1]["n"] = 2
             root["tags"][:] = ["a", "c"]
         merged = await merge(a, b)
-        assert merged == {"sliced": [{"n": 2}], "assigned": [{"n": 2}], "tags": ["c"]}
-        assert merged.conflicts() == {}
+        assert merged == {"sliced": [{"n": 2}], "assigned": [{"n": 1}], "tags": ["c"]}
+        assert merged.conflicts() == {("assigned",): [[{"n": 0}, {"n": 2}]]}
+
+
+async def test_assignment_never_changes_an_earlier_reference_unnoticed(mesh):
+    async with mesh.open("a") as a:
+        await put(a, tasks=[{"done": True}, {"done": False}], draft=Text("report"))
+        document = await notes(a)
+        async with document.edit() as root:
+            tasks = root["tasks"]
+            root["tasks"] = [task for task in tasks if not task["done"]]
+            root["archive"] = [task for task in tasks if task["done"]]
+            draft = root["draft"]
+            root["draft"] = ""
+            for key in ("sent", "draft"):
+                with pytest.raises(RuntimeError, match=r"copy\(\)"):
+                    root[key] = draft
+            root["draft"] += "new"
+        assert document == {"tasks": [{"done": False}], "archive": [{"done": True}], "draft": "new"}
+
+
+async def test_assigned_text_without_spaces_merges_by_character(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await put(a, text=Text("月曜日バルブは開いています暗証番号田中"))
+        await merge(a, b)
+        await put(a, text="火曜日バルブは開いています暗証番号田村")
+        await put(b, text="月曜日バルブは開いていません田中")
+        assert await merge(a, b) == {"text": "火曜日バルブは開いていません田村"}
 
 
 async def test_dict_idioms_work_or_point_to_edit(mesh):
