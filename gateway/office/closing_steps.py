@@ -101,9 +101,10 @@ def _money_steps(views: DeviceViews, journal: EventJournal, verdict: str) -> dic
     if journal.totals.is_needed:
         steps["totals"] = Step(Status.AVAILABLE, "How much cash and how much by card really arrived?")
     steps["guests"] = _guests_step(views, journal)
-    for name, account in (("traders", Account.TRADERS), ("tickets", Account.UNLOADED)):
-        if account in debts:
-            steps[name] = Step(Status.AVAILABLE, f"{capitalise(DEBTS[account])}.")
+    if Account.TRADERS in debts:
+        steps["traders"] = Step(Status.AVAILABLE, f"Issue the final statements, and {DEBTS[Account.TRADERS]}.")
+    if Account.UNLOADED in debts:
+        steps["tickets"] = Step(Status.AVAILABLE, f"{capitalise(DEBTS[Account.UNLOADED])}.")
     if journal.awaits_lost_tills:
         steps["traders"] = Step(Status.AVAILABLE, "First record what each trader's lost till took.")
     if Account.GUESTS in debts:

@@ -53,7 +53,7 @@ _SETTLE: Final = advise("Before the next run, ", SettleDoubts(), ".")
 """The remedy for every reason that has a standard outcome. The others follow."""
 _REMEDIES: Final[dict[Reason, str]] = {
     Hold.MISSING_TAPS: advise(
-        "Sync the missing reader. If it is lost for good, write it off and ",
+        "Sync that reader. If it is missing or stolen, revoke it. If it will never sync, write it off and ",
         SettleDoubts(),
         ". To pay first where the amount is certain, ",
         option("add --allow-missing-taps.", "tick 'Also pay wristbands whose taps have not all synced'."),
@@ -64,7 +64,11 @@ _REMEDIES: Final[dict[Reason, str]] = {
     Hold.PAYOUT_IN_DOUBT: advise(
         "Check your bank statement, then use 'tapmesh payouts confirm' or ", CancelRun().phrase("'cancel'"), "."
     ),
-    Hold.RESERVED: advise("Sync that till. If it is lost for good, write it off and ", SettleDoubts(), "."),
+    Hold.RESERVED: advise(
+        "Sync that till. If it is missing or stolen, revoke it. If it will never sync, write it off and ",
+        SettleDoubts(),
+        ".",
+    ),
     Hold.EXCESS_RETURN: advise("Revoke that reader or, if its returns are genuine, ", ChangeLimits(), "."),
     Hold.OVERDRAWN: "The next run pays what is left.",
     ClaimHold.COMPETING: ListClaims().phrase("See '{} --competing', then use 'tapmesh payouts choose'.", "Choose one."),

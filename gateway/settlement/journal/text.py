@@ -124,8 +124,8 @@ def journal_verdict(journal: EventJournal) -> str:
             f"{FINISHED}, if the shop owes none of the {amount} of cancelled ticket credit. Check its refunds there."
         )
     if summary.expired_minor:
-        unknown = "that the office has" if journal.unanswered_claims is None else "that you have not collected"
-        verdict += f" This leaves out any claim for an expired balance {unknown}."
+        advice = "Only the office has the claims" if journal.unanswered_claims is None else "Collect any late claims"
+        verdict += f" {advice}: a guest may have claimed an expired balance."
     if risk_minor := sum(journal.risks.values()):
         risk = summary.currency.format(risk_minor)
         verdict += f" What the logs cannot prove may have cost you, or may still cost you, {risk}."

@@ -40,10 +40,10 @@ _MAY_BE_REPLACEMENTS: Final = (
 _ONLY_UNPOSTED: Final = (
     "Taps that are already posted stay where they are. To move one, give its wristband and a decision."
 )
-_REPLACES: Final = "This replaces your earlier decision. Its bar and how amounts count stay, unless you chose others."
+_REPLACES: Final = "This replaces your earlier decision. Any choice that you left blank stays as it was."
 _NO_DEVICE: Final = advise(
-    "Amounts without a device count for the organiser, as returned deposits should. If a trader took others, "
-    "name its device",
+    "Amounts without a device count for the organiser, which is right for returned deposits. If a trader took the "
+    "money, name the trader's device",
     option(" with --bar.", " under 'The taps in doubt were made at'."),
 )
 _INCLUDES_DEPOSITS: Final = "Wristbands show no products, so these sales include any deposits that were charged."

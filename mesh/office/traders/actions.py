@@ -118,9 +118,9 @@ async def pay(
         further = option("For a further payment, add --again.", "Nothing was changed.")
         return [advise(f"Already recorded: {text.payment_text(equal, currency)}. ", further)]
     payment = drafts.draft_payment(office.book, trader, amount_minor, day or today())
+    warnings = text.payment_warnings(office.book, payment, currency, office.due_minor)
     await office.sign([payment])
     undo = option(f"run: tapmesh traders cancel-payment {payment_id(payment)}", "cancel the payment below.")
-    warnings = text.payment_warnings(office.book, payment, currency)
     return [f"Recorded {text.payment_text(payment, currency)}.", *warnings, advise("To undo this, ", undo)]
 
 

@@ -24,6 +24,7 @@ from mesh.office.traders.book import Record, Trader, TraderBook
 from mesh.office.traders.documents import render_html
 from mesh.office.traders.drafts import Refused
 from mesh.office.traders.evidence import Documents, write_evidence
+from mesh.office.traders.figures import amount_due
 from mesh.office.traders.spreadsheet import render_csv
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, EarlierStatement, Statement
 from mesh.office.traders.statement_json import contents_digest
@@ -93,6 +94,12 @@ class TraderOffice:
             require_edit_quota(self.manager.usage(Lane.CONTROL))
             await self.manager.with_pen(lambda writer: writer.append_all(drafts))
             self.has_signed = True
+
+    def due_minor(self, trader: Trader) -> int:
+        """Return what a statement for the whole event would now show as due."""
+        accounts = Accounts(BarNightReader(self.sales, local_day), self.book, {trader.name})
+        (account,) = accounts.traders
+        return amount_due(accounts.contents(account, self.config).amounts)
 
     async def issue(self, traders: Sequence[Trader], night: NightChoice | None) -> list[Issue]:
         """Record a statement for each of these traders, or by default for all, whose contents have changed."""

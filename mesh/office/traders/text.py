@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from mesh.core.text import format_count
@@ -56,8 +56,10 @@ def payment_text(payment: Payment, currency: Currency) -> str:
     return f"payment {payment_id(payment)} of {amount} {direction} {payment.trader} on {payment.day}"
 
 
-def payment_warnings(book: TraderBook, payment: Payment, currency: Currency) -> list[str]:
-    """Compare a new payment with what the trader's latest statements leave due. `book` does not have it yet."""
+def payment_warnings(
+    book: TraderBook, payment: Payment, currency: Currency, read_due: Callable[[Trader], int]
+) -> list[str]:
+    """Compare a new payment with the latest statements, and failing that with the sales. `book` does not have it."""
     trader = book.find(payment.trader)
     if not (issued := book.statements(trader)):
         return []
@@ -68,10 +70,12 @@ def payment_warnings(book: TraderBook, payment: Payment, currency: Currency) -> 
     due = sum(amount_due(one.amounts) + one.amounts.paid for one in periods) - paid
     if min(0, due) <= payment.amount_minor <= max(0, due):
         return []
+    due = read_due(trader)
+    if min(0, due) <= payment.amount_minor <= max(0, due):
+        return ["This amount was due, but the statements so far do not show it. Issue a new statement."]
     amount = currency.format(abs(due))
     owed = f"{trader.name} owed the organiser {amount}" if due < 0 else f"{amount} was due to {trader.name}"
-    advice = "Check the amount, and who paid whom. After further sales or corrections, issue a new statement."
-    return [Caution(f"Warning: by the statements so far, {owed}. {advice}")]
+    return [Caution(f"Warning: by the sales that have synced, {owed}. Check the amount, and who paid whom.")]
 
 
 def amount_fields(amounts: Amounts) -> dict[str, Json]:

@@ -140,7 +140,8 @@ class BarDescription:
             return self._blocking("silent", text, f"Check its power. {self._fetch}.")
         if not part.numbers_nights or part.current_night > self.night:
             return self._blocking("silent", text, advise("Check its power and its connection. ", self._close()))
-        remedy = advise(f"Check its power, and close the night there. {self._fetch}. If it is lost, ", self._write_off)
+        steps = f"Check its power, and close the night there. {self._fetch}. If it is missing or stolen, revoke it."
+        remedy = self._or_write_off(steps, "it is dead and you have it")
         return self._blocking("silent", text, remedy)
 
     def _unconfirmed(self) -> Problem:

@@ -60,7 +60,7 @@ _REMEDIES: Final[Mapping[LossReason, str]] = {
     LossReason.VOUCHER_USED_TWICE: "The venue pays the bars for all of these sales. See 'tapmesh settlement show'.",
 }
 _SETTLE_WHEN: Final[Mapping[LossReason, str]] = {
-    LossReason.MISSING_ENTRIES: " If a till is lost, write it off, and ",
+    LossReason.MISSING_ENTRIES: " Revoke a till that is missing, or write off one that is dead. Then ",
     LossReason.REVOKED_DEVICE: " Otherwise, ",
     LossReason.UNTRUSTED_LOG: " Then, ",
 }

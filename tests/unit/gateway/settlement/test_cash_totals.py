@@ -268,7 +268,7 @@ def test_claim_after_expiry_is_unanswered(event, tmp_path):
     event.end()
     adjust(event.office, Reason.EXPIRY, bytes(16), card=event.guest.card, wristband_minor=-200_00)
     event.sync_office()
-    assert "This leaves out any claim" in journal_verdict(event.journal())
+    assert "a guest may have claimed an expired balance" in journal_verdict(event.journal())
     claims = tmp_path / "claims.csv"
     claims.write_text(f"wristband,account holder,iban\n{wristband_number(event.guest.card)},A B,BE68539007547034\n")
     tapmesh("payouts", "import", claims, "--venue", event.home)

@@ -214,3 +214,14 @@ def test_payment_that_the_statements_do_not_explain_gets_a_warning(event):
     event.issue()
     assert "Anna owed the organiser EUR 0.50" in event.run("pay", "Anna", "0.50")
     assert "Warning" not in event.run("pay", "Anna", "1.00", "--received")
+
+
+@pytest.mark.full
+def test_payment_for_sales_after_the_last_statement_is_told_from_a_typo(event):
+    event.issue("--night", 1)
+    event.bars[0].order(event.guest, BEER)
+    typo = " ".join(event.run("pay", "Anna", "130.00").split())
+    assert "Warning" in typo and "EUR 13.00 was due to Anna" in typo
+    event.run("cancel-payment", *re.findall(r"cancel-payment (\w+)", typo))
+    right = " ".join(event.run("pay", "Anna", "13.00").split())
+    assert "Warning" not in right and "Issue a new statement" in right

@@ -185,3 +185,11 @@ def test_closed_bars_without_an_uplink_need_new_lists_until_the_event_ends():
     assert lacking() == {"forest"}
     event.mark(NightEvent.EVENT_ENDED, 1)
     assert not lacking()
+
+
+def test_missing_reader_is_to_be_revoked_and_only_a_dead_one_written_off():
+    event = Festival("Main", "Lake")
+    main, lake = event.bars
+    main.sell(), lake.sell(), event.wait(5), main.close()
+    (remedy,) = set(advice(event.report(closing=True)))
+    assert "If it is missing or stolen, revoke it. If it is dead and you have it, run" in remedy
