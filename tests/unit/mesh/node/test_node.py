@@ -376,14 +376,14 @@ async def test_member_may_have_the_name_of_its_mesh(start, authority, tmp_path, 
 @pytest.mark.usefixtures("authority")
 async def test_unreachable_peer_is_logged(tmp_path, monkeypatch):
     send, warnings = trio.open_memory_channel(10)
-    monkeypatch.setattr("mesh.node.last_errors.LOGGER.warning", lambda text, *values: send.send_nowait(text % values))
+    monkeypatch.setattr("mesh.node.last_errors.LOGGER.handle", send.send_nowait)
     with socket.socket() as closed:
         closed.bind((HOST, 0))
         port = closed.getsockname()[1]
         async with open_node(tmp_path / "a", host=HOST, peers=[(HOST, port)]):
-            assert await take(warnings, 1) == [
-                f"peer {HOST}:{port}: cannot be reached: connection refused; still trying"
-            ]
+            (record,) = await take(warnings, 1)
+    assert record.levelname == "WARNING"
+    assert record.getMessage() == f"peer {HOST}:{port}: cannot be reached: connection refused; still trying"
 
 
 async def test_iterators_that_share_a_cursor_divide_the_events(start):
