@@ -23,10 +23,9 @@ def gateway(bar: Bar, *upstreams: str, peer: str | None = None) -> Program:
 
 def until_delivered(program: Program) -> int:
     """Wait for the queue to drain, and return the number of taps delivered."""
-    told = 0
+    start = len(program.seen)
     while True:
-        line = program.until("told")
-        told += line["taps"]
-        program.type("status")
-        if program.until("status")["remaining"] == 0:
-            return told
+        program.until("told")
+        if program.request("status", "status")["remaining"] == 0:
+            # More deliveries may have been reported before the status.
+            return sum(line["taps"] for line in program.seen[start:] if line["event"] == "told")

@@ -236,7 +236,8 @@ def test_trader_gets_a_statement_that_verifies(event, tmp_path):
             (tmp_path / f"statement.{suffix}").write_bytes(download(browser, page, f".{suffix}"))
         assert download(browser, page, "venue.pem") == event.root.read_bytes()
         assert re.search(r"Amount due +11.70", event.verify(tmp_path / "statement.zip"))
-        assert 'class="warning">Warning: by the statements' in browser.submit(page, "/traders/pay", amount="1170").html
+        mistyped = browser.submit(page, "/traders/pay", amount="1170")
+        assert 'class="warning">Warning: by the sales that have synced, EUR 11.70' in mistyped.html
         page = browser.submit(page, "/traders/assign", bar="Bar A", night="1", unassign="on")
         assert "Bars: none" in page.text
 

@@ -104,6 +104,7 @@ async def test_update_waits_for_parcels_in_memory_and_does_not_loop(nodes, phone
         phone.page.until(IS_UPGRADED)
         phone.page.watch_errors()  # Another page load would make `visit` fail.
         phone.leave()
+        phone.page.until("(wake(), misses > 0)")  # The new page has its title before it has read its storage.
         assert phone.page.run(CARRIED) == carried
         for url in (nodes.rebuilt, nodes.new):
             phone.visit(url)
