@@ -73,7 +73,7 @@ def closing_steps(
 
 
 def closing_verdict(venue: Path, report: NightReport, journal: EventJournal) -> str:
-    """Return the books' verdict, unless only archives remain: the books do not know about those."""
+    """Return the journal's verdict, unless only archives remain: the journal does not know about those."""
     verdict = journal_verdict(journal)
     if verdict.startswith(FINISHED) and (outdated := _nights_to_archive(venue, report)):
         return f"Still to do: archive night {min(outdated)}. The office has no up-to-date archive of it."

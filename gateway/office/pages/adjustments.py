@@ -28,7 +28,7 @@ def adjustments(visit: Visit) -> Page:
     with visit.replica() as replica:
         views = replica.holdings.views
         listed = list_adjustments(views, *EXCEPT_EXPIRY)
-        registers = [one for one in views.devices.all() if one.roles & SELLING]
+        registers = [device for device in views.devices.all() if device.roles & SELLING]
         return Page(
             "adjustments.html",
             in_effect=list(plan_tables(listed, "Totals")),
