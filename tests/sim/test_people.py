@@ -35,6 +35,10 @@ EPISODES = {
     "approval_reserves_the_balance": "top_up=300 copy pay_out@B!x thief.pay_out",
     "declined_check_reserves_nothing": "top_up=500 toggle_uplink pay_out",
     "large_reissue_needs_the_ledger": "top_up=500 copy partition@B thief.pay_out lose_wristband ask_at_till@B bars:0",
+    "cancelled_split_order_is_no_double_spend": "top_up=30 copy partition@C thief.pay_out split_order@C!c",
+    "sale_voided_for_the_replacement_is_no_double_spend": (
+        "top_up=30 copy partition@C thief.buy buy@C lose_wristband ask_at_till connect_all void_sale@C"
+    ),
     "cancelled_sale_starts_a_branch": "top_up=300 copy buy@B=50!ac buy@B=50 thief.buy@C=2",
     "finder_of_a_blocked_wristband_gets_nothing": (
         "top_up=50 lose_wristband claim_as_finder report_loss restart try_every_way ask_at_till buy"
@@ -282,6 +286,14 @@ def test_a_loss_above_the_printed_exposure_is_reported_and_shrunk(monkeypatch):
     shrunk = shrink(parse_history("top_up=100 copy partition@B spree@B restart pay_out"), Assertion.LOSS_BOUNDED)
     assert str(shrunk) == "top_up=100 copy partition spree@B pay_out"
     assert "the venue lost EUR 100.00 on Ann's money" in str(run_history(shrunk))
+
+
+@pytest.mark.full
+def test_a_purchase_after_cancelled_split_orders_requires_a_case(monkeypatch):
+    history = parse_history("top_up=30 copy partition@C thief.pay_out split_order@C!c split_order@C!c buy@C")
+    assert_no_violation(history)
+    monkeypatch.setattr(checks, "find_cases", lambda source: [])
+    assert run_history(history).broken == {Assertion.CASE_OPENED}
 
 
 @pytest.mark.full

@@ -34,6 +34,7 @@ def main(first: int, last: int | None, *, shrinks: bool, nights: bool, hurried: 
         broken.update(outcome.broken)
         counts.update(outcome.counts)
         if shrinks and outcome.broken:
+            click.echo(f"seed {seed}: shrinking {len(history.steps)} steps, which can take minutes", err=True)
             click.echo(search.run_history(search.shrink(history, min(outcome.broken))))
         elif last is None:
             click.echo(outcome)

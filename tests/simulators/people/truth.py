@@ -272,9 +272,16 @@ class Guest:
         return cents
 
     def has_two_histories(self, band: Wristband, trusted: set[str]) -> bool:
-        """Return True if these devices have posted different states of a wristband after the same number of writes."""
-        deals = (one for one in self.deals if one.wristband is band and one.place in trusted)
-        states = {state for one in deals if one.moment and not one.is_cancelled for state in one.states}
+        """Return True if these devices have posted different states of a wristband after the same number of writes.
+
+        A sale that was voided off the chip is aborted, so it counts only if a valid tap follows it
+        (spec/money.md, "History").
+        """
+        deals = (deal for deal in self.deals if deal.wristband is band and deal.place in trusted)
+        posted = [deal for deal in deals if deal.moment and not deal.is_cancelled]
+        valid = [deal for deal in posted if not deal.is_voided_off_chip]
+        history = (deal for deal in posted if deal in valid or any(later.follows(deal) for later in valid))
+        states = {state for deal in history for state in deal.states}
         return len({state.writes for state in states}) < len(states)
 
 
