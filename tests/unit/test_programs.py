@@ -37,3 +37,8 @@ def test_other_events_do_not_extend_the_deadline(monkeypatch):
     monkeypatch.setattr(programs, "time", SimpleNamespace(monotonic=count(step=DEADLINE_S / 4).__next__))
     with Program(f"{THIS_MODULE}:chatter") as program, pytest.raises(queue.Empty, match=r"waiting for.*done.*note"):
         program.until("done")
+
+
+def test_port_is_not_offered_twice_while_nothing_has_bound_it():
+    ports = [programs.free_udp_port() for _ in range(150)] + programs.free_tcp_ports(150)
+    assert len(set(ports)) == len(ports)

@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import cycle
 from pathlib import Path
 from tempfile import NamedTemporaryFile, TemporaryFile, mkdtemp
 from types import TracebackType
@@ -33,6 +34,9 @@ PORTS: Final = range(20_000, 32_000)
 """Below Linux's ephemeral port range."""
 PORT_SHARES: Final = 16
 WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+_OWN_PORTS: Final = PORTS[WORKER % PORT_SHARES :: PORT_SHARES]
+_PORT_CYCLE: Final = cycle(secrets.SystemRandom().sample(_OWN_PORTS, len(_OWN_PORTS)))
+"""Shuffled, so that two test runs on one machine seldom meet."""
 PYTHON: Final = sys.executable
 """The real interpreter, also while `launchers.fork_modules` replaces `sys.executable`."""
 Line: TypeAlias = dict[str, Any]
@@ -274,24 +278,22 @@ def unwrap(text: str) -> str:
     return " ".join(text.split())
 
 
-def free_udp_port() -> int:
+def _free_port(kind: socket.SocketKind) -> int:
     """Return an unused loopback port.
 
-    The port stays free until it is bound: it is not ephemeral, and each pytest worker draws from its own share.
+    The port stays free until it is bound: it is not ephemeral, each pytest worker has its own share, and no port is
+    offered again before the rest of that share. A reader's port is bound only while a wristband is presented.
     """
     while True:
-        port = secrets.choice(PORTS[WORKER % PORT_SHARES :: PORT_SHARES])
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(OSError):
+        port = next(_PORT_CYCLE)
+        with socket.socket(socket.AF_INET, kind) as probe, suppress(OSError):
             probe.bind(("127.0.0.1", port))
             return port
 
 
-def free_tcp_ports(count):
-    """Return distinct unused ports from this pytest worker's share, like `free_udp_port`."""
-    ports = set()
-    while len(ports) < count:
-        port = secrets.choice(PORTS[WORKER % PORT_SHARES :: PORT_SHARES])
-        with socket.socket() as probe, suppress(OSError):
-            probe.bind(("127.0.0.1", port))
-            ports.add(port)
-    return list(ports)
+def free_udp_port() -> int:
+    return _free_port(socket.SOCK_DGRAM)
+
+
+def free_tcp_ports(count: int) -> list[int]:
+    return [_free_port(socket.SOCK_STREAM) for _ in range(count)]
