@@ -138,9 +138,11 @@ def move_ledger(laptop):
     laptop.stack.enter_context(Program(GATEWAY, "run", "--dir", board.device, listen, *LOOPBACK_ONLY)).until("ready")
     laptop.order_beer()
     laptop.tap("PAID")
-    overview = pages.wait_for("/", " 13.50 in the ledger").text
-    assert "Nothing needs action" in overview
-    assert "6.50 on wristbands" in overview
+    pages.wait_for("/", " 13.50 in the ledger")
+    # Each log is acknowledged separately, so the old ledger's revocation may be settled after the sales.
+    overview = pages.wait_for("/", "Nothing needs action").text
+    assert " 13.50 in the ledger" in overview, overview
+    assert "6.50 on wristbands" in overview, overview
     assert "The ledger has moved" in pages.get("/devices").text
 
 
