@@ -146,15 +146,19 @@ class LedgerIngest:
         """
         if self._has_decisions:
             return
+        claims = []
         for log, entry in self._logs.manager_entries({*MANAGER_CLAIM_KINDS, *PAYOUT_KINDS}):
             fields = entry.seq, entry.id, entry.kind, entry.body
             if entry.kind in PAYOUT_KINDS:
                 self._add_payout(log, *fields, time_ms=entry.time_ms)
                 continue
             for wristband, claim in classify_entries(log, [fields], self._root).claims:
-                self._index_claim(wristband, claim)
+                claims.append((wristband, claim))
                 if entry.kind != Kind.MANAGER_ADJUSTMENT:
                     self.dirty.add(wristband)
+        # Indexing is not idempotent, so it follows the reads, which may fail and be retried.
+        for wristband, claim in claims:
+            self._index_claim(wristband, claim)
         self._has_decisions = True
 
     def _add_payout(

@@ -9,12 +9,14 @@ import pytest
 from gateway.settlement.accounting import ledger as posting_rules
 from gateway.settlement.accounting import log_contents
 from gateway.settlement.accounting.authorisation import CheckDecision, decide_check
+from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.rebuild import PAYOUT_GENERATION
 from gateway.settlement.audit import audit
 from gateway.settlement.checkpoint import refresh_checkpoint
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.errors import StorageError
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.payments.entries.wristband_record import RECORD_BYTES, record_hash
@@ -76,6 +78,22 @@ def test_a_posted_gap_lapses(night, event, expected):
         revoke(night, deputy, 0)
     assert accounts(night) == expected
     assert not audit(night.ledger, night.venue.root).differences
+
+
+def test_a_failed_read_of_the_decisions_is_retried_without_duplicates(night, monkeypatch):
+    post_sale(night.office, *lose_sale(night))
+    read_entries = LedgerLogs.manager_entries
+
+    def fail_after_reading(logs, kinds):
+        yield from read_entries(logs, kinds)
+        raise StorageError("the disk failed")
+
+    with closing(SqliteLedger(night.upload() / DATABASE_FILE, night.venue.root, read_only=True)) as ledger:
+        with monkeypatch.context() as patch:
+            patch.setattr(LedgerLogs, "manager_entries", fail_after_reading)
+            with pytest.raises(StorageError):
+                ledger._ingest.load_decisions()
+        assert len(ledger._ingest.claims[night.band.card]) == 1
 
 
 def test_a_written_off_tap_leaves_suspense_until_the_cutoff_is_moved(night):
