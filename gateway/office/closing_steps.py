@@ -110,6 +110,9 @@ def _money_steps(views: DeviceViews, journal: EventJournal, verdict: str) -> dic
     if Account.GUESTS in debts:
         owed = journal.summary.currency.format(journal.summary.owed_to_guests_minor)
         steps["expire"] = Step(Status.AVAILABLE, f"Guests are owed {owed}. Wait for the deadline for claims.")
+    elif journal.spent_expired_minor and not journal.has_unsigned_outcomes:
+        spent = journal.summary.currency.format(journal.spent_expired_minor)
+        steps["expire"] = Step(Status.CHECK, f"{spent} counts as both expired and lost. Expire balances again.")
     if verdict.startswith(FINISHED):
         steps["summary"] = Step(Status.DONE, verdict)
     elif all(step.status is not Status.AVAILABLE for step in steps.values()):

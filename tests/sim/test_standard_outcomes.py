@@ -151,11 +151,14 @@ def test_a_payout_that_a_dead_till_reserved_is_not_paid_again_by_default():
     assert close_with(story, "release")[1] == 30000
 
 
+def read_steps(venue, office):
+    return closing_steps(venue, office, night_report(office, 0), lambda: read_journal(office))
+
+
 def test_settling_is_not_done_while_a_reserved_payout_awaits_an_answer(tmp_path):
     with after("top_up=300 pay_out@B!x lose@B write_off#1") as event:
         closing.gather(event)
-        office = event.office
-        steps = closing_steps(tmp_path, office, night_report(office, 0), lambda: read_journal(office))
+        steps = read_steps(tmp_path, event.office)
     assert steps["settle"].status is Status.CHECK
 
 
@@ -226,7 +229,7 @@ def test_a_tap_that_arrives_after_its_decision_names_that_decision(story, is_hon
         assert ("accepted by a manager" in " ".join(history_lines(history))) == (chosen == ["accept"])
 
 
-def test_a_purchase_that_an_expired_balance_covers_is_explained_until_the_next_expiry():
+def test_a_purchase_that_an_expired_balance_covers_is_explained_until_the_next_expiry(tmp_path):
     with after("top_up=50 partition@C buy@C lose@C revoke") as event:
         closing.gather(event)
         play(event, "expire find")
@@ -237,7 +240,11 @@ def test_a_purchase_that_an_expired_balance_covers_is_explained_until_the_next_e
         assert plan_restoration(event.office).notes[0] == "This restores EUR 40.00 to guests."
         label = "Counted as both expired and lost, until you expire balances again"
         assert balance_tables(read_journal(event.office))["For information"][label] == 1000
+        step = read_steps(tmp_path, event.office)["expire"]
+        assert step.status is Status.CHECK
+        assert "EUR 10.00" in step.text
         play(event, "expire")
+        assert read_steps(tmp_path, event.office)["expire"].status is Status.DONE
         journal = read_journal(event.office)
         assert label not in balance_tables(journal)["For information"]
         assert (journal.summary.expired_minor, journal.summary.lost_minor) == (4000, 0)

@@ -23,6 +23,7 @@ LISTED_MAX: Final = 5
 """The most drawers that get a problem of their own, for each kind of problem. The others share one."""
 
 _RECOUNT: Final = "Recount the cash, and compare the Z report's payouts and cash out with the cashier's notes."
+_REVIEW: Final = "The event's totals have been entered. If the difference is still unexplained, check the Z report."
 _COUNT: Final = "Count the cash, and enter the amount at that register (type 'count AMOUNT')."
 
 
@@ -141,7 +142,9 @@ def drawers_of_night(shifts: Iterable[DrawerShift], night: int) -> list[Drawer]:
     return [one for one, nights, *_ in shifts if min(nights) <= night and (one.z is None or night <= max(nights))]
 
 
-def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: Wording) -> Iterator[Problem]:
+def drawer_problems(
+    drawers: Sequence[Drawer], closed: Container[str], wording: Wording, *, has_totals: bool
+) -> Iterator[Problem]:
     """Yield the differences, and the uncounted drawers of the devices whose serials are in `closed`."""
     differences = [
         Problem(
@@ -150,7 +153,7 @@ def drawer_problems(drawers: Sequence[Drawer], closed: Container[str], wording: 
             drawer.device,
             f"The cash drawer at {drawer.device} is {wording.money(abs(amount))} {'short' if amount < 0 else 'over'} "
             f"(Z {drawer.z}).",
-            _RECOUNT,
+            _REVIEW if has_totals else _RECOUNT,
             amount,
             str(drawer.z),
             drawer.serial,

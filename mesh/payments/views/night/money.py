@@ -131,7 +131,7 @@ class EventMoney:
             drawers=tuple(drawers),
             losses=tuple(shorten_losses(self._losses)),
             problems=(
-                *drawer_problems(drawers, closed, wording),
+                *drawer_problems(drawers, closed, wording, has_totals=holdings.views.takings.latest() is not None),
                 *loss_problems(self._losses, self._cases, wording, rules, self._untrusted_top_ups_minor),
                 *self._charge_problems,
                 *top_up_problems(holdings, wording),

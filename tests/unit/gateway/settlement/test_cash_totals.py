@@ -22,6 +22,7 @@ from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
 from mesh.payments.entries.till import TillAction
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.adjusting.unposted import Verdict
+from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.view import WristbandsView
 from mesh.shell.storage.store import REPLICA_FILE
@@ -102,6 +103,19 @@ def test_torn_top_up_belongs_to_the_shift_whose_drawer_has_it(event, short):
     event.end_with_torn_top_up(counted=220_00 - short)
     assert event.money() == (220_00 - short, 0, 0, short)
     assert event.journal().totals.is_needed == bool(short)
+
+
+def test_a_recount_is_advised_only_until_the_totals_are_entered(event):
+    def read_advice():
+        with event.holdings() as holdings:
+            problems = night_report(holdings, 0).problems
+        return next(problem.remedy for problem in problems if problem.code == "drawer_difference")
+
+    event.drawer.count(190_00)
+    event.end()
+    assert "Recount" in read_advice()
+    event.enter(200_00)
+    assert "Recount" not in read_advice()
 
 
 def test_torn_top_up_by_card_is_never_cash(event):
