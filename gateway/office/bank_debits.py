@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -12,7 +12,7 @@ from mesh.office.payouts.debits import DebitCheck, check_total
 from mesh.office.payouts.directory import prepare_directory
 from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.returns import Returns
-from mesh.office.payouts.runs import FILE_METHODS, find_runs, total_minor
+from mesh.office.payouts.runs import FILE_METHODS, Run, find_runs, total_minor
 from mesh.payments.views.device_views import DeviceViews
 from mesh.shell.system.files import explain_write_errors, replace_file
 
@@ -40,13 +40,16 @@ def _save(venue: Path, name: str, text: str) -> None:
         replace_file(path, text.encode())
 
 
-def debit_warnings(venue: Path, views: DeviceViews) -> Iterator[str]:
+def debit_warnings(
+    venue: Path, views: DeviceViews, cached_runs: Callable[[], list[Run]] | None = None
+) -> Iterator[str]:
     """Describe each difference that the transfers which were named by id do not explain."""
     directory = venue / _DIRECTORY
     if not directory.exists():
         return
     credited = {path.stem for path in directory.glob("*.credited")}
-    for run in find_runs(views):
+    runs = find_runs(views) if cached_runs is None else cached_runs()
+    for run in runs:
         for suffix in FILE_METHODS:
             path = directory / f"payouts-{run.name}.{suffix}.debit"
             if not path.exists():

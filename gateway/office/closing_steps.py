@@ -13,6 +13,7 @@ from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.text import FINISHED, journal_verdict
 from mesh.messages import capitalise, join
+from mesh.office.payouts.runs import Run
 from mesh.payments.service.night_archive import archived_figures
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
@@ -36,7 +37,11 @@ TITLES: Final = {
 
 
 def closing_steps(
-    venue: Path, holdings: Holdings, report: NightReport, read_journal: Callable[[], EventJournal]
+    venue: Path,
+    holdings: Holdings,
+    report: NightReport,
+    read_journal: Callable[[], EventJournal],
+    cached_runs: Callable[[], list[Run]] | None = None,
 ) -> dict[str, Step]:
     """Return the steps by name, in order. The journal is slow to build, so it is read only after the event."""
     views = holdings.views
@@ -57,7 +62,7 @@ def closing_steps(
         if not awaited:
             journal = read_journal()
             steps |= _money_steps(views, journal, closing_verdict(venue, report, journal))
-    if warnings := list(debit_warnings(venue, views)):
+    if warnings := list(debit_warnings(venue, views, cached_runs)):
         guests = steps["guests"]
         if guests.status is Status.AVAILABLE:
             steps["guests"] = guests._replace(text=join(" ", [guests.text, *warnings]))

@@ -24,6 +24,7 @@ from gateway.settlement.journal.entries import EventJournal, build_journal
 from mesh.dashboard.feed import CPU_SHARE_MAX
 from mesh.errors import LocalError
 from mesh.messages import _
+from mesh.office.payouts.runs import Run, find_runs
 from mesh.office.state import NoDocument
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.staff import StaffList
@@ -69,6 +70,11 @@ class Replica:
             raise StillLoading(self.sales)
         _, takings = self.sales.select("")
         return build_journal(self.holdings, self.reporter.money, self.report, takings, self.sales.sellers)
+
+    @cached_property
+    def runs(self) -> list[Run]:
+        """Read once, and only if a page needs them: 40,000 payouts take two seconds and 26 MB."""
+        return find_runs(self.holdings.views)
 
 
 class StillLoading(Exception):

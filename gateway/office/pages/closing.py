@@ -70,7 +70,9 @@ def closing(visit: Visit) -> Page:
         named = (one for one in views.devices.all() if query in {one.name, one.fingerprint})
         return Page(
             "closing.html",
-            steps=closing_steps(visit.venue, replica.holdings, current, partial(office_journal, visit, replica)),
+            steps=closing_steps(
+                visit.venue, replica.holdings, current, partial(office_journal, visit, replica), lambda: replica.runs
+            ),
             titles=TITLES,
             is_night_chosen=bool(visit.query.get("night")),
             report=report,

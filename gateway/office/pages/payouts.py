@@ -63,9 +63,9 @@ def _office(form: Submission) -> DirectoryOffice:
 @routes.page("/payouts")
 def payouts(visit: Visit) -> Page:
     with visit.replica() as replica:
-        runs = find_runs(replica.holdings.views)
+        runs = replica.runs
         obstacles = [*restore_obstacles(visit.venue), *run_obstacles(replica.holdings)]
-        warnings = list(debit_warnings(visit.venue, replica.holdings.views))
+        warnings = list(debit_warnings(visit.venue, replica.holdings.views, lambda: runs))
         with_balance = replica.reporter.money.wristbands.not_emptied
     names = {f"payouts-{run.name}.{suffix}": (run, suffix) for run in runs for suffix in FILE_METHODS}
     cancelled = {name for name, (run, suffix) in names.items() if run.is_file_cancelled(suffix)}

@@ -52,7 +52,7 @@ def _read(visit: Visit) -> tuple[EventJournal, AccountNumbers]:
 def summary_page(visit: Visit) -> Page:
     journal, numbers = _read(visit)
     with visit.replica() as replica:
-        warnings = list(debit_warnings(visit.venue, replica.holdings.views))
+        warnings = list(debit_warnings(visit.venue, replica.holdings.views, lambda: replica.runs))
         verdict = closing_verdict(visit.venue, replica.report, journal)
     return Page(
         "summary.html",

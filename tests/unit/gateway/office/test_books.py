@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.office import sales_reader
+from gateway.office import bank_debits, replica, sales_reader
 from gateway.office.charts import chart_by_hour
 from gateway.office.pages import payouts
 from mesh.core.kinds import Kind
@@ -346,6 +346,24 @@ def test_short_debit_stays_as_a_warning_until_it_is_explained(desk):
         assert warnings(browser) == 0
         browser.confirm(browser.submit(page, "/payouts/returned", list=statement(single(payment, "37.00", "AC04"))))
         assert warnings(browser) == 3, "a transfer that came back was not dropped"
+
+
+@pytest.mark.full
+def test_pages_read_the_runs_once_per_snapshot(desk, monkeypatch):
+    scanned = []
+
+    def find_runs(views):
+        scanned.append(views)
+        return []
+
+    for module in (bank_debits, payouts, replica):
+        monkeypatch.setattr(module, "find_runs", find_runs)
+    desk.receive_logs()
+    (desk.venue / bank_debits._DIRECTORY).mkdir(parents=True)
+    with running_office(desk.venue) as browser:
+        for path in ("/payouts", "/closing", "/summary") * 2:
+            browser.get(path)
+    assert len(scanned) == len(set(scanned)) > 0
 
 
 @pytest.mark.full
