@@ -30,6 +30,20 @@ def show_step(label: str) -> AbstractContextManager[Update]:
     return nullcontext(lambda done, total: None) if display is None else display(label)
 
 
+@contextmanager
+def progress_counter(total: int, label: str) -> Iterator[Callable[[int], None]]:
+    """Yield an `advance(count)` callback, for items that are processed in batches. `total` may be an estimate."""
+    done = 0
+    with show_step(label) as update:
+
+        def advance(count: int) -> None:
+            nonlocal done
+            done += count
+            update(min(done, total), total)
+
+        yield advance
+
+
 def track(items: Collection[_Item], label: str) -> Iterator[_Item]:
     """Yield the items, and show how many are done. The loop must not print or ask anything."""
     with show_step(label) as update:

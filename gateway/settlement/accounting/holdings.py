@@ -25,7 +25,7 @@ from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import OPENING_ENTRIES, fold_closes, is_bulk_log
 from mesh.payments.views.tickets.view import TicketsView
-from mesh.progress import track
+from mesh.progress import progress_counter
 
 _RECENT_TELEMETRY_ENTRIES: Final = 8
 """Enough to include a log's newest heartbeat among its latency reports."""
@@ -155,12 +155,15 @@ class LedgerHoldings:
         self._rows.prefetch_entries(
             (log, first, last) for log, first, last in ranges if last - first < _PREFETCHED_ENTRIES
         )
-        for log, first_seq, heads in track(unfolded, "Reading entries"):
-            for batch in self.batches(log.log_id, first_seq, heads[-1][0]):
-                views.fold(batch, log.genesis, None)
-                coverage.add(batch, log.genesis)
-            self._folded[log.log_id] = heads
-            after_log(heads[-1][0] + 1 - first_seq)
+        counts = {log.log_id: heads[-1][0] + 1 - first_seq for log, first_seq, heads in unfolded}
+        with progress_counter(sum(counts.values()), "Reading entries") as advance:
+            for log, first_seq, heads in unfolded:
+                for batch in self.batches(log.log_id, first_seq, heads[-1][0]):
+                    views.fold(batch, log.genesis, None)
+                    coverage.add(batch, log.genesis)
+                    advance(len(batch.ids))
+                self._folded[log.log_id] = heads
+                after_log(counts[log.log_id])
         self._copy_revocations()
         self._copy_distrust()
 

@@ -29,7 +29,7 @@ from mesh.payments.storage.stores import Stores, open_stores, read_surviving
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import fold_closes, fold_distrust, is_bulk_log
 from mesh.payments.views.night.provisional import Finality, WaitReason, find_finality
-from mesh.progress import track
+from mesh.progress import progress_counter
 from mesh.replication.frontier import Segment
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
@@ -97,12 +97,18 @@ class StoredState:
 
     def fold_money(self, serial: int | None = None) -> None:
         """Fold the money entries, of all devices or one, that the checkpoint does not cover. That may be all."""
-        for log_id, replay in track(self._replays.items(), "Reading entries"):
+        replays = {}
+        for log_id, replay in self._replays.items():
             genesis = self.geneses[log_id]
             if genesis.lane is Lane.MONEY and serial in {None, genesis.certificate.serial} and replay.uncovered():
+                replays[log_id] = replay
+        total = sum(part.last_seq + 1 - part.first_seq for replay in replays.values() for part in replay.uncovered())
+        with progress_counter(total, "Reading entries") as advance:
+            for log_id, replay in replays.items():
                 with _explain_damage(replay):
                     for batch in _batches_up_to_head(replay):
-                        self.views.fold(batch, genesis, self.views.trust.contested_from(log_id))
+                        self.views.fold(batch, self.geneses[log_id], self.views.trust.contested_from(log_id))
+                        advance(len(batch.ids))
 
     def find_finality(self, night: int | None) -> Finality:
         """After :meth:`of_closes`, decide whether a report is final. Old acknowledgements are read only if needed."""

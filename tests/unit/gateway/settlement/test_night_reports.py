@@ -3,8 +3,9 @@
 import csv
 import json
 import shutil
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import replace
+from itertools import pairwise
 
 import apsw
 import pytest
@@ -18,13 +19,14 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.contacts import CONTACTS_FILE, ContactLog, keep_contacts_saved, read_contacts
 from gateway.settlement.storage.database import DATABASE_FILE
 from mesh.core.kinds import Kind, Lane, Role
-from mesh.limits import UPSTREAM_WAIT_S
+from mesh.limits import BATCH_ENTRIES_MAX, UPSTREAM_WAIT_S
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.night import EVERY_NIGHT, WriteOffBody
 from mesh.payments.entries.night_mark import NightEvent, NightMark
-from mesh.payments.service.night import read_night
+from mesh.payments.service.night import open_holdings, read_night
 from mesh.payments.service.status_text import format_duration
 from mesh.payments.storage import stored_state
+from mesh.progress import use_display
 from tests.support.factory import NOON_MS, Wristband
 from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.processes.programs import eventually
@@ -173,6 +175,18 @@ async def test_contacts_are_saved_in_the_background_and_survive_a_restart(tmp_pa
     for damage in ("", "[1]", '{"x": 1}', '{"7": "soon"}'):
         (tmp_path / CONTACTS_FILE).write_text(damage)
         assert read_contacts(tmp_path) == {}
+
+
+@pytest.mark.parametrize("store", [ClosingNight.upload, ClosingNight.replica], ids=["ledger", "device"])
+def test_progress_advances_within_a_long_log(event, store):
+    for _ in range(BATCH_ENTRIES_MAX + 10):
+        event.band.sell(event.bar, 1)
+    directory = store(event)
+    counts = [0]
+    step = nullcontext(lambda done, total: counts.append(done))
+    with use_display(lambda label: step), open_holdings(directory):
+        assert counts[-1] > event.bar.head_seq
+        assert all(0 < after - before <= BATCH_ENTRIES_MAX for before, after in pairwise(counts))
 
 
 @pytest.fixture
