@@ -8,7 +8,7 @@ from typing import Final
 
 from gateway.office.bank_debits import debit_warnings
 from gateway.office.payout_steps import Status, Step
-from gateway.settlement.journal.accounts import DEBTS, Account
+from gateway.settlement.journal.accounts import DEBTS, Account, parent_of
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.text import FINISHED, journal_verdict
@@ -108,6 +108,8 @@ def _money_steps(views: DeviceViews, journal: EventJournal, verdict: str) -> dic
     steps["guests"] = _guests_step(views, journal)
     if Account.TRADERS in debts:
         steps["traders"] = Step(Status.AVAILABLE, f"Issue the final statements, and {DEBTS[Account.TRADERS]}.")
+    elif no_debt.status is Status.DONE and Account.TRADERS in map(parent_of, journal.balances()):
+        steps["traders"] = Step(Status.DONE, "Nothing is owed. Check that each trader has a final statement.")
     if Account.UNLOADED in debts:
         steps["tickets"] = Step(Status.AVAILABLE, f"{capitalise(DEBTS[Account.UNLOADED])}.")
     if journal.awaits_lost_tills:

@@ -26,6 +26,7 @@ from mesh.payments.views.night.remedies import Remedies
 from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.night.report_json import report_fields
 from mesh.shell.identity.keys import read_certificate
+from mesh.shell.system.files import AlreadyExists
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
 
@@ -62,6 +63,9 @@ def close(place: Path | None, directory: Path | None, out: Path | None, number: 
         archive = partial(archive_night, path, holdings, number, lambda name: out or Path(name), night_lines)
         try:
             archived = archive(allow_incomplete=incomplete)
+        except AlreadyExists:
+            click.echo("To archive the night again, name a new file with --out.", err=True)
+            raise
         except NightIncomplete as refusal:
             report = refusal.report
             show = Remedies((), (), report.observer.name, str(path.absolute())).show(report.night)

@@ -21,7 +21,7 @@ from mesh.office.adjustments.missing_taps import sign_off_and_post
 from mesh.office.adjustments.plan import AdjustmentPlan
 from mesh.office.manager import as_manager
 from mesh.office.sign_off import end_event, resume_event
-from mesh.payments.archive.archive import missing_lines
+from mesh.payments.archive.archive import missing_lines, read_stated_figures
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formatting.night import STATE_LABELS, night_lines
 from mesh.payments.remedies import Caution
@@ -68,6 +68,7 @@ def closing(visit: Visit) -> Page:
         awaited = (bar for bar in report.devices if not bar.is_complete)
         query = visit.query.get("device", "")
         named = (one for one in views.devices.all() if query in {one.name, one.fingerprint})
+        archives = list_exports(visit.venue, _ARCHIVES)
         return Page(
             "closing.html",
             steps=closing_steps(
@@ -86,10 +87,17 @@ def closing(visit: Visit) -> Page:
             decision=visit.query.get("decision", ""),
             ended={night.number for night in find_nights(views) if night.is_ended},
             last_night=views.closes.last_night(),
-            archives=list_exports(visit.venue, _ARCHIVES),
+            archives=archives,
+            outdated_archives=[path for path in archives if _is_outdated(path, current)],
             archived=archived_figures(visit.venue / MANAGER_DIRECTORY),
             state_labels=STATE_LABELS,
         )
+
+
+def _is_outdated(path: Path, report: NightReport) -> bool:
+    """Judge the file itself, because the night's newest archive may have been saved elsewhere by a command."""
+    stated = read_stated_figures(path)
+    return stated is not None and stated not in report.nights
 
 
 @routes.action("/closing/sign-off", "Recording the decision")

@@ -14,7 +14,7 @@ from zipfile import ZipFile
 from mesh.core.certificate import DeviceCertificate, VenueRoot, parse_venue_root
 from mesh.core.kinds import Role
 from mesh.core.tables import Tables
-from mesh.errors import LocalError, PeerError, StorageError
+from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
 from mesh.payments.archive.container import BadArchive, create_signed_zip, open_signed_zip, open_unauthenticated_zip
 from mesh.payments.archive.holdings import ArchiveHoldings
 from mesh.payments.archive.logs import archived_log_ids, log_member, write_log
@@ -23,7 +23,7 @@ from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.faults import StoredHoldings
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.presence import LiveStatus
-from mesh.payments.views.night.report import AdjustedTotals, NightReport, Severity
+from mesh.payments.views.night.report import AdjustedTotals, NightFigures, NightReport, Severity
 from mesh.payments.views.night.report_json import report_fields
 from mesh.payments.views.night.scope import NoSuchNight
 from mesh.progress import track
@@ -181,6 +181,17 @@ def read_stated_root(path: Path) -> VenueRoot:
             return parse_venue_root(bytes.fromhex(stated))
         except (PeerError, TypeError, ValueError) as error:
             raise BadArchive("its manifest has no valid 'root'") from error
+
+
+def read_stated_figures(path: Path) -> NightFigures | None:
+    """Return the figures that an archive states for its night, unverified. None if they cannot be read."""
+    try:
+        with open_unauthenticated_zip(path) as archive:
+            report = _read_json(archive, REPORT)
+        night = report["nights"][report["night"] - 1]
+        return NightFigures(night["night"], night["is_corrections"], night["sales_minor"], night["top_ups_minor"])
+    except (TapmeshError, LookupError, TypeError):
+        return None
 
 
 @contextmanager

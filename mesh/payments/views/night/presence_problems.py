@@ -90,7 +90,8 @@ def _observer_problem(
     if live is None:
         # An office that serves pages is running, but closes its manager for each change.
         code, text = "observer_stopped", advise(option(f"{own.name} is not running", "Sync is paused"), ", ", effect)
-        remedy = option("Start it, or get this report from a running gateway.", "It resumes by itself.")
+        program = "the office" if own.roles == {Role.MANAGER} else "it"
+        remedy = option(f"Start {program}, or get this report from a running gateway.", "It resumes by itself.")
     elif any(upstream.get("omitted") for upstream in live.get("upstreams") or ()):
         code, text = "observer_metered", f"{own.name} has a metered uplink, so this report lacks other sites' sales."
         remedy = "Get this report from the ledger or the office before you act on anything about other sites."

@@ -205,6 +205,13 @@ def test_late_sale_marks_the_archive_as_outdated(event):
     with office_of(event) as browser:
         assert "Archive is out of date 21.70" in browser.get("/closing").text
         assert "Night 1 Archived 21.70" in archive(browser)
+        (event.home / "exports" / "archives" / "notes.txt").write_text("not an archive")
+        assert re.findall(r">Download (.*?)<", browser.get("/closing").html) == [
+            "night-1-incomplete-version-2.zip",
+            "night-1-incomplete.zip (out of date)",
+            "notes.txt",
+        ]
+    assert "Start the office, or" in tapmesh("night", "show", event.home, code=6)
 
 
 @pytest.mark.full

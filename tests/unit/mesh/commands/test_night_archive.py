@@ -99,7 +99,8 @@ def test_incomplete_night_needs_the_flag_and_is_complete_after_the_bar_returns(e
 
 def test_existing_file_is_kept(event, archive):
     before = archive.read_bytes()
-    assert "already exists" in tapmesh("night", "close", event.ledger, code=2)
+    refusal = tapmesh("night", "close", event.ledger, code=2)
+    assert "already exists" in refusal and "--out" in refusal
     assert archive.read_bytes() == before
 
 
