@@ -148,6 +148,17 @@ def test_revoked_device_counts_as_stolen_and_a_trader_is_paid_during_the_event(e
     assert event.balance() == 169_00
 
 
+def test_paid_trader_may_still_need_a_final_statement(event):
+    event.sell_unseen(30_00)
+    event.logs.append(acknowledgements(event.venue, (event.till.log, event.till.log.head_seq, 0)))
+    event.command("night", "write-off", "Till", "Bar A", "Bar B")
+    event.command("night", "end-event")
+    with running_office(event.home) as browser:
+        assert "Issue the final statements" in browser.get("/closing").text
+        assert "Recorded payment" in browser.submit(browser.get("/traders"), "/traders/pay", amount="30").text
+        assert "Nothing is owed. Check that each trader has a final statement." in browser.get("/closing").text
+
+
 def test_dead_reader_is_written_off_for_good_even_without_known_sales_and_a_stolen_one_is_revoked(event):
     event.sell_unseen(30_00)
     event.deliver()
