@@ -50,9 +50,9 @@ class Receiver(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def serve_backend():
-    """Yield the address of a webhook that accepts everything. A fault's entry would name the gateway's directory."""
-    with HTTPServer((HOST, 0), Receiver) as server:
+def serve_backend(receiver=Receiver, port=0):
+    """Yield a webhook's address. By default it accepts everything: a fault would name the gateway's directory."""
+    with HTTPServer((HOST, port), receiver) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield f"{HOST}:{server.server_port}"
         server.shutdown()

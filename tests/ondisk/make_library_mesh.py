@@ -50,7 +50,7 @@ async def write_mesh():
     await trio.Path("north.json").write_text(json.dumps(recorded, indent=1) + "\n", encoding="utf-8")
 
 
-def record(commit, scratch, module="make_library_mesh"):
+def record(commit, scratch, module="make_library_mesh", suffix="library"):
     # The release imports this module too, and lacks what these need.
     from tests.ondisk.make_event import Event, save, unpack  # noqa: PLC0415
 
@@ -58,7 +58,7 @@ def record(commit, scratch, module="make_library_mesh"):
     path = f"{unpack(commit, scratch / 'source')}{os.pathsep}{TREE}"
     code = f"import trio; from tests.ondisk.{module} import write_mesh; trio.run(write_mesh)"
     subprocess.run([sys.executable, "-c", code], cwd=directory, env=os.environ | {"PYTHONPATH": path}, check=True)
-    save(Event(directory), f"{commit}-library", ())
+    save(Event(directory), f"{commit}-{suffix}", ())
 
 
 if __name__ == "__main__":
