@@ -84,6 +84,7 @@ def test_released_gates_report_a_ticket_that_was_used_twice_and_a_revocation(tmp
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("library_release", ["e6bce949", "24ce76de"], indirect=True)
 async def test_released_automerge_recipe_loads_what_it_edited(tmp_path, library_release):
     save_programs("docs/library/automerge.md", tmp_path, library_release)
     recipe = runpy.run_path(tmp_path / "document.py")
