@@ -16,8 +16,9 @@ from tests.support.deadline import DEADLINE_S
 from tests.support.library import run_script
 from tests.support.processes.event import unpack_event
 from tests.support.releases import releases_since, unpack
+from tests.support.tiers import first_is_quick
 
-RELEASES = ("e6bce949", "632745f3")
+RELEASES = ("e6bce949", "632745f3", "ee4fa9aa")
 RELEASED_MEMBER = """
 import sys, trio, mesh.node
 
@@ -93,6 +94,7 @@ async def test_forwarding_resumes_with_the_unconfirmed_batch(mesh):
     assert [entry.body for entry in entries] == [b"unconfirmed", b"new", b"newer"]
 
 
+@pytest.mark.parametrize("mesh", first_is_quick(["744f56ab", "e6bce949", "632745f3"]), indirect=True)
 def test_outbox_migrates_whole_even_if_that_is_interrupted(mesh):
     (released,) = (mesh / "north").glob("forward-*")
     data = released.read_bytes()

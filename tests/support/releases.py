@@ -16,7 +16,7 @@ from tests.support.prerequisites import unless_system
 
 EARLY_RELEASES = ("13490da", "68aeeda")
 """These predate acknowledgement batches, supplements, receipt prints, quotas and the current automerge."""
-RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff", "e6bce949", "24ce76de")
+RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff", "e6bce949", "24ce76de", "ee4fa9aa")
 NEWEST_RELEASE = RELEASES[-1]
 HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
 """Early releases pin automerge 1.0.0rc1 (released.lock), which has no wheels for later Python versions."""
