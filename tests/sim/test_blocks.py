@@ -102,6 +102,12 @@ def test_finders_claim_is_held_back(story):
         assert (held.amount_minor, held.reasons) == (50_00, (ClaimHold.LOST_WRISTBAND,))
 
 
+@pytest.mark.parametrize(("by_owner", "transfers"), [("", 1), ("claim", 0)], ids=["uncontested", "contested"])
+def test_without_a_block_only_the_owners_claim_stops_a_finders(by_owner, transfers):
+    with after(f"top_up=50 lose_wristband claim_as_finder end_event {by_owner} sign export") as festival:
+        assert len(festival.bank.transfers) == transfers
+
+
 @pytest.mark.parametrize("again", ["", "lose_wristband ask_at_till@B"], ids=["once", "twice"])
 def test_replacement_without_the_pin_inherits_the_block(again):
     with after(f"{REPLACED_WITHOUT_PIN} {again} connect_all") as festival:

@@ -125,7 +125,9 @@ def _draw_steps(rng: random.Random, layout: Layout, mishaps: float, episode: str
         mishap = "".join(key for key, one in chances.items() if rng.random() < one) * (rng.random() < mishaps)
         drawn = Step("", guest, "", rng.randrange(count), rng.choice(_AMOUNTS), rng.randrange(36), Mishap(mishap))
         step = parse_step(word, drawn)
-        if rng.random() < 0.95:
+        # Unless the loss is reported, nothing tells a finder's claim from the owner's (SECURITY.md, "Access codes").
+        is_required = word == "report_loss" and "claim_as_finder" in episode
+        if rng.random() < 0.95 or is_required:
             yield replace(step, device=devices[step.device]) if "@" in word else step
 
 
