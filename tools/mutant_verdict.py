@@ -11,7 +11,9 @@ from typing import Final
 import trio
 
 VERDICT_FILE: Final = "verdict.json"
-"""Written to the working directory at the first failure."""
+"""Written to the tree at the first failure."""
+TREE: Final = Path(__file__).resolve().parent.parent
+"""A mutant's run imports this module from its own copy. The working directory will not do, because tests change it."""
 STALE_PATCH_ERRORS: Final = (AttributeError, ImportError, NameError, SyntaxError, TypeError)
 """Raised by a patch that still applies, but uses a name or signature that has changed."""
 OVERLOAD_ERRORS: Final = (MemoryError, TimeoutError, subprocess.TimeoutExpired, trio.TooSlowError)
@@ -26,7 +28,7 @@ class Verdict:
     seed: int | None = None
 
     def save(self) -> None:
-        Path(VERDICT_FILE).write_text(json.dumps(asdict(self)), encoding="utf-8")
+        (TREE / VERDICT_FILE).write_text(json.dumps(asdict(self)), encoding="utf-8")
 
 
 def load_verdict(tree: Path) -> Verdict | None:
@@ -51,6 +53,6 @@ def judge(error: BaseException) -> Verdict:
 
 def pytest_exception_interact(call, report) -> None:
     """Save the first failure. One in collection or in a fixture is not conclusive."""
-    if load_verdict(Path()) is None:
+    if load_verdict(TREE) is None:
         verdict = judge(call.excinfo.value)
         (verdict if report.when == "call" else Verdict(False, f"error in {report.when}: {verdict.message}")).save()

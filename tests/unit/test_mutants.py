@@ -74,6 +74,10 @@ def checked():
 def test_price():
     assert product.price() == 1
 
+def test_elsewhere(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    assert product.price() == 1
+
 def test_fixture(checked):
     pass
 """
@@ -84,6 +88,7 @@ def test_fixture(checked):
     ("patched", "test", "message"),
     [
         ("lambda: 2", "test_price", "AssertionError"),
+        ("lambda: 2", "test_elsewhere", "AssertionError"),
         ("lambda: +1", "test_price", "survived"),
         ("lambda: 2", "test_fixture", "inconclusive: error in setup"),
         ("lambda: 2", "test_missing", "inconclusive: exit code 4"),
