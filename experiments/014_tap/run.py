@@ -30,7 +30,7 @@ ROWS: Final = {
     "ledger": ("wristband state, limits and own log", "10"),
     "fsync": ("disk: two syncs", "the remainder"),
     "total": ("**poll to approval**", "90 / 200"),
-    "own": ("software overhead: without wristband and disk", "3.2 / 21"),
+    "own": ("software overhead: without wristband and disk", "none"),
 }
 
 
