@@ -24,6 +24,7 @@ from mesh.core.kinds import Role  # noqa: E402
 from mesh.payments.storage.verify import verify_store  # noqa: E402
 from mesh.shell.identity.keys import ROOT_FILE, read_certificate  # noqa: E402
 from mesh.testing.virtual.authority import VenueAuthority  # noqa: E402
+from tests.support.hardware.wristbands import until_gone  # noqa: E402
 from tests.support.network.lan import Host, Lan, lan  # noqa: E402
 from tests.support.processes.commands import VENUE  # noqa: E402
 from tests.support.processes.nodes import NODE, Enrolled  # noqa: E402
@@ -210,8 +211,13 @@ def run_scenario(network: Lan, directory: Path, programs: ExitStack) -> tuple[li
         bar.pay("topup 30.00")
 
     log_progress("two partitions, with the restarted nodes in one")
-    open_all([early[9], early[10]])
-    present_all([early[9], early[10]])
+    restarted = [early[9], early[10]]
+    open_all(restarted)
+    for bar in restarted:
+        # A wristband that stayed on the reader may have paid just before the crash, so it must be removed first.
+        bar.remove_wristband()
+        until_gone(bar.running)
+    present_all(restarted)
     everyone = [*early, late]
     until_converged(everyone)
     partition(network, {"hall": everyone[:6], "yard": everyone[6:]})
