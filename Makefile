@@ -92,7 +92,7 @@ pictures: environment ## Take the screenshots in docs/pictures again; needs Chro
 soak: environment ## The long sweeps: every test, and each property with many more examples
 	$(BIN)/python -m pytest --hypothesis-profile=soak --scheduler-seed=random $(ARGS)
 
-mutants: environment ## Check that tests and the simulator detect each fault in tests/mutants, in about a quarter of an hour
+mutants: environment ## Check that tests and the simulator detect each fault in tests/mutants, which can take an hour
 	@$(BIN)/python -m tools.mutants $(ARGS)
 	@$(BIN)/python -m tools.simulated_mutants $(ARGS)
 
