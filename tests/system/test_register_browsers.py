@@ -94,6 +94,9 @@ def test_fallback_for_container_units_gives_the_same_layout(open_register):
         for size in ((1024, 768), (390, 844), (800, 480)):
             tab.resize(*size)
             tab.next_frame()
+            # The card chooses its type size when it is drawn, and a timer may have drawn it during the resize.
+            Fingers(tab).choose("Cash")
+            Fingers(tab).choose("Back")
             yield from tab.run(BOXES)
 
     Fingers(tab).touch("Drink 1", "Pay")
