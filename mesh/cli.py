@@ -15,9 +15,8 @@ import click
 
 from mesh.commands.help import COMMANDS_BY_ROLE, with_examples
 from mesh.commands.output import exit_on_error
-from mesh.commands.progress import bar_if_slow
+from mesh.commands.progress import progress_on_terminal
 from mesh.errors import LocalError
-from mesh.progress import use_display
 from mesh.redaction import redact, redact_address
 from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.process import write_utf8
@@ -77,7 +76,7 @@ class LazyGroup(click.Group):
         """Run the subcommand, turning tapmesh errors into exit codes and redacting secrets from usage errors."""
         addresses = [argument for argument in ctx.args if "://" in argument]
         try:
-            with exit_on_error(), use_display(bar_if_slow):
+            with exit_on_error(), progress_on_terminal():
                 return super().invoke(ctx)
         except click.UsageError as error:
             # Click quotes arguments that it does not expect, such as a database address without its option.

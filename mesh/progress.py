@@ -1,4 +1,4 @@
-"""Progress of loops that grow with the event. A command or an office job chooses the display; the default is none."""
+"""Progress of work that grows with the event. A command or an office job chooses the display; the default is none."""
 
 from __future__ import annotations
 
@@ -25,9 +25,12 @@ def use_display(display: Display) -> Iterator[None]:
         _DISPLAY.reset(token)
 
 
-def show_step(label: str) -> AbstractContextManager[Update]:
+@contextmanager
+def show_step(label: str) -> Iterator[Update]:
+    """Show a block, or a decorated function, that neither prints nor asks anything. It need not count its items."""
     display = _DISPLAY.get()
-    return nullcontext(lambda done, total: None) if display is None else display(label)
+    with nullcontext(lambda done, total: None) if display is None else display(label) as update:
+        yield update
 
 
 @contextmanager

@@ -42,6 +42,7 @@ from mesh.errors import PeerError
 from mesh.payments.entries.catalogue import decode_catalogue
 from mesh.payments.entries.sale import decode_sale
 from mesh.payments.formats.csv_export import NameCell, csv_delimiter, encode_csv, escape_formula
+from mesh.progress import show_step
 
 _NAME_ESCAPES: Final[Mapping[int, Callable[[str], str]]] = {1: str, 2: escape_formula, 3: NameCell}
 """The way each format of the archive writes names.
@@ -70,6 +71,7 @@ class ExportSummary:
     """Other sales that the agent lists as accepted, for example because a takeover found them at the API."""
 
 
+@show_step("Preparing the export")
 def build_export(
     directory: Path, root: VenueRoot, outbox: FiscalOutbox, zone: str, now_ms: int, *, decimal_comma: bool = False
 ) -> bytes:
@@ -110,6 +112,7 @@ def _outcome_tables(processed: Iterable[ProcessedSale], zone: ZoneInfo) -> dict[
     }
 
 
+@show_step("Checking the export")
 def check_export(data: bytes, root: VenueRoot) -> ExportSummary:
     """Verify all signatures and recompute the tables. Raise :class:`BadExport` or another `PeerError` on failure."""
     try:

@@ -25,6 +25,7 @@ from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.office.tickets.orders import TICKETS_DIRECTORY
 from mesh.office.voucher_batches import VOUCHERS_DIRECTORY
 from mesh.payments.remedies import Refusal, option
+from mesh.progress import show_step
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import create_file, require_creatable
@@ -70,6 +71,7 @@ def find_ledger_directory(venue: Path, given: Path | None) -> Path:
     )
 
 
+@show_step("Writing the backup")
 def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> None:
     """Create `path`, or raise a `TapmeshError` and leave no file. `venue` needs room for a copy of one database."""
     root = open_authority(venue / AUTHORITY_DIRECTORY).root

@@ -28,15 +28,15 @@ class Progress:
 
     @contextmanager
     def show_step(self, label: str) -> Iterator[Update]:
-        """A job's display for :mod:`mesh.progress`. Only the outermost step is shown."""
-        if self.step:
+        """A job's display for :mod:`mesh.progress`. A step that counts its items hides those within it."""
+        if self.total:
             yield lambda done, total: None
             return
-        self.step = label
+        outer, self.step = self.step, label
         try:
             yield self.update
         finally:
-            self.step = ""
+            self.step = outer
             self.update(0, 0)
 
 

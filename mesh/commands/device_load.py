@@ -13,7 +13,6 @@ import click
 
 from mesh.commands.options import DIRECTORY
 from mesh.commands.output import echo, echo_lines
-from mesh.commands.progress import progress_bar
 from mesh.commands.running import run_interruptible
 from mesh.commands.unpublished import office_command, report_unpublished
 from mesh.core.enrolment import parse_bootstrap_bundle
@@ -27,6 +26,7 @@ from mesh.payments.service.entry_loader import LoadResult, load_entries
 from mesh.payments.storage.quarantine import QUARANTINED_NAME
 from mesh.payments.storage.salvage import LEDGER_FILE, is_database
 from mesh.payments.storage.stores import STORE_FILES, find_lost_entries, find_page_damage
+from mesh.progress import show_step
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.identity.keys import Identity, load_identity, read_device_certificates
 from mesh.shell.storage.bootstrap import import_bootstrap
@@ -107,7 +107,7 @@ def _load_files(source: Path, receiver: Identity) -> None:
     directory = receiver.directory.resolve()
     files = [path for path in files if path.resolve() not in {directory / name for name in STORE_FILES}]
     share_heap_between_threads()
-    with progress_bar("Loading entries") as update:
+    with show_step("Loading entries") as update:
         result = run_interruptible(partial(load_entries, files, directory, receiver.root, update))
     venue = directory.parent if directory.name == MANAGER_DIRECTORY and is_venue(directory.parent) else None
     echo(f"Imported {format_entries(result.new, 'new')}." if result.new else "Nothing new was imported.")

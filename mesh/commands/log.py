@@ -12,7 +12,6 @@ import click
 from mesh.commands.inspection import raise_if_damaged
 from mesh.commands.options import FILE, existing_dir_option
 from mesh.commands.output import echo
-from mesh.commands.progress import progress_bar
 from mesh.core.certificate import VenueRoot, parse_venue_root
 from mesh.core.chain import Genesis, parse_genesis, split_batch
 from mesh.core.entry import Entry, decode_entry
@@ -23,6 +22,7 @@ from mesh.payments.formatting.labels import format_time
 from mesh.payments.storage.stored_state import StoredState
 from mesh.payments.storage.stores import Stores, read_surviving, require_store
 from mesh.payments.storage.verify import Blame, StoreFinding, VerificationReport, verify_store
+from mesh.progress import show_step
 from mesh.replication.trust import LogTrust
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.storage.store import StoredLog, forked_branches
@@ -133,7 +133,7 @@ def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
       tapmesh log verify /media/stick/replica.db --root venue.pem --all
     """
     root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
-    with progress_bar("verifying", enabled=not as_json) as on_progress:
+    with show_step("Verifying entries") as on_progress:
         report = verify_store(path, root, on_progress)
     findings = report.findings if show_all or as_json else report.findings[:1]
     for finding in findings:

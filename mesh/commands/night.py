@@ -15,6 +15,7 @@ from mesh.payments.service.night import read_night
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.night.report_json import report_fields
+from mesh.progress import show_step
 from mesh.shell.storage.damage import DAMAGE_CODE
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 
@@ -46,7 +47,11 @@ def show(context: click.Context, request: ReportRequest, wait: int, closing: boo
     """
     freeze_loaded_objects()
     closing = closing or wait > 0 or request.path.is_file()
-    report = _read_archive(request) if request.path.is_file() else _wait_for(request, wait, closing=closing)
+    if request.path.is_file():
+        report = _read_archive(request)
+    else:
+        with show_step("Waiting until the night is complete" if wait else "Checking the night"):
+            report = _wait_for(request, wait, closing=closing)
     if as_json:
         print_json(report_fields(report))
     else:

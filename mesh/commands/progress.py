@@ -3,51 +3,75 @@
 from __future__ import annotations
 
 import sys
-import threading
-import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
-from typing import Final
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from threading import Timer, current_thread, main_thread
+from typing import TYPE_CHECKING, Final
 
-import click
+from mesh.progress import Update, use_display
 
-from mesh.progress import Update
+if TYPE_CHECKING:
+    from rich.progress import Progress
 
 _DELAY_S: Final = 0.5
-_DRAWING: Final = threading.Lock()
 
 
 @contextmanager
-def progress_bar(label: str, *, enabled: bool = True) -> Iterator[Callable[[int, int | None], None]]:
-    """Yield an `update(done, total)` callback that draws a bar, if standard error is a terminal that has none yet."""
-    is_terminal = sys.stderr is not None and sys.stderr.isatty()
-    is_background = threading.current_thread() is not threading.main_thread()  # Such as a server's requests.
-    if not enabled or not is_terminal or is_background or _DRAWING.locked():
-        yield lambda done, total: None
-        return
-    from rich.console import Console  # noqa: PLC0415 - keeps short commands fast
-    from rich.progress import Progress  # noqa: PLC0415
+def progress_on_terminal() -> Iterator[None]:
+    """Draw the block's slow steps (:mod:`mesh.progress`), if standard error is a terminal."""
+    # A traceback can keep an interrupted loop alive, and with it the bar and a hidden cursor.
+    with closing(_Bars()) as bars, use_display(bars.show_step):
+        yield
 
-    with _DRAWING, Progress(console=Console(stderr=True), transient=True, redirect_stdout=False) as bar:
+
+class _Bars:
+    """A bar for each step in progress. Only one is drawn at a time."""
+
+    def __init__(self) -> None:
+        self._bars: list[Progress] = []
+        self._drawing = ExitStack()
+
+    @contextmanager
+    def show_step(self, label: str) -> Iterator[Update]:
+        is_terminal = sys.stderr is not None and sys.stderr.isatty()
+        is_background = current_thread() is not main_thread()  # Such as a server's requests.
+        if not is_terminal or is_background:
+            yield lambda done, total: None
+            return
+        from rich.progress import Progress  # noqa: PLC0415 - keeps scripts fast
+
+        bar = Progress()
         task = bar.add_task(label, total=None)
-        yield lambda done, total: bar.update(task, completed=done, total=total)
+        self._bars.append(bar)
+        try:
+            if self._bars == [bar]:
+                self._draw_after_delay()
+            yield lambda done, total: bar.update(task, completed=done, total=total)
+        finally:
+            if self._bars == [bar]:
+                self.close()
+            self._bars.remove(bar)
+
+    def close(self) -> None:
+        self._drawing.close()
+
+    def _draw_after_delay(self) -> None:
+        """A timer starts the drawing, because a step may have nothing to count."""
+        from rich.console import Console  # noqa: PLC0415
+        from rich.live import Live  # noqa: PLC0415
+
+        live = Live(get_renderable=self._choose, console=Console(stderr=True), transient=True, redirect_stdout=False)
+        timer = Timer(_DELAY_S, live.start, kwargs={"refresh": True})
+        self._drawing.callback(live.stop)
+        self._drawing.callback(_stop_timer, timer)
+        timer.start()
+
+    def _choose(self) -> Progress:
+        """Prefer the outermost step that counts its items."""
+        return next((bar for bar in self._bars if bar.tasks[0].total), self._bars[0])
 
 
-@contextmanager
-def bar_if_slow(label: str) -> Iterator[Update]:
-    """The commands' display for :mod:`mesh.progress`. A step that ends quickly shows nothing."""
-    due_at = time.monotonic() + _DELAY_S
-    draw: Update | None = None
-    with ExitStack() as stack:
-
-        def update(done: int, total: int) -> None:
-            nonlocal draw
-            if draw is None and time.monotonic() >= due_at:
-                draw = stack.enter_context(progress_bar(label))
-                # A traceback can keep an interrupted loop alive, and with it the bar and a hidden cursor.
-                if command := click.get_current_context(silent=True):
-                    command.call_on_close(stack.close)
-            if draw is not None:
-                draw(done, total)
-
-        yield update
+def _stop_timer(timer: Timer) -> None:
+    timer.cancel()
+    if timer.is_alive():
+        timer.join()

@@ -18,7 +18,7 @@ from mesh.payments.running.device import Device, open_device, require_edit_quota
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.payments.views.night.holdings import Holdings
-from mesh.progress import track
+from mesh.progress import show_step, track
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.storage.own_logs import LogWriter
 from mesh.shell.system.garbage_collector import collect_closed_devices
@@ -59,7 +59,8 @@ async def append_groups(manager: Device, groups: Sequence[Sequence[tuple[Kind, b
         require_edit_quota(manager.usage(Lane.CONTROL))
     for batch in _batches(track(groups, "Signing entries")):
         await manager.with_pen(partial(LogWriter.append_all, drafts=batch))
-    await manager.checkpoints.wait_until_saved()
+    with show_step("Saving"):
+        await manager.checkpoints.wait_until_saved()
 
 
 def _batches(groups: Iterable[Sequence[tuple[Kind, bytes]]]) -> Iterator[list[EntryDraft]]:

@@ -7,6 +7,7 @@ office that was restored from a backup recover the enrolments and revocations th
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -19,7 +20,6 @@ from gateway.office.confirmations import ListConfirmations
 from gateway.office.text.office_warnings import list_status_lines, merge_lines, unknown_zone_lines, unreached_lines
 from mesh.commands.options import interface_option, option_group, venue_option
 from mesh.commands.output import echo, echo_lines
-from mesh.commands.progress import progress_bar
 from mesh.commands.unpublished import has_devices, print_notice, report_unpublished, tracking_sync
 from mesh.core.text import format_count, format_list
 from mesh.errors import LocalError
@@ -33,6 +33,7 @@ from mesh.payments.formatting.labels import describe_device
 from mesh.payments.running.device import Device
 from mesh.payments.service.catch_up import CatchUpReporter
 from mesh.payments.service.program import EndpointType, Program, ProgramOptions, run_program
+from mesh.progress import show_step
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.output import Output
@@ -188,7 +189,7 @@ def sync_with_devices(
     output = Output(as_json=False, shows_text=lambda event, fields: not quiet and event not in _LINK_EVENTS)
 
     async def sync(program: Program) -> None:
-        with progress_bar("Syncing", enabled=quiet):
+        with show_step("Syncing") if quiet else nullcontext():
             await publication.run(program)
 
     with tracking_sync(lambda: bool(publication.reached)):

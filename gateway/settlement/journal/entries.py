@@ -44,6 +44,7 @@ from mesh.payments.views.wristbands.adjustments import spent_expired_minor
 from mesh.payments.views.wristbands.losses import LossAccount, LossReason, WristbandLoss
 from mesh.payments.views.wristbands.payout_totals import PayoutGroup
 from mesh.payments.views.wristbands.payouts import PayoutState
+from mesh.progress import show_step
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +75,7 @@ class EventJournal:
         return {parent_of(account) for account, minor in self.balances().items() if minor}
 
 
+@show_step("Preparing the journal")
 def build_journal(
     holdings: Holdings, money: EventMoney, report: NightReport, takings: TakingsReport, sellers: Sellers
 ) -> EventJournal:

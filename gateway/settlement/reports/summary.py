@@ -37,6 +37,7 @@ from mesh.payments.views.wristbands.losses import LossAccount
 from mesh.payments.views.wristbands.payout_totals import PayoutTotals
 from mesh.payments.views.wristbands.payouts import PayoutState
 from mesh.payments.views.wristbands.replacements import assess_replaced
+from mesh.progress import show_step
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,6 +134,7 @@ class ClosingSummary:
         return self.paid_in_minor - self.accounted_minor
 
 
+@show_step("Preparing the report")
 def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     """Compute the summary, or raise `LocalError` if the ledger is not ready.
 
@@ -178,6 +180,7 @@ def closing_summary(ledger: VenueLedger) -> ClosingSummary:
     )
 
 
+@show_step("Preparing the report")
 def replica_summary(
     holdings: Holdings, config: VenueConfig, report: NightReport, wristbands: WristbandFindings, takings: TakingsReport
 ) -> ClosingSummary:

@@ -26,6 +26,7 @@ import apsw
 from gateway.settlement.accounting.rows import LedgerDamaged
 from gateway.settlement.storage.database import BACKUP_EPOCH, open_read_only
 from mesh.errors import LocalError, StorageError
+from mesh.progress import show_step
 from mesh.shell.system.files import AlreadyExists, replace_path, require_absent, sync_directory, sync_file
 
 _HEADER_BYTES: Final = 100
@@ -116,7 +117,8 @@ def new_backup_file(path: Path) -> Iterator[Path]:
     try:
         partial.touch(0o600, exist_ok=False)
         try:
-            yield partial
+            with show_step("Writing the backup"):
+                yield partial
             with partial.open("r+b") as file:
                 sync_file(file.fileno())
             # Reserve the name with O_EXCL. This excludes a concurrent backup even on a USB stick without hard links.

@@ -32,6 +32,7 @@ from mesh.payments.views.wristbands.claims import signed_adjustments
 from mesh.payments.views.wristbands.gap_split import CountAs
 from mesh.payments.views.wristbands.number import find_wristband, wristband_number
 from mesh.payments.views.wristbands.replacements import previous_wristbands
+from mesh.progress import show_step
 
 _NAMED_MAX: Final = 20
 _MAY_BE_REPLACEMENTS: Final = (
@@ -62,6 +63,7 @@ class _Choices(NamedTuple):
 _FindTaps: TypeAlias = Callable[[_Choices], list[UnpostedTaps]]
 
 
+@show_step("Searching for missing taps")
 def plan_missing_taps(
     holdings: Holdings,
     devices: Collection[DeviceCertificate] = (),

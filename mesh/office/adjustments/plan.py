@@ -21,7 +21,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.reports.labels import register_labels
 from mesh.payments.views.wristbands.adjustments import superseding
 from mesh.payments.views.wristbands.resolution import require_decision_rules
-from mesh.progress import track
+from mesh.progress import show_step, track
 
 
 class CannotAdjust(Refusal):
@@ -72,7 +72,7 @@ def _repeats(draft: ManagerAdjustment, earlier: ManagerAdjustment) -> bool:
 
 def adjust(venue: Path, draft: Draft, review: Callable[[AdjustmentPlan], None]) -> AdjustmentPlan:
     """Sign the plan that `draft` makes from the office's logs, unless `review` raises. Blocks."""
-    with manager_holdings(venue) as holdings:
+    with show_step("Preparing adjustments"), manager_holdings(venue) as holdings:
         require_decision_rules(event_config(holdings.views), RULES_ADJUSTMENTS)
         if holdings.certificate.serial in holdings.views.trust.revocations:
             raise CannotAdjust(f"{holdings.certificate.name} is revoked, so its adjustment would have no effect")

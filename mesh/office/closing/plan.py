@@ -40,6 +40,7 @@ from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import spent_expired_minor
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, explain_losses, suspense_transactions
+from mesh.progress import show_step
 
 _Drafter: TypeAlias = Callable[[Holdings, Answers], Iterator[Outcome]]
 
@@ -102,6 +103,7 @@ def has_unsigned_outcomes(holdings: Holdings) -> bool:
     return any(outcome.entries for draft in drafters for outcome in draft(holdings, _STANDARD))
 
 
+@show_step("Finding open items")
 def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPlan:
     """Draft all outcomes, and change the snapshot as if they were signed. Raises `CannotAdjust`."""
     views = holdings.views

@@ -31,7 +31,7 @@ from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.payable import Payable, assess_payable
 from mesh.payments.views.ticket_tills import lost_tills
 from mesh.payments.views.wristbands.number import wristband_number
-from mesh.progress import track
+from mesh.progress import show_step, track
 
 _NAMES_SHOWN_MAX: Final = 10
 
@@ -61,6 +61,7 @@ class Plan:
         return [payment for run in self.runs for payment in run]
 
 
+@show_step("Checking balances")
 def plan_run(holdings: Holdings, claims: Iterable[StoredClaim], *, allow_missing_taps: bool = False) -> Plan:
     """Decide what a run without limits would pay now (spec/payout-runs.md, "Signing").
 

@@ -36,7 +36,7 @@ from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.payable import release_holds, released_rivals
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
-from mesh.progress import track
+from mesh.progress import show_step, track
 
 _TERMS_VERSION: Final = 2
 _DAYS_AHEAD_USUAL: Final = 15
@@ -191,6 +191,7 @@ class Exporter:
             return []
         return [part for part in all_parts if part not in signed_parts]
 
+    @show_step("Preparing transfers")
     def files(self, views: DeviceViews, run: Run) -> BankFiles:
         """Return exactly the files that were released and not cancelled, or raise :class:`PayoutRefused`."""
         listed = _released_payouts(run)

@@ -13,6 +13,7 @@ from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.remedies import Refusal, SignRun, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout, SignedRelease
+from mesh.progress import show_step
 
 SHORT_ID_DIGITS: Final = 8
 FILE_METHODS: Final = {"xml": PayoutMethod.TRANSFER, "csv": PayoutMethod.OTHER_TRANSFER}
@@ -75,6 +76,7 @@ def total_minor(payouts: Iterable[SignedPayout]) -> int:
     return sum(payout.body.amount_minor for payout in payouts)
 
 
+@show_step("Reading payouts")
 def find_runs(views: DeviceViews) -> list[Run]:
     """Return all managers' runs, oldest first."""
     by_run = defaultdict[bytes, list[SignedPayout]](list)

@@ -26,7 +26,7 @@ from mesh.payments.views.night.presence import LiveStatus
 from mesh.payments.views.night.report import AdjustedTotals, NightFigures, NightReport, Severity
 from mesh.payments.views.night.report_json import report_fields
 from mesh.payments.views.night.scope import NoSuchNight
-from mesh.progress import track
+from mesh.progress import show_step, track
 from mesh.shell.identity.keys import Identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.system.files import require_absent
@@ -110,6 +110,7 @@ def missing_lines(report: NightReport) -> Iterator[str]:
             yield f"{device.name} has not closed."
 
 
+@show_step("Writing the archive")
 def write_archive(
     path: Path,
     identity: Identity,

@@ -29,7 +29,7 @@ from mesh.payments.storage.stores import Stores, open_stores, read_surviving
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.closes_only import fold_closes, fold_distrust, is_bulk_log
 from mesh.payments.views.night.provisional import Finality, WaitReason, find_finality
-from mesh.progress import progress_counter
+from mesh.progress import progress_counter, show_step
 from mesh.replication.frontier import Segment
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile, CheckpointUnusable
@@ -212,7 +212,7 @@ def _snapshot(stores: Stores) -> Iterator[None]:
 def fold_stores(stores: Stores, *, passive: bool = False) -> Iterator[StoredState]:
     """Fold all but the money entries. The views read from the checkpoint until the block ends."""
     with closing(CheckpointFile(stores.directory / CHECKPOINT_FILE, read_only=True, passive=passive)) as checkpoint:
-        with _snapshot(stores):
+        with show_step("Reading entries"), _snapshot(stores):
             state = None
             if not stores.problems:  # Otherwise, the checkpoint may cover entries that are lost.
                 with suppress(CheckpointUnusable):

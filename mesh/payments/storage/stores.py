@@ -23,6 +23,7 @@ from mesh.errors import LocalError, PeerError, StorageError, TapmeshError
 from mesh.payments.storage.high_water import HIGH_WATER_FILE, HighWaterFile
 from mesh.payments.storage.salvage import SourceFile
 from mesh.payments.storage.surviving import copy_surviving
+from mesh.progress import show_step
 from mesh.shell.identity.keys import ROOT_FILE, read_certificate, read_device_certificates
 from mesh.shell.storage.damage import MARKER_SUFFIX, require_not_lost
 from mesh.shell.storage.replay import LogReplay
@@ -112,6 +113,7 @@ def require_store(directory: Path) -> None:
         )
 
 
+@show_step("Checking the store")
 def check_store(path: Path, root: VenueRoot | None = None) -> None:
     """Read a whole store. Raise `StoreDamaged` unless all its pages and hash chains are valid."""
     with closing(_CheckedStore(path)) as store:

@@ -14,6 +14,7 @@ from mesh.core.entry import decode_entry, verify_signature
 from mesh.errors import PeerError
 from mesh.limits import BATCH_BYTES_MAX
 from mesh.payments.storage.salvage import SourceFile, SourceLog
+from mesh.progress import show_step
 from mesh.shell.storage.store import BatchStore, Durability
 
 _WINDOW_ENTRIES: Final = 128
@@ -62,6 +63,7 @@ def verify_entries(genesis: Genesis, entries: Sequence[bytes]) -> tuple[list[Ent
     return batches, len(entries) - len(signed)
 
 
+@show_step("Reading a damaged store")
 def copy_surviving(damaged: Path, new: Path, root: VenueRoot, *, only_prefixes: bool = False) -> None:
     """Durably create the store `new`. With `only_prefixes`, each log ends before its first gap, and has no forks."""
     with (

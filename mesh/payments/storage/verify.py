@@ -99,7 +99,7 @@ class _LogWalk:
         self.findings.append(StoreFinding(self.rows.path.name, self.log_id, name, seq, blame, text))
 
 
-def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int | None], None]) -> VerificationReport:
+def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int], None]) -> VerificationReport:
     """Verify a device directory or one store file, calling `on_progress(entries done, total)`.
 
     Raises `LocalError` if there is no store. All other problems become findings.
@@ -136,7 +136,7 @@ def _verify_file(
     cutoffs: CutoffChecker,
     report: VerificationReport,
     pool: ThreadPoolExecutor,
-    on_progress: Callable[[int, int | None], None],
+    on_progress: Callable[[int, int], None],
 ) -> list[str]:
     """Add the findings about each log to `report`, and return those about the file."""
     rows.check()

@@ -2,6 +2,7 @@
 
 import os
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
@@ -15,6 +16,8 @@ def on_terminal(command, typed, streams=("stdin", "stdout")):
     with ExitStack() as stack:
         stack.callback(os.close, controller)
         os.write(controller, typed.encode())
+        # A progress bar would otherwise fill the terminal's buffer, and block the command.
+        output = stack.enter_context(ThreadPoolExecutor()).submit(_read_to_end, controller)
         with (
             pytest.MonkeyPatch.context() as patch,
             os.fdopen(terminal, closefd=False) as keys,
@@ -22,9 +25,15 @@ def on_terminal(command, typed, streams=("stdin", "stdout")):
         ):
             for name in streams:
                 patch.setattr(sys, name, keys if name == "stdin" else screen)
-            status = main(command.split(), standalone_mode=False) or 0
-            screen.write("<end>")
-        output = b""
-        while not output.endswith(b"<end>"):
-            output += os.read(controller, 4096)
-    return status, output.decode()
+            try:
+                status = main(command.split(), standalone_mode=False) or 0
+            finally:
+                screen.write("<end>")
+    return status, output.result()
+
+
+def _read_to_end(controller):
+    output = b""
+    while not output.endswith(b"<end>"):
+        output += os.read(controller, 4096)
+    return output.decode()

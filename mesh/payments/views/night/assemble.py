@@ -44,6 +44,7 @@ from mesh.payments.views.night.scope import NightChoice, scope_kind, select_nigh
 from mesh.payments.views.night.tickets import ticket_problems
 from mesh.payments.views.night.verdict import Verdict
 from mesh.payments.views.night.wording import Wording
+from mesh.progress import show_step
 
 _NO_CURRENCY: Final = Currency("XXX", 2)
 
@@ -69,6 +70,7 @@ def night_report(
 class NightReporter:
     """Does the slow work that all nights share once, so that the report of each is quick. See :func:`night_report`."""
 
+    @show_step("Preparing the report")
     def __init__(
         self, holdings: Holdings, now_ms: int, live: Mapping[str, Any] | None, local: LocalState | None
     ) -> None:

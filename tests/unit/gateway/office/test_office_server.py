@@ -15,7 +15,7 @@ from gateway.office.pages import ROUTES
 from gateway.office.server import BODY_BYTES_MAX
 from mesh.office.settings import new_event_fields
 from mesh.office.venue import create_venue
-from mesh.progress import track
+from mesh.progress import show_step, track
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.lock import StoreInUse, lock_directory, share_directory
 from tests.support.deadline import DEADLINE_S
@@ -99,6 +99,7 @@ def test_long_job_shows_progress_then_streams_its_file(browser, monkeypatch, tmp
     (tmp_path / "large").write_bytes(content := bytes(range(256)) * 9000)
     release = threading.Event()
 
+    @show_step("Preparing")
     def slow(form):
         for done in track(range(4), "Reading"):
             list(track(range(9), "Nested"))

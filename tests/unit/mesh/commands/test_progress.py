@@ -1,13 +1,17 @@
 """Slow steps of commands draw a bar on a terminal, and nothing anywhere else."""
 
+import json
+from threading import Timer
+
 import click
 import pytest
+from rich.live import Live
 
 from mesh.cli import main
 from mesh.commands import progress
 from mesh.errors import LocalError
-from mesh.progress import track
-from tests.support.night.closing import tapmesh
+from mesh.progress import show_step, track
+from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.processes.terminal import on_terminal
 
 SHOW_CURSOR = "\x1b[?25h"
@@ -24,11 +28,18 @@ def count(fail):
     click.echo("Done.")
 
 
+class ExpiredTimer(Timer):
+    def start(self):
+        self.interval = 0
+        super().start()
+        self.join()
+
+
 @pytest.fixture(autouse=True)
 def slow_command(monkeypatch):
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setitem(main.commands, "count", count)
-    monkeypatch.setattr(progress, "_DELAY_S", 0)
+    monkeypatch.setattr(progress, "Timer", ExpiredTimer)
 
 
 def test_terminal_gets_one_bar_and_standard_output_only_the_result(capsys):
@@ -37,11 +48,38 @@ def test_terminal_gets_one_bar_and_standard_output_only_the_result(capsys):
     assert capsys.readouterr().out == "Done.\n"
 
 
+def test_step_without_a_count_is_shown_except_while_an_inner_one_counts(monkeypatch):
+    displays = []
+
+    class RecordedLive(Live):
+        def start(self, **options):
+            displays.append(self)
+            super().start(**options)
+
+    @click.command()
+    @show_step("Preparing")
+    def prepare():
+        for _ in track(range(2), "Counting"):
+            displays[0].refresh()
+
+    monkeypatch.setattr("rich.live.Live", RecordedLive)
+    monkeypatch.setitem(main.commands, "prepare", prepare)
+    _, shown = on_terminal("prepare", "", streams=["stderr"])
+    assert shown.index("Preparing") < shown.index("Counting") < shown.index("50%") < shown.rindex("Preparing")
+
+
+def test_night_report_shows_that_it_is_working(tmp_path, capsys):
+    _, shown = on_terminal(f"night show {ClosingNight(tmp_path).replica()} --json", "", streams=["stderr"])
+    assert "Checking the night" in shown
+    assert json.loads(capsys.readouterr().out)["night"] == 1
+
+
 def test_script_gets_no_bar():
     assert tapmesh("count") == "Done.\n"
 
 
 def test_quick_step_has_no_bar(monkeypatch):
+    monkeypatch.setattr(progress, "Timer", Timer)
     monkeypatch.setattr(progress, "_DELAY_S", 3600)
     assert on_terminal("count", "", streams=["stderr"]) == (0, "<end>")
 
