@@ -233,7 +233,7 @@ def audit_stores(bars: Sequence[Bar], root: Path) -> Result:
     reference = stored_logs(bars[0])
     paid = {tap for bar in bars for tap in bar.paid}
     venue = parse_venue_root(read_certificate(root, "the root"))
-    verdicts = [verify_store(bar.directory, venue, lambda done, of: None) for bar in bars]
+    verdicts = [verify_store(bar.directory, venue) for bar in bars]
     conflicts = [{line["card"] for line in bar.running.seen if line["event"] == "conflict"} for bar in bars]
     return {
         "byte_identical": all(stored_logs(bar) == reference for bar in bars[1:]),

@@ -22,7 +22,6 @@ from mesh.payments.formatting.labels import format_time
 from mesh.payments.storage.stored_state import StoredState
 from mesh.payments.storage.stores import Stores, read_surviving, require_store
 from mesh.payments.storage.verify import Blame, StoreFinding, VerificationReport, verify_store
-from mesh.progress import show_step
 from mesh.replication.trust import LogTrust
 from mesh.shell.identity.keys import read_certificate
 from mesh.shell.storage.store import StoredLog, forked_branches
@@ -133,8 +132,7 @@ def verify(path: Path, root_file: Path, show_all: bool, as_json: bool) -> None:
       tapmesh log verify /media/stick/replica.db --root venue.pem --all
     """
     root = parse_venue_root(read_certificate(root_file, "the venue's root certificate"))
-    with show_step("Verifying entries") as on_progress:
-        report = verify_store(path, root, on_progress)
+    report = verify_store(path, root)
     findings = report.findings if show_all or as_json else report.findings[:1]
     for finding in findings:
         echo(json.dumps(_finding_fields(finding)) if as_json else _finding_line(finding))

@@ -19,7 +19,7 @@ _DELAY_S: Final = 0.5
 @contextmanager
 def progress_on_terminal() -> Iterator[None]:
     """Draw the block's slow steps (:mod:`mesh.progress`), if standard error is a terminal."""
-    # A traceback can keep an interrupted loop alive, and with it the bar and a hidden cursor.
+    # A traceback can keep an interrupted loop alive, and with it the bar.
     with closing(_Bars()) as bars, use_display(bars.show_step):
         yield
 
@@ -38,10 +38,11 @@ class _Bars:
         if not is_terminal or is_background:
             yield lambda done, total: None
             return
-        from rich.progress import Progress  # noqa: PLC0415 - keeps scripts fast
+        from rich.markup import escape  # noqa: PLC0415 - keeps scripts fast
+        from rich.progress import Progress  # noqa: PLC0415
 
         bar = Progress()
-        task = bar.add_task(label, total=None)
+        task = bar.add_task(escape(label), total=None)
         self._bars.append(bar)
         try:
             if self._bars == [bar]:
@@ -60,8 +61,15 @@ class _Bars:
         from rich.console import Console  # noqa: PLC0415
         from rich.live import Live  # noqa: PLC0415
 
-        live = Live(get_renderable=self._choose, console=Console(stderr=True), transient=True, redirect_stdout=False)
-        timer = Timer(_DELAY_S, live.start, kwargs={"refresh": True})
+        console = Console(stderr=True)
+        console.width -= len("^C")  # If that echo wrapped, the wrong line would be erased.
+        live = Live(get_renderable=self._choose, console=console, transient=True, redirect_stdout=False)
+
+        def draw() -> None:
+            live.start(refresh=True)
+            console.show_cursor()  # It would stay hidden after Ctrl-Z or SIGTERM.
+
+        timer = Timer(_DELAY_S, draw)
         self._drawing.callback(live.stop)
         self._drawing.callback(_stop_timer, timer)
         timer.start()

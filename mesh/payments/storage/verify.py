@@ -31,6 +31,7 @@ from mesh.payments.storage.salvage import BatchPlace, BranchRow, SourceFile
 from mesh.payments.storage.stores import find_lost_entries, store_paths
 from mesh.payments.storage.verify_cutoffs import CutoffChecker, LogPastCutoff
 from mesh.payments.views.wristbands.evidence import verify_proof
+from mesh.progress import Update, show_step
 from mesh.shell.storage.store import OWN_FILE, StoredBatch
 
 FINDINGS_MAX: Final = 1000
@@ -99,8 +100,8 @@ class _LogWalk:
         self.findings.append(StoreFinding(self.rows.path.name, self.log_id, name, seq, blame, text))
 
 
-def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int], None]) -> VerificationReport:
-    """Verify a device directory or one store file, calling `on_progress(entries done, total)`.
+def verify_store(path: Path, root: VenueRoot) -> VerificationReport:
+    """Verify a device directory or one store file.
 
     Raises `LocalError` if there is no store. All other problems become findings.
     """
@@ -112,9 +113,9 @@ def verify_store(path: Path, root: VenueRoot, on_progress: Callable[[int, int], 
     with ThreadPoolExecutor(max_workers=max(1, os.cpu_count() or 1)) as pool:
         for file in paths:
             problems: list[str] = []
-            with closing(SourceFile(file, problems.append)) as rows:
+            with closing(SourceFile(file, problems.append)) as rows, show_step(f"Verifying {file.name}") as update:
                 if rows.is_store:
-                    problems[:0] = _verify_file(rows, cutoffs, report, pool, on_progress)
+                    problems[:0] = _verify_file(rows, cutoffs, report, pool, update)
                 else:
                     problems = [f"{problems[0] if problems else 'this is a ledger, not a store'}; nothing was changed"]
             report.add(
@@ -136,7 +137,7 @@ def _verify_file(
     cutoffs: CutoffChecker,
     report: VerificationReport,
     pool: ThreadPoolExecutor,
-    on_progress: Callable[[int, int], None],
+    update: Update,
 ) -> list[str]:
     """Add the findings about each log to `report`, and return those about the file."""
     rows.check()
@@ -147,6 +148,7 @@ def _verify_file(
         branches[branch.log][branch.number] = branch
     logs, faults, total = rows.log_rows(), [], sum(place.entries for log in places.values() for place in log)
     rows.end_snapshot()
+    earlier = report.entries
     for number in sorted(logs.keys() | places.keys()):
         if number not in logs:
             faults.append(f"{len(places[number])} batches refer to log number {number}, which is missing from the file")
@@ -155,7 +157,7 @@ def _verify_file(
                 continue
             logs[number] = entry_id(genesis)[:LOG_ID_BYTES], genesis
         log_id, genesis = logs[number]
-        walk = _LogWalk(rows, log_id, None, report, cutoffs, pool, lambda done: on_progress(done, total))
+        walk = _LogWalk(rows, log_id, None, report, cutoffs, pool, lambda done: update(done - earlier, total))
         _verify_genesis(walk, genesis)
         _walk_log(walk, branches[number], places[number])
         report.add(sorted(walk.findings, key=lambda finding: -1 if finding.seq is None else finding.seq))

@@ -1,6 +1,8 @@
 """Slow steps of commands draw a bar on a terminal, and nothing anywhere else."""
 
 import json
+import shutil
+from contextlib import nullcontext
 from threading import Timer
 
 import click
@@ -10,10 +12,13 @@ from rich.live import Live
 from mesh.cli import main
 from mesh.commands import progress
 from mesh.errors import LocalError
-from mesh.progress import show_step, track
+from mesh.payments.storage.verify import verify_store
+from mesh.progress import show_step, track, use_display
+from mesh.shell.identity.keys import read_device_certificates
 from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.processes.terminal import on_terminal
 
+ERASE_LINE = "\x1b[2K"
 SHOW_CURSOR = "\x1b[?25h"
 
 
@@ -86,4 +91,20 @@ def test_quick_step_has_no_bar(monkeypatch):
 
 def test_bar_is_removed_before_an_error():
     _, shown = on_terminal("count --fail", "", streams=["stderr"])
-    assert shown.index(SHOW_CURSOR) < shown.index("it failed")
+    assert shown.rindex("Counting") < shown.rindex(ERASE_LINE) < shown.index("it failed")
+
+
+def test_bar_leaves_the_cursor_visible_and_room_for_an_echoed_interrupt(monkeypatch):
+    monkeypatch.setenv("COLUMNS", "30")
+    _, shown = on_terminal("count", "", streams=["stderr"])
+    assert shown.index(SHOW_CURSOR) < shown.index("50%")
+    assert max(map(len, click.unstyle(shown).splitlines())) == 28
+
+
+def test_each_verified_store_has_its_own_count(tmp_path):
+    event, counts = ClosingNight(tmp_path), {}
+    directory = event.replica()
+    shutil.copy(directory / "replica.db", directory / "own.db")
+    with use_display(lambda label: nullcontext(lambda *count: counts.update({label: count}))):
+        each = verify_store(directory, read_device_certificates(directory)[0]).entries // 2
+    assert counts == {"Verifying own.db": (each, each), "Verifying replica.db": (each, each)}
