@@ -49,6 +49,8 @@ TREE: Final = Path(__file__).resolve().parent.parent
 MUTANTS: Final = TREE / "tests" / "mutants"
 JOBS: Final = 2
 TIMEOUT_S: Final = 900
+_BASELINE_TESTS_MAX: Final = 100
+"""Per process. On a busy machine, all named tests together take longer than `TIMEOUT_S`."""
 """Ends a run that hangs. Even a busy machine needs far less."""
 SOURCES: Final = ("mesh", "reader", "gateway", "tools")
 
@@ -202,8 +204,11 @@ def run_mutant(snapshot: Path, mutant: Mutant) -> MutantResult:
 def check_baseline(snapshot: Path, mutants: Sequence[Mutant]) -> str | None:
     """Run all named tests in the snapshot itself, which also compiles them. Return their output if they fail."""
     tests = list(dict.fromkeys(test for mutant in mutants for test in mutant.tests))
-    process = run_python(snapshot, _pytest(tests))
-    return None if process.returncode == 0 else f"without any mutant:\n{process.stdout[-3000:]}{process.stderr[-1000:]}"
+    for first in range(0, len(tests), _BASELINE_TESTS_MAX):
+        process = run_python(snapshot, _pytest(tests[first : first + _BASELINE_TESTS_MAX]))
+        if process.returncode:
+            return f"without any mutant:\n{process.stdout[-3000:]}{process.stderr[-1000:]}"
+    return None
 
 
 def run_all(check: Callable[[Mutant], MutantResult], mutants: Sequence[Mutant], jobs: int) -> list[MutantResult]:
