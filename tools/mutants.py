@@ -49,9 +49,9 @@ TREE: Final = Path(__file__).resolve().parent.parent
 MUTANTS: Final = TREE / "tests" / "mutants"
 JOBS: Final = 2
 TIMEOUT_S: Final = 900
+"""Ends a run that hangs. Even a busy machine needs far less."""
 _BASELINE_TESTS_MAX: Final = 100
 """Per process. On a busy machine, all named tests together take longer than `TIMEOUT_S`."""
-"""Ends a run that hangs. Even a busy machine needs far less."""
 SOURCES: Final = ("mesh", "reader", "gateway", "tools")
 
 
