@@ -12,6 +12,7 @@ ORDERS: Final = 3
 
 def until_gone(reader: Program) -> None:
     """Wait until the reader has detected the removal. This cancels any declined order."""
+    reader.skip_unread()  # An earlier "cancelled" would cause a surplus command, which could hit the next order.
     for _ in range(ORDERS):
         reader.type("cancel")
         while (notice := reader.until("amber")["notice"]) != "nothing_to_cancel":

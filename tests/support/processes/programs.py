@@ -203,6 +203,14 @@ class Program:
             if line["event"] in events:
                 return line
 
+    def skip_unread(self) -> None:
+        """Move the events that have already arrived to `seen`, so that `until` returns only later ones."""
+        for _ in range(self._lines.qsize()):
+            if text := self._lines.get():
+                self.seen.append(parse_event(text))
+            else:
+                self._lines.put(text)  # `until` reports the exit.
+
     def type(self, text: str) -> None:
         """Write a line to standard input."""
         self.stdin.write(f"{text}\n")
