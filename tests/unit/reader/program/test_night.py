@@ -4,12 +4,20 @@ import pytest
 import trio
 
 from mesh.core.kinds import Kind, Lane, Operation, Role
-from mesh.payments.device.closing import reader_night
+from mesh.payments.device.closing import archive_drafts, reader_night
+from mesh.payments.entries.payment_methods import PaymentMethod
+from mesh.payments.entries.sale import Order, SaleBody, Tender
 from mesh.payments.running.device import open_device
+from mesh.payments.views.night.nights import find_nights
 from mesh.shell.system.runtime import Runtime
 from reader.program import night
+from reader.register.commands import Register
+from reader.register.drawer import load_drawer
+from tests.support.deadline import DEADLINE_S
 from tests.support.factory import Venue
 from tests.support.inline_threads import run_inline
+from tests.support.register.checkout import EUR
+from tests.support.register.money_log import line
 
 
 def keep_night(device, open_intents=list):
@@ -83,3 +91,35 @@ async def test_closed_register_lists_a_torn_credit_by_itself(tmp_path, world, ba
         ends = device.views.closes.shutdowns(device.certificate.serial)
         assert [tap.amount_minor for end in ends for tap in end.body.unfinished] == [5000] * is_closed
         assert reader_night(device.views, device.certificate).is_closed == is_closed
+
+
+async def sell_by_card(device, amount_minor):
+    payment = Tender(PaymentMethod.CARD, amount_minor, b"")
+    sale = SaleBody(1, bytes(16), Order(b"", 0, 0, 0, (line(amount_minor),)), (payment,))
+    await device.append(Lane.MONEY, Kind.SALE, sale.encode())
+
+
+async def test_shift_ends_when_the_office_archives_its_night(tmp_path, autojump_clock):
+    directory = Venue().device("bar", Role.READER, Role.MANAGER).write_directory(tmp_path / "bar")
+    async with open_device(directory, surroundings=Runtime(in_thread=run_inline)) as device:
+        await night.resume_night(device)
+        register = Register(device, await load_drawer(device), lambda: EUR, None)
+        keeper = night.NightKeeper(
+            device,
+            list,
+            lambda: False,
+            on_change=lambda: None,
+            on_closed_by_office=register.cashiers.sign_out_all,
+            end_shift=register.end_shift,
+        )
+        await sell_by_card(device, 650)
+        for draft in archive_drafts(find_nights(device.views)[0].end_body()):
+            await device.append(draft.lane, draft.kind, draft.body)
+        with trio.move_on_after(DEADLINE_S) as scope:
+            await keeper.follow(show=lambda reply: scope.cancel(), announce=lambda reply: None)
+
+        assert keeper.night.is_closed
+        closed = await register.drawer.closed_day(1)
+        assert closed is not None
+        assert closed.tenders[PaymentMethod.CARD].in_minor == 650
+        assert (await register.drawer.day()).is_empty

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -326,3 +327,16 @@ def test_zone_with_its_own_uplink_declines_a_wristband_that_the_ledger_has_block
         spent += b.pay(copy, CAP_MINOR)
         site.sync(b)
     assert spent == CAP_MINOR
+
+
+def test_metered_till_does_not_reissue_what_was_spent_at_another_site(site):
+    till, bar = site.readers
+    till.is_metered = True
+    till.restart()
+    lost, new = site.top_up(till, 5000), site.world.chip(0)
+    assert bar.pay(lost, 4000)
+    site.sync(bar)
+    till.replica.pull = partial(till.replica.pull, lanes=[Lane.CONTROL])  # A metered uplink downloads no sales.
+
+    assert till.reissue(lost, new) == 0
+    assert [red.refusal.reason for red in reds(till.screens)] == [DeclineReason.NOT_IN_THE_BOOKS]

@@ -1,5 +1,6 @@
 """The saved port and addresses."""
 
+import errno
 import os
 import shutil
 
@@ -8,11 +9,15 @@ import trio
 
 from mesh.core.kinds import Role
 from mesh.limits import CONFIRMED_CONTACTS_MAX, CONTACT_ADDRESSES_MAX, PEER_CACHE_BYTES_MAX, ZONE_CHARS_MAX
+from mesh.payments.running.device import open_device
 from mesh.replication.contacts import Contact
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net import peer_cache
+from mesh.shell.net.inbound import DEFAULT_PORTS
+from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.net.peer_cache import PEERS_FILE, PeerCache
 from mesh.shell.net.routes import dialable_addresses
+from mesh.shell.net.transport import BoundListeners
 from tests.support.factory import Venue
 
 ADDRESSES = tuple((f"fe80::{number + 1}", 65535) for number in range(CONTACT_ADDRESSES_MAX))
@@ -79,3 +84,39 @@ async def test_an_hour_of_changes_takes_few_writes_and_the_last_is_saved(tmp_pat
 @pytest.mark.parametrize("host", ["224.0.0.251", "0.0.0.0", "::", "::ffff:7f00:1"])
 def test_address_that_names_no_peer_is_never_dialled(host):
     assert dialable_addresses(None, (host, 7420)) == []
+
+
+class IdleListener(trio.abc.Listener):
+    async def accept(self):
+        await trio.sleep_forever()
+
+    async def aclose(self):
+        await trio.lowlevel.checkpoint()
+
+
+class BusyPorts:
+    """A transport without peers, on a machine where other programs use the ports in `taken`."""
+
+    def __init__(self, taken):
+        self._taken = taken
+
+    async def listen(self, host, port):
+        await trio.lowlevel.checkpoint()
+        if port in self._taken:
+            raise OSError(errno.EADDRINUSE, "the port is taken")
+        return BoundListeners([IdleListener()], port)
+
+
+async def port_at_start(directory, *, taken):
+    settings = NetworkSettings(Endpoint("here", 0), mdns=False, has_stable_port=True)
+    async with open_device(directory) as device, trio.open_nursery() as nursery:
+        port = await nursery.start(Network(device, settings, transport=BusyPorts(taken)).run)
+        nursery.cancel_scope.cancel()
+    return port
+
+
+async def test_device_keeps_its_port_when_an_earlier_one_becomes_free(tmp_path):
+    directory = Venue().device("bar", Role.READER).write_directory(tmp_path / "bar")
+    first, second = DEFAULT_PORTS[:2]
+    assert await port_at_start(directory, taken={first}) == second
+    assert await port_at_start(directory, taken=set()) == second
