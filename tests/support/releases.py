@@ -16,8 +16,9 @@ from tests.support.prerequisites import unless_system
 
 EARLY_RELEASES = ("13490da", "68aeeda")
 """These predate acknowledgement batches, supplements, receipt prints, quotas and the current automerge."""
-RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff", "e6bce949", "24ce76de", "ee4fa9aa")
-NEWEST_RELEASE = RELEASES[-1]
+RELEASES = (*EARLY_RELEASES, "73e99c44", "f832ccff", "e6bce949", "24ce76de", "f3c1a74c")
+PREVIOUS_RELEASE = "f3c1a74c"
+"""The release that users upgrade from. It is not the last of `RELEASES` once this version has been added to them."""
 HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
 """Early releases pin automerge 1.0.0rc1 (released.lock), which has no wheels for later Python versions."""
 
@@ -25,11 +26,11 @@ HAS_RELEASED_AUTOMERGE = sys.version_info < (3, 13)
 def releases_since(first):
     """Return `first` and each later release as test parameters.
 
-    All but the oldest and the newest of them are soaks, so that CI does not grow with each release.
+    All but `first` and the previous release are soaks, so that CI does not grow with each release.
     """
     parameters = []
     for release in RELEASES[RELEASES.index(first) :]:
-        marks = () if release in {first, NEWEST_RELEASE} else pytest.mark.soak
+        marks = () if release in {first, PREVIOUS_RELEASE} else pytest.mark.soak
         parameters.append(pytest.param(release, marks=marks))
     return parameters
 

@@ -9,7 +9,7 @@ from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.views.config.automerge_document import ConfigFields, make_initial_change
 from tests.support.processes import document_replica
 from tests.support.processes.programs import Program
-from tests.support.releases import EARLY_RELEASES, NEWEST_RELEASE, unpack
+from tests.support.releases import EARLY_RELEASES, PREVIOUS_RELEASE, unpack
 from tests.support.tiers import first_is_quick
 
 ZONES = ("north", "south", "east", "west")
@@ -48,7 +48,7 @@ def edit_concurrently(seed, released):
 @pytest.mark.parametrize(
     "seeds", [*first_is_quick([range(3), range(3, 10)]), pytest.param(range(10, 40), marks=pytest.mark.soak)], ids=str
 )
-@pytest.mark.parametrize("release", [*EARLY_RELEASES, NEWEST_RELEASE])
+@pytest.mark.parametrize("release", [*EARLY_RELEASES, PREVIOUS_RELEASE])
 def test_concurrent_edits_by_both_versions_merge_to_the_same_document(release, seeds, tmp_path):
     with Program(f"{document_replica.__name__}:serve", tree=unpack(release, tmp_path / release)) as released:
         for seed in seeds:
