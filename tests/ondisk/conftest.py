@@ -1,3 +1,3 @@
 import pytest
 
-pytest.register_assert_rewrite("tests.ondisk.recorded_reports")
+pytest.register_assert_rewrite("tests.ondisk.figures", "tests.ondisk.recorded_reports")

@@ -1,12 +1,10 @@
-"""Compare what this version reports about a recorded event with what its release printed."""
+"""Compare what this version reports about a recorded event with what its release printed. See `figures.py`."""
 
 import json
-import re
 
-from tests.support.releases import assert_includes
+from tests.ondisk.figures import assert_same_json, assert_same_text
 
-CLOCK_KEYS = {"unix_ms", "newest_ms", "presence"}
-CLOCK_TEXT = re.compile(r"Last update|gateway is not running|gateway +(Running|Silent)|A silent gateway")
+CLOCK_KEYS = frozenset({"unix_ms", "newest_ms", "presence"})
 
 
 def totals(event, *names):
@@ -15,52 +13,35 @@ def totals(event, *names):
     return [summary[f"{name}_minor"] for name in names]
 
 
-def without_clock_keys(document):
-    """Drop the members of a JSON object that depend on when the command runs."""
-    ignored = CLOCK_KEYS | ({"text"} if CLOCK_TEXT.search(document.get("text", "")) else set())
-    return {key: value for key, value in document.items() if key not in ignored}
+def parse_json_lines(output):
+    return [json.loads(line) for line in output.splitlines()]
 
 
-def without_clock_text(output):
-    """Return the words of each line that does not depend on the clock. Times of earlier days are printed with dates."""
-    lines = re.sub(r"\d{4}-\d\d-\d\d ", "", output).splitlines()
-    return [line.split() for line in lines if not CLOCK_TEXT.search(line)]
+def without_gateway_row(night_report):
+    """Drop the row of the device named "gateway", whose backlog becomes unknown as its last heartbeat ages."""
+    return "\n".join(line for line in night_report.splitlines() if not line.startswith("  gateway  "))
 
 
-def without_closing_steps(journal):
-    """Drop what the journal has gained beside its balances: the result, and the steps of the closing."""
-    journal = re.sub(r"Result, earned less lost: .*\n", "", journal)
-    return re.sub(
-        r"settle the open items \('tapmesh night finish'\); |; enter the cash and card totals \(.*?\)", "", journal
-    )
+def assert_same_device_reports(event):
+    """Repeat the commands that `make_event.save` recorded."""
+    for command, device, lines in json.loads((event.directory / "reports.json").read_bytes()):
+        assert_same_json(event.report(command, device), lines, command)
 
 
-def with_current_wording(recorded):
-    """A doubt's warning names the closing, and the sum of adjusted top-ups includes ticket credit."""
-    for earlier in (
-        r"Check whether [\w ]+\. To accept or reject it, run at the office: tapmesh adjust missing-taps",
-        "To settle it, run at the office: tapmesh tickets charge",
-    ):
-        recorded = re.sub(earlier, "Once the event has ended, run at the office: tapmesh night finish", recorded)
-    recorded = re.sub(r"Reimbursed by the venue(?=[^\\]*a manager made a correction)", "Correction", recorded)
-    return recorded.replace("less payouts, as cash", "less payouts")
-
-
-def assert_same_reports(event, *, predates_closing_steps=True):
-    recorded = json.loads(with_current_wording((event.directory / "office.json").read_text("utf-8")))
+def assert_same_output(event, recorded, *, values=frozenset()):
+    """Repeat the commands that `make_adjusted_event.record_output` recorded."""
     for command, output in recorded["printed"].items():
         printed = event.print_report(command, recorded["numbers"])
-        if predates_closing_steps and command.startswith("settlement journal"):
-            printed = without_closing_steps(printed)
         if command.endswith("--json"):
-            expected = [json.loads(line, object_hook=without_clock_keys) for line in output.splitlines()]
-            assert_includes([json.loads(line) for line in printed.splitlines()], expected, command)
-        elif command.startswith(("night --dir", "settlement show")):
-            assert without_clock_text(printed) == without_clock_text(output), command
+            assert_same_json(parse_json_lines(printed), parse_json_lines(output), command, clock_keys=CLOCK_KEYS)
+        elif command.startswith("night --dir"):
+            assert_same_text(printed, without_gateway_row(output), command, values=values)
         else:
-            assert printed == output, command
-    for command, device, lines in json.loads(
-        with_current_wording((event.directory / "reports.json").read_text("utf-8"))
-    ):
-        assert_includes(event.report(command, device), lines, command)
+            assert_same_text(printed, output, command, values=values)
+
+
+def assert_same_reports(event, *, values=frozenset()):
+    """Repeat every recorded command. `values` are the cells to compare, besides numbers, where there is no JSON."""
+    assert_same_output(event, json.loads((event.directory / "office.json").read_bytes()), values=values)
+    assert_same_device_reports(event)
     event.run("settlement", "verify", "--dir", event.directory / "settlement")

@@ -41,7 +41,8 @@ def event(tmp_path, monkeypatch):
 
 
 def test_read_only_commands_print_what_the_release_printed(event):
-    assert_same_reports(event)
+    payer = {"Riverside e.V.", "DE02 1203 0000 0000 2020 51"}
+    assert_same_reports(event, values={"Anna", "Ben (supervisor)", "Bar A", "Gate B", "Beer", *payer})
 
 
 def test_remaining_credit_loads_once_and_every_guest_is_paid_once(event, tmp_path):

@@ -59,7 +59,7 @@ def test_recording_has_every_new_entry_kind_and_label(event):
 
 
 def test_read_only_commands_print_what_the_release_printed(event):
-    assert_same_reports(event, predates_closing_steps=False)
+    assert_same_reports(event)
 
 
 @pytest.fixture

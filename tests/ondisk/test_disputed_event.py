@@ -17,6 +17,7 @@ import psycopg
 import pytest
 
 from mesh.payments.views.wristbands.number import wristband_number
+from tests.ondisk.figures import assert_same_json, table_rows
 from tests.support.night.closing import tapmesh
 from tests.support.processes.deployment import (
     Reader,
@@ -28,7 +29,6 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.event import unpack_event
 from tests.support.processes.programs import eventually, unwrap
-from tests.support.releases import assert_includes
 
 BALANCES = [10_000, 5000 - 200, 4000 - 650, 6000 - 3900, 2000 - 300, 3000 - 800 - 1200]
 ACCOUNTS = {
@@ -77,7 +77,7 @@ def test_ledger_and_devices_report_what_the_release_did(event):
                 cases.sort(key=itemgetter("card"))
                 for case in cases:
                     del case["at_risk_minor"]  # The release included resolved cases, losses and reissues.
-        assert_includes(current, recorded, command)
+        assert_same_json(current, recorded, command)
     (ledger,) = event.report("settlement show", "settlement")
     assert (ledger["accounts"], [row["left_minor"] for row in ledger["left"]]) == (ACCOUNTS, BALANCES)
     (night,) = event.report("night", "bar-a")
@@ -105,10 +105,13 @@ def test_archive_and_ledger_give_the_gateways_reports(event):
 
 
 def test_night_shows_each_amount_once(event):
-    text = unwrap(event.run("night", "--dir", event.directory / "gateway"))
-    assert "(on wristbands) EUR 229.50" in text and "Sales settled EUR 130.48" in text
-    assert "payouts EUR 320.00 Cash, card and voucher sales EUR 2.98 Lost EUR 30.00 In suspense EUR 7.00" in text
-    assert "another EUR 17.00 at risk" in text and "100.00 at risk" not in text
+    text = event.run("night", "--dir", event.directory / "gateway")
+    where_it_is = ["229.50", "0.00", "0.00", "0.00", "130.48", "359.98"]
+    where_it_came_from = ["320.00", "2.98", "30.00", "7.00", "359.98"]
+    expected = [[f"EUR {amount}"] for amount in (*where_it_is, *where_it_came_from)]
+    assert table_rows(text)[: len(expected)] == expected
+    assert "EUR 17.00" in unwrap(text), "at risk in the open cases"
+    assert "100.00" not in text, "the balance of a reissued wristband is not at risk"
 
 
 @pytest.mark.full

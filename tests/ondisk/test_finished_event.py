@@ -17,11 +17,12 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from mesh.core.codec import decode_array
+from tests.ondisk.figures import assert_same_json
 from tests.ondisk.make_finished_event import Festival
+from tests.ondisk.recorded_reports import assert_same_device_reports
 from tests.support.processes.deployment import Reader
 from tests.support.processes.event import unpack_event
 from tests.support.processes.programs import eventually
-from tests.support.releases import assert_includes
 
 pytestmark = pytest.mark.full
 DUE_TO_TRADER = 1350 - 135 - 8000
@@ -43,10 +44,9 @@ def contents(directory):
 
 
 def test_reports_are_those_of_the_release_and_its_evidence_verifies(event, tmp_path):
-    for command, device, recorded in json.loads((tmp_path / "reports.json").read_bytes()):
-        assert_includes(event.report(command, device), recorded, command)
+    assert_same_device_reports(event)
     for command, recorded in json.loads((tmp_path / "office.json").read_bytes()).items():
-        assert_includes(json.loads(event.office(*command.split(), "--json")), recorded, command)
+        assert_same_json(json.loads(event.office(*command.split(), "--json")), recorded, command)
     assert totals(event) == [1350, 1350 + 1600, 2000, 1700, 0]
     event.run("settlement", "verify", "--dir", tmp_path / "settlement")
     options = ("--root", tmp_path / "gateway" / "root.pem", "--json")

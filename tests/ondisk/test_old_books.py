@@ -98,8 +98,8 @@ def test_read_only_commands_report_an_outdated_ledger_without_changing_it(path: 
     before = path.read_bytes()
     with closing(SqliteLedger(path, ROOT, read_only=True)) as ledger:
         lines = list(format_ledger(ledger, now_ms=0))
+        assert ledger_report(ledger)["balanced"]
     assert "earlier version" in lines[0] and "start the settlement service" in lines[0]
-    assert "  The ledger balances." in lines
     with pytest.raises(LedgerOutdated, match="No entries are lost"):
         audit(path.parent, ROOT)
     assert path.read_bytes() == before

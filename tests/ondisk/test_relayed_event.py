@@ -3,8 +3,6 @@
 Ann topped up 30.00, and spent 6.00 and 13.00. The backend rejected the second sale.
 """
 
-import json
-
 import pytest
 
 from mesh.office.hosted import HostedState, read_hosted_state
@@ -19,10 +17,10 @@ from tests.ondisk.make_relayed_event import (
     start_ledger,
 )
 from tests.ondisk.make_team_event import TeamFestival
+from tests.ondisk.recorded_reports import assert_same_device_reports
 from tests.support.processes.deployment import peer_option
 from tests.support.processes.event import unpack_event
 from tests.support.processes.programs import eventually
-from tests.support.releases import assert_includes
 
 pytestmark = pytest.mark.full
 
@@ -39,8 +37,7 @@ def test_settings_heartbeats_and_reports_are_those_of_the_release(event):
     assert read_hosted_state(event.directory / REGISTER) is HostedState.COPIED
     assert has_relayed_heartbeat(event.directory / REGISTER)
     assert reported_rejections(event.directory / LEDGER) == {("sale", "Office register", 1300)}
-    for command, device, recorded in json.loads((event.directory / "reports.json").read_bytes()):
-        assert_includes(event.report(command, device), recorded, command)
+    assert_same_device_reports(event)
 
 
 def test_only_the_dead_letter_is_sent_again_and_the_register_continues(event):

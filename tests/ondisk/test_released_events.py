@@ -12,10 +12,10 @@ import pytest
 from gateway.fiscal.export import check_export
 from gateway.fiscal.outbox import open_outbox, open_outbox_read_only
 from mesh.shell.identity.keys import load_identity
+from tests.ondisk.figures import assert_same_json
 from tests.support.processes.deployment import use_database
 from tests.support.processes.event import phone_address, unpack_event
 from tests.support.processes.programs import eventually
-from tests.support.releases import assert_includes
 from tests.support.settlement.postgres import postgres
 
 
@@ -31,7 +31,7 @@ def test_reports_are_those_of_the_released_version(event):
             # 68aeeda left out a voucher of 6.00, and cash sales of 20.80 less a refund of 6.00.
             recorded[0]["sold"][0]["owed_minor"] += 600
             recorded[0]["cash"][0]["box_minor"] += 1480
-        assert_includes(event.report(command, device), recorded, command)
+        assert_same_json(event.report(command, device), recorded, command)
     event.run("settlement", "verify", "--dir", event.directory / "settlement")
 
 

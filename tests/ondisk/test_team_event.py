@@ -18,6 +18,7 @@ from contextlib import closing
 import pytest
 
 from mesh.shell.system.file_identity import identify_file
+from tests.ondisk.figures import journal_postings
 from tests.ondisk.make_adjusted_event import ACCOUNTS
 from tests.ondisk.make_team_event import TICKETS, TeamFestival, download_journal, open_second_night
 from tests.ondisk.recorded_reports import assert_same_reports, totals
@@ -43,7 +44,8 @@ def event(tmp_path, monkeypatch):
 
 
 def test_read_only_commands_print_what_the_release_printed(event):
-    assert_same_reports(event)
+    bars = {"Main", "Truck", "Bar A", "Mobile", "wristband, cash", "wristband, card, voucher"}
+    assert_same_reports(event, values={"12 per 10m", *bars})
 
 
 def test_office_keeps_its_pairings_changes_and_account_numbers(event, tmp_path):
@@ -54,7 +56,8 @@ def test_office_keeps_its_pairings_changes_and_account_numbers(event, tmp_path):
     cookies = json.loads((tmp_path / "cookies.json").read_bytes())
     with event.share_office() as (organiser, address):
         journal = download_journal(organiser)
-        assert journal == (tmp_path / "journal.csv").read_bytes() and b",8400" in journal
+        assert journal_postings(journal) == journal_postings((tmp_path / "journal.csv").read_bytes())
+        assert b",8400" in journal
         for name, pages in PAGES.items():
             with closing(OfficeBrowser(f"{address}#", certificate=event.certificate)) as browser:
                 browser.http.cookies.update(cookies[name])

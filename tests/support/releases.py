@@ -94,15 +94,3 @@ def _write_metadata(directory):
     entry_points.read_dict(tomllib.loads((directory / "pyproject.toml").read_text())["project"]["entry-points"])
     with (metadata / "entry_points.txt").open("w") as file:
         entry_points.write(file)
-
-
-def assert_includes(current, recorded, path):
-    """Compare JSON values, allowing only for keys that later versions add."""
-    if isinstance(recorded, dict):
-        for key, value in recorded.items():
-            assert_includes(current[key], value, f"{path}.{key}")
-    elif isinstance(recorded, list):
-        for index, pair in enumerate(zip(current, recorded, strict=True)):
-            assert_includes(*pair, f"{path}[{index}]")
-    else:
-        assert current == recorded, path
