@@ -216,13 +216,9 @@ def pay_out(event, numbers):
     event.publish("venue", "publish", "--ledger", event.ledger)
 
 
-def record_output(event, numbers, with_json, without_json=()):
-    commands = (*with_json, *(f"{command} --json" for command in with_json), *without_json)
-    return {"numbers": numbers, "printed": {command: event.print_report(command, numbers) for command in commands}}
-
-
 def save_output(event, numbers, with_json, without_json):
-    recorded = record_output(event, numbers, with_json, without_json)
+    commands = (*with_json, *(f"{command} --json" for command in with_json), *without_json)
+    recorded = {"numbers": numbers, "printed": {command: event.print_report(command, numbers) for command in commands}}
     (event.directory / "office.json").write_text(json.dumps(recorded, indent=1) + "\n", encoding="utf-8")
 
 

@@ -1,7 +1,7 @@
 """Record accounting rules 7 and a ledger that the office hosted: `python -m tests.ondisk.make_crew_event COMMIT`.
 
-The result, `events/COMMIT-crew.tar.gz`, is committed. Never regenerate it. Its keys protect nothing.
-`test_crew_event.py` states what each guest paid and received.
+It needs PostgreSQL. The result, `events/COMMIT-crew.tar.gz`, is committed. Never regenerate it. Its keys protect
+nothing. `test_crew_event.py` states what each guest paid and received.
 """
 
 import json
@@ -15,6 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.ondisk.make_adjusted_event import REPORTS, save_output
+from tests.ondisk.make_disputed_event import save_postgres_ledger
 from tests.ondisk.make_event import save
 from tests.ondisk.make_reopened_event import DURING_WRITE, archive_night, interrupt_void, join
 from tests.ondisk.make_team_event import TeamFestival
@@ -184,6 +185,7 @@ def record(commit, scratch):
         browser.wait_for("/sales", "Beer")  # This saves the cache of sales.
     event.certificate.unlink()  # It is valid only between two dates. The office creates another.
     save_output(event, event.numbers, READ_ONLY_COMMANDS, ())
+    save_postgres_ledger(event, scratch)
     save(event, f"{commit}-crew", REPORTS)
 
 

@@ -10,7 +10,7 @@ import shutil
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.ondisk.make_event import dump_database, save
+from tests.ondisk.make_event import dump_ledger, save
 from tests.support.hardware.network_printer import NetworkPrinter
 from tests.support.processes.deployment import (
     HOST,
@@ -186,10 +186,7 @@ def save_postgres_ledger(night, scratch):
     with postgres(shutil.which) as server:
         use_database(home, server.address())
         night.run("settlement", "migrate", "--dir", home)
-        ((schema,),) = server.execute("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'tapmesh%'")
-        # These columns name this machine.
-        server.execute(f"UPDATE {schema}.lease SET holder = ''", f"UPDATE {schema}.store SET writer = ''")
-        (night.directory / "ledger.sql").write_text(dump_database(server), encoding="utf-8")
+        (night.directory / "ledger.sql").write_text(dump_ledger(server), encoding="utf-8")
 
 
 def record(scratch):

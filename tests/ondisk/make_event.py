@@ -108,6 +108,14 @@ def dump_database(server):
     return "".join(line for line in dump.splitlines(keepends=True) if not line.startswith(("--", "\\", "\n")))
 
 
+def dump_ledger(server):
+    """Return the SQL statements that recreate a ledger."""
+    ((schema,),) = server.execute("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'tapmesh%'")
+    # These columns name this machine.
+    server.execute(f"UPDATE {schema}.lease SET holder = ''", f"UPDATE {schema}.store SET writer = ''")
+    return dump_database(server)
+
+
 def save(event, name, reports):
     """Write `events/NAME.tar.gz` with the event's files, and with what its version prints for `reports`."""
 

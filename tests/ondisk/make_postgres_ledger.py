@@ -6,11 +6,11 @@ of the recorded event of 68aeeda, so that `test_released_events.py` can continue
 
 import gzip
 import shutil
-import subprocess
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from gateway.settlement.postgres.schema import SCHEMA_VERSION
+from tests.ondisk.make_event import dump_ledger
 from tests.support.processes.deployment import use_database
 from tests.support.processes.event import unpack_event
 from tests.support.settlement.postgres import postgres
@@ -20,11 +20,7 @@ def main():
     with TemporaryDirectory() as scratch, unpack_event("68aeeda", Path(scratch)) as event, postgres(shutil.which) as db:
         use_database(event.directory / "settlement", db.address())
         event.run("settlement", "migrate", "--dir", event.directory / "settlement")
-        ((schema,),) = db.execute("SELECT nspname FROM pg_namespace WHERE nspname LIKE 'tapmesh%'")
-        # These columns name this machine.
-        db.execute(f"UPDATE {schema}.lease SET holder = ''", f"UPDATE {schema}.store SET writer = ''")
-        dump = subprocess.check_output(["pg_dump", "--no-owner", "--inserts", db.address()])
-    statements = b"".join(line for line in dump.splitlines(keepends=True) if not line.startswith((b"--", b"\\")))
+        statements = dump_ledger(db).encode()
     with (Path(__file__).with_name("postgres_ledgers") / f"{SCHEMA_VERSION}.sql.gz").open("xb") as file:
         file.write(gzip.compress(statements, mtime=0))
 

@@ -28,8 +28,9 @@ def assert_same_device_reports(event):
         assert_same_json(event.report(command, device), lines, command)
 
 
-def assert_same_output(event, recorded, *, values=frozenset()):
-    """Repeat the commands that `make_adjusted_event.record_output` recorded."""
+def assert_same_reports(event, *, values=frozenset()):
+    """Repeat every recorded command. `values` are the cells to compare, besides numbers, where there is no JSON."""
+    recorded = json.loads((event.directory / "office.json").read_bytes())
     for command, output in recorded["printed"].items():
         printed = event.print_report(command, recorded["numbers"])
         if command.endswith("--json"):
@@ -38,10 +39,5 @@ def assert_same_output(event, recorded, *, values=frozenset()):
             assert_same_text(printed, without_gateway_row(output), command, values=values)
         else:
             assert_same_text(printed, output, command, values=values)
-
-
-def assert_same_reports(event, *, values=frozenset()):
-    """Repeat every recorded command. `values` are the cells to compare, besides numbers, where there is no JSON."""
-    assert_same_output(event, json.loads((event.directory / "office.json").read_bytes()), values=values)
     assert_same_device_reports(event)
     event.run("settlement", "verify", "--dir", event.directory / "settlement")

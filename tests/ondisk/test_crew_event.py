@@ -1,4 +1,4 @@
-"""Accounting rules 7 and the hosted ledger of 8ee07756 open whole, and continue. See `make_crew_event.py`.
+"""Accounting rules 7, a hosted ledger and one on PostgreSQL open whole, and continue. See `make_crew_event.py`.
 
 A beer costs 6.00 plus 2.00 for the cup, and fries cost 4.00. Tess has the register Truck and the till Booth.
 
@@ -35,10 +35,10 @@ OWED = {"ann": 1800 + 400, "cem": 2000, "deb": 1700, "eve": 1600, "fay": 2000}
 TOTALS = ("paid_in", "bank_payouts", "owed")
 
 
-@pytest.fixture
-def event(tmp_path, monkeypatch):
+@pytest.fixture(params=["8ee07756", "f3c1a74c"])
+def event(request, tmp_path, monkeypatch):
     monkeypatch.setenv("TZ", "UTC")
-    with TeamFestival(unpack_event("8ee07756-crew", tmp_path).directory) as unpacked:
+    with TeamFestival(unpack_event(f"{request.param}-crew", tmp_path).directory) as unpacked:
         yield unpacked
 
 
@@ -106,3 +106,21 @@ def test_office_keeps_its_files_and_the_till_honours_allowances_and_blocks(event
     assert event.tap("payout", "ann") == 400
     assert event.tap("order fries", "ann") == 0
     eventually(lambda: totals(event, *TOTALS) == [12000, 1500, sum(OWED.values()) - OWED["ann"] - 400])
+
+
+@pytest.mark.parametrize("event", ["f3c1a74c"], indirect=True)
+def test_postgres_ledger_reports_the_same_and_settles_a_new_sale_once(event, database_address):
+    event.move_to_postgres(database_address)
+    assert_same_reports(event)
+    (before,) = event.report("settlement show", "settlement")
+
+    event.open()
+    event.publish("night", "end-event", "--undo", peer_option(event.bar))
+    open_second_night(event)
+    assert event.tap("order fries", "cem") == OWED["cem"] - 400
+    event.wait_until_settled()
+
+    (after,) = event.report("settlement show", "settlement")
+    assert (after["taps"], after["sales_minor"]) == (before["taps"] + 1, before["sales_minor"] + 400)
+    assert totals(event, *TOTALS) == [12000, 1500, sum(OWED.values()) - 400]
+    event.run("settlement", "verify", "--dir", event.directory / "settlement")

@@ -13,7 +13,6 @@ checked     60.00    35.00, 4.00, 7.00                       the 7.00 is after t
 import json
 from operator import itemgetter
 
-import psycopg
 import pytest
 
 from mesh.payments.views.wristbands.number import wristband_number
@@ -25,7 +24,6 @@ from tests.support.processes.deployment import (
     port_of,
     start_gateway,
     start_settlement,
-    use_database,
 )
 from tests.support.processes.event import unpack_event
 from tests.support.processes.programs import eventually, unwrap
@@ -50,15 +48,6 @@ def event(tmp_path):
     with unpack_event("73e99c44-disputed", tmp_path) as unpacked:
         unpacked.numbers = json.loads((tmp_path / "wristbands.json").read_bytes())
         yield unpacked
-
-
-def move_to_postgres(event, address):
-    """Replace the ledger with the PostgreSQL copy that the release made of it."""
-    with psycopg.connect(address, autocommit=True) as connection:
-        connection.execute((event.directory / "ledger.sql").read_bytes())
-    for file in (event.directory / "settlement").glob("settlement.db*"):
-        file.unlink()
-    use_database(event.directory / "settlement", address)
 
 
 def assert_risks(event, cases):
@@ -138,6 +127,6 @@ def test_second_night_continues(event):
 
 @pytest.mark.full
 def test_postgres_ledger_opens_whole_and_continues(event, database_address):
-    move_to_postgres(event, database_address)
+    event.move_to_postgres(database_address)
     test_ledger_and_devices_report_what_the_release_did(event)
     test_second_night_continues(event)

@@ -4,10 +4,12 @@ import json
 import subprocess
 from contextlib import ExitStack
 
+import psycopg
+
 from tests.support.hardware.wristbands import until_gone
 from tests.support.paths import TREE
 from tests.support.processes.commands import CARD_TERMINAL, TAPMESH
-from tests.support.processes.deployment import LISTEN
+from tests.support.processes.deployment import LISTEN, use_database
 from tests.support.processes.programs import Program, eventually, free_udp_port, run_ok
 
 
@@ -77,6 +79,14 @@ class Event(ExitStack):
         """Return the JSON lines that a reporting command prints for a device."""
         output = self.run(*command.split(), "--dir", self.directory / device, "--json")
         return [json.loads(line) for line in output.splitlines()]
+
+    def move_to_postgres(self, address):
+        """Replace the ledger with `ledger.sql`, the PostgreSQL copy that a release made of it."""
+        with psycopg.connect(address, autocommit=True) as connection:
+            connection.execute((self.directory / "ledger.sql").read_bytes())
+        for file in (self.directory / "settlement").glob("settlement.db*"):
+            file.unlink()
+        use_database(self.directory / "settlement", address)
 
 
 def unpack_event(commit, directory):
