@@ -20,6 +20,7 @@ from tests.support.browser.staff_pictures import picture_staff_page
 from tests.support.browser.touch_screen import Fingers
 from tests.support.guest_page import GuestEvent, create_office, serving
 from tests.support.register.price_lists import OFTEN, products
+from tests.support.wording import Headline, Prompt
 
 OUTPUT: Final = Path(__file__).resolve().parents[1] / "docs" / "pictures"
 BYTES_MAX: Final = 150_000
@@ -27,13 +28,13 @@ BROWSER_OPTIONS: Final = ("--autoplay-policy=no-user-gesture-required", "--disab
 CHOICES: Final = (Choice.SALE, Choice.TOP_UP, Choice.VOID)
 PAYMENT_METHODS: Final = ("cash", "card")
 SERVE: Final = "Serve 2 Beer 0.4, 1 Water 0.5, 1 Fries."
-PAID: Final = Panel(Light.GREEN, "PAID", "EUR 24.50", "Your balance: EUR 14.50", SERVE, CHOICES)
+PAID: Final = Panel(Light.GREEN, Headline.PAID, "EUR 24.50", "Your balance: EUR 14.50", SERVE, CHOICES)
 TO_PAY: Final = Panel(
-    *(Light.PLAIN, "TO PAY", "EUR 24.50", "Tap your wristband.", SERVE.removeprefix("Serve ")),
+    *(Light.PLAIN, Headline.TO_PAY, "EUR 24.50", f"{Prompt.TAP_WRISTBAND}.", SERVE.removeprefix("Serve ")),
     (*PAYMENT_METHODS, "part", Choice.CANCEL),
 )
 BALANCE: Final = Panel(
-    *(Light.PLAIN, "BALANCE", "EUR 14.50", "This is your balance.", "Wristband 3f9a-77c2", CHOICES),
+    *(Light.PLAIN, Headline.BALANCE, "EUR 14.50", "This is your balance.", "Wristband 3f9a-77c2", CHOICES),
     table=(
         ("22:31", "Forest bar", "−24.50", "14.50"),
         ("21:58", "Beach bar", "−9.00", "39.00"),

@@ -17,6 +17,7 @@ from mesh.payments.entries.rules import RULES_ADJUSTMENTS, RULES_LATEST
 from mesh.testing.disk import Disk, DiskVfs, Error, Failure, Fate, Operation
 from tests.crash.ledger_lives import LedgerLives, late_credit_workload, open_ledger, run_step, workload
 from tests.crash.sweep import DiskDefect, assert_no_violations, failures, power_cuts, power_cuts_in_recovery
+from tests.support.wording import Effect
 
 FATES = list(Fate)
 
@@ -134,6 +135,6 @@ def test_database_of_another_program_is_refused_and_keeps_every_byte(tmp_path: P
     database.execute("CREATE TABLE photos (name TEXT)")
     database.close()
     before = path.read_bytes()
-    with pytest.raises(LedgerDamaged, match="nothing was changed"):
+    with pytest.raises(LedgerDamaged, match=Effect.NOTHING_CHANGED.lower()):
         SqliteLedger(path, workload().venue.root)
     assert path.read_bytes() == before

@@ -18,6 +18,7 @@ from reader.tap.events import Green, Red
 from reader.wristbands.authorisation import DeclineReason
 from tests.crash.bar_lives import START_MINOR, Bar, InitialState, Life, prepare_venue
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
+from tests.support.wording import Effect
 
 WELL_S: Final = (0.001, 0.012)
 SLOW_S: Final = (0.5, 0.5)
@@ -58,7 +59,7 @@ def test_full_storage_takes_no_order_until_there_is_room_again(bar: Bar, evening
         bar.machine.free_bytes = FREE_BYTES_MIN - 1
         await trio.sleep(2 * POLL_INTERVAL_S)
         said = await refused(life, evening.band)
-        assert "storage is full" in said and "Nothing was charged" in said and "another reader" in said
+        assert "storage is full" in said and Effect.NOTHING_CHARGED in said and "another reader" in said
         bar.machine.free_bytes = FREE_BYTES_MIN
         await trio.sleep(2 * POLL_INTERVAL_S)
         await sold(life, evening.band)
@@ -85,7 +86,7 @@ def test_storage_that_takes_half_a_second_takes_no_order_until_it_is_quick_again
         bar.machine.sync_s = SLOW_S
         await sold(life, evening.band)  # The sale that reveals the slow disk still completes.
         said = await refused(life, evening.band)
-        assert "too slow" in said and "Nothing was charged" in said and "another reader" in said
+        assert "too slow" in said and Effect.NOTHING_CHARGED in said and "another reader" in said
         assert [fault.code for fault in life.device.faults.current()] == ["disk_slow"]
         bar.machine.sync_s = WELL_S
         await trio.sleep(3 * POLL_INTERVAL_S)

@@ -17,6 +17,7 @@ from tests.support.processes.commands import TAPMESH, VENUE
 from tests.support.processes.deployment import Reader, create_office, enrol
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import run, run_ok
+from tests.support.wording import Button, Headline, Prompt
 
 __all__ = ["hold_panels"]
 
@@ -46,7 +47,9 @@ def scan_guest_link(staff, number, *camera):
 
 
 def replace_wristband(staff, number, *proof):
-    Fingers(staff.page).touch("More", "Wristbands", "Replace wristband", *number.replace("-", ""), "OK", *proof)
+    Fingers(staff.page).touch(
+        Button.MORE, Button.WRISTBANDS, "Replace wristband", *number.replace("-", ""), "OK", *proof
+    )
     staff.touch("OK")
 
 
@@ -79,13 +82,13 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     assert "unknown command" in till.request(f"reisue {number} code {code}", "refused")["reason"]
     staff.reads("Unknown command")
     replace_wristband(staff, number, "Enter access code", *code.replace("-", ""))
-    staff.sees("plain", "BALANCE TRANSFER")
+    staff.sees("plain", Headline.BALANCE_TRANSFER)
     till.present("second")
     second = till.program.until("green")["wristband"]
     till.remove_wristband()
     scan_guest_link(staff, second, *camera)
     replace_wristband(staff, second, "Manager override", *pin)
-    staff.sees("plain", "BALANCE TRANSFER")
+    staff.sees("plain", Headline.BALANCE_TRANSFER)
     till.present("third")
     assert till.program.until("green")["balance_minor"] == 2000
 
@@ -93,7 +96,7 @@ def test_code_is_shown_on_request_and_guards_a_replacement(tmp_path, stack, requ
     bar.start("--screen=0")
     at_bar = InspectedScreen(browser.open(bar.program.first("screen")["address"], 800, 480), gallery)
     bar.present()
-    at_bar.sees("plain", "BALANCE")
+    at_bar.sees("plain", Headline.BALANCE)
     assert code not in at_bar.text("body")
     at_bar.choose("Access code")
     at_bar.reads(f"Wristband {number}, access code {code}")
@@ -117,17 +120,17 @@ def test_offline_payout_after_the_event_needs_the_managers_pin(tmp_path, stack, 
     browser, gallery = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile")), Gallery(None)
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
     till.tap("topup 20")
-    staff.reads("TOPPED UP")
+    staff.reads(Headline.TOPPED_UP)
 
-    Fingers(staff.page).touch("More", "Wristbands", "Payout")
-    staff.reads("Opening float")
+    Fingers(staff.page).touch(Button.MORE, Button.WRISTBANDS, "Payout")
+    staff.reads(Prompt.OPENING_FLOAT)
     staff.touch(*"50", "OK")
     staff.sees("plain", "PAYOUT")
     till.present()
     assert till.program.until("red")["reason"] == "check_unanswered"
     staff.reads("the event has ended")
     till.remove_wristband()
-    staff.touch("More", "Wristbands", "Payout with PIN", *pin, "OK")
+    staff.touch(Button.MORE, Button.WRISTBANDS, "Payout with PIN", *pin, "OK")
     staff.sees("plain", "PAYOUT")
     till.present()
     assert till.program.until("green")["amount_minor"] == 2000
@@ -143,7 +146,7 @@ def test_guest_link_faces_the_guest_and_leaves_when_the_next_order_is_entered(tm
     browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), Gallery(None))
     till.request("float 100")
-    for image, touches in (("first", ["7"]), ("second", ["More", "Top up"])):
+    for image, touches in (("first", ["7"]), ("second", [Button.MORE, Button.TOP_UP])):
         until_guest_link(staff, till.tap("topup 20", image)["wristband"])
         Fingers(staff.page).touch(*touches)
         assert staff.page.run("document.querySelector('.qr').hidden") and "access code" not in staff.text("body")
@@ -152,7 +155,7 @@ def test_guest_link_faces_the_guest_and_leaves_when_the_next_order_is_entered(tm
     Fingers(staff.page).touch("20")
     staff.sees("plain", "TOP-UP")
     till.present("third")
-    facing.sees("green", "TOPPED UP")
+    facing.sees("green", Headline.TOPPED_UP)
     expire_panels()
     facing.page.until("!document.querySelector('.qr').hidden")
     assert scan(facing, require_program("zbarimg"), tmp_path / "screen.png").startswith(f"{PAGE}#")

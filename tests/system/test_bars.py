@@ -15,6 +15,7 @@ from tests.support.processes.deployment import HOST, Reader, create_office, peer
 from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import eventually, run_ok
 from tests.support.processes.terminal import on_terminal
+from tests.support.wording import Button, Headline
 
 __all__ = ["hold_panels"]
 
@@ -111,11 +112,11 @@ def test_pages_follow_the_bar_and_a_desk_stays_on_top_ups(festival, require_prog
     register = festival.add("One", "--kind=bar", "--bar=Main", options=("--screen", "0"))
     with Chromium(require_program("chromium"), tmp_path / "profile") as browser:
         staff = Fingers(browser.open(register.program.first("screen")["address"], 800, 480))
-        staff.touch("Cola", "Pay")
-        staff.sees("plain", "TO PAY")
-        staff.reads("Card")
-        assert "3.00" in staff.text(".guest .sum") and "Cash" not in staff.text(".actions")
-        staff.choose("Cancel")
+        staff.touch("Cola", Button.PAY)
+        staff.sees("plain", Headline.TO_PAY)
+        staff.reads(Button.CARD)
+        assert "3.00" in staff.text(".guest .sum") and Button.CASH not in staff.text(".actions")
+        staff.choose(Button.CANCEL)
         festival.run("venue", "bars", "set", "Truck", "One")
         staff.reads("Taco")
         staff.reads("4 left")
@@ -129,10 +130,10 @@ def test_pages_follow_the_bar_and_a_desk_stays_on_top_ups(festival, require_prog
             desk.present()
             assert desk.program.until("green", "red")["balance_minor"] == balance
             desk.remove_wristband()
-            eventually(lambda: staff.text("[data-do=pay]") == "Top up")
-        staff.touch("More", "Sale")
+            eventually(lambda: staff.text("[data-do=pay]") == Button.TOP_UP)
+        staff.touch(Button.MORE, "Sale")
         staff.type("3")
-        staff.touch("Pay")
+        staff.touch(Button.PAY)
         desk.present()
         assert desk.program.until("green", "red")["balance_minor"] == 3700
 
@@ -145,8 +146,8 @@ def test_page_turns_to_a_new_traders_own_products_and_still_sells_the_others(fes
         staff.reads("Water")
         festival.run("traders", "assign", "Ben", "Beach")
         eventually(lambda: staff.text(".keys") == "Beer5.00Cola3.00")
-        staff.touch("All", "Water", "Pay")
-        staff.sees("plain", "TO PAY")
+        staff.touch("All", "Water", Button.PAY)
+        staff.sees("plain", Headline.TO_PAY)
 
 
 def test_enrolment_asks_on_a_terminal_what_the_device_is(tmp_path):

@@ -13,6 +13,7 @@ from tests.support.browser.touch_screen import Fingers
 from tests.support.hardware.card_terminal import Terminal
 from tests.support.processes.deployment import Reader, create_office, enrol
 from tests.support.processes.panel_clock import hold_panels
+from tests.support.wording import Button, Headline
 
 __all__ = ["hold_panels"]
 
@@ -67,13 +68,13 @@ def test_either_outcome_can_be_touched(
     terminal.set_behaviour("at-once 11")
     bar.request("sale 6.50")
     staff.reads("6.50")
-    staff.choose("Card")
-    staff.sees("amber", "CARD CHARGED?")
+    staff.choose(Button.CARD)
+    staff.sees("amber", Headline.CARD_CHARGED)
     staff.choose("No")
     staff.sees("red", "NOT CHARGED")
     terminal.set_behaviour("no-numbers")
-    staff.choose("Card")
-    staff.sees("amber", "CARD CHARGED?")
+    staff.choose(Button.CARD)
+    staff.sees("amber", Headline.CARD_CHARGED)
     staff.choose("Yes")
-    staff.sees("green", "PAID")
+    staff.sees("green", Headline.PAID)
     assert (terminal.taken(), bar.program.request("report", "report")["sold_minor"]) == ([650], 650)

@@ -15,6 +15,7 @@ from tests.support.processes.deployment import Reader, create_office, enrol, loa
 from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import Program, run, run_ok
 from tests.support.releases import EARLY_RELEASES, unpack
+from tests.support.wording import Button, Headline
 
 __all__ = ["hold_panels"]
 
@@ -88,17 +89,17 @@ def test_page_offers_rounded_cash_and_a_card_for_top_ups(
     staff = Fingers(browser.open((bar.directory / "screen.html").as_uri()))
     bar.request("sale 2.97")
     staff.reads("In cash, rounded: CHF 2.95.")
-    staff.choose("Cash")
+    staff.choose(Button.CASH)
     staff.choose("2.95")
-    staff.sees("green", "PAID")
+    staff.sees("green", Headline.PAID)
     assert staff.text(".staff .sum") == "2.95"
-    staff.touch("More", "Top up")
+    staff.touch(Button.MORE, Button.TOP_UP)
     staff.type("20")
     staff.touch("OK")
-    staff.choose("Card")
-    staff.sees("amber", "CARD CHARGED?")
+    staff.choose(Button.CARD)
+    staff.sees("amber", Headline.CARD_CHARGED)
     staff.choose("Yes")
     staff.reads("Paid by card: take no cash.")
     bar.present()
-    staff.sees("green", "TOPPED UP")
+    staff.sees("green", Headline.TOPPED_UP)
     assert bar.request("count 102.95", "report")["drawer"]["expected_minor"] == 10_295

@@ -28,6 +28,7 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import eventually, run, run_ok
+from tests.support.wording import Button, Headline
 
 __all__ = ["hold_panels"]
 
@@ -53,7 +54,7 @@ def night_report(bar):
 def sign_in(staff):
     staff.reads("PIN")
     staff.type("4711")
-    staff.touch("Sign in")
+    staff.touch(Button.SIGN_IN)
     staff.reads("Anna is signed in.")
 
 
@@ -76,12 +77,12 @@ def test_two_nights_on_the_page(tmp_path, stack, require_program):
         if answer:
             staff.reads("Which night is it?")
             staff.touch(answer)
-        staff.touch("Beer", "Pay")
-        staff.choose("Card")
+        staff.touch("Beer", Button.PAY)
+        staff.choose(Button.CARD)
         staff.choose("Yes")
-        staff.sees("green", "PAID")
-        staff.touch("More")
-        assert "Cash drawer" not in staff.text(".keys")
+        staff.sees("green", Headline.PAID)
+        staff.touch(Button.MORE)
+        assert Button.CASH_DRAWER not in staff.text(".keys")
         staff.touch("Close the night")
         staff.reads("Keep the night open")
         staff.touch("Close the night")
@@ -92,7 +93,7 @@ def test_two_nights_on_the_page(tmp_path, stack, require_program):
         staff.reads(f"Night {night} is closed.")
         staff.reads("GRAND TOTAL")
         assert "CASH DRAWER" not in staff.text(".sheet")
-        staff.touch("Back")
+        staff.touch(Button.BACK)
     assert not any(gallery.problems.values()), gallery.problems
     assert night_report(bar)["drawers"] == []
 

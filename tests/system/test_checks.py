@@ -23,6 +23,7 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.programs import Line, Program, run_ok
 from tests.support.releases import releases_since, unpack
+from tests.support.wording import Effect
 
 
 @pytest.fixture
@@ -76,7 +77,7 @@ def test_online_check_authorises_a_sale_over_the_ceiling(reader: Reader) -> None
     reader.present_again()
     red = order(bar, "sale 6.50")
     assert (red["event"], red["reason"]) == ("red", "check_unanswered")
-    assert "there is no connection" in red["staff"] and "Nothing was charged" in red["staff"]
+    assert "there is no connection" in red["staff"] and Effect.NOTHING_CHARGED in red["staff"]
 
 
 @pytest.mark.proves("S1.7")

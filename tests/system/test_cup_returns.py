@@ -26,6 +26,7 @@ from tests.support.processes.programs import eventually, run_ok
 from tests.support.register.price_lists import PRICES
 from tests.support.releases import unpack
 from tests.support.settlement.report_text import section
+from tests.support.wording import Button, Headline, Prompt
 
 __all__ = ["hold_panels"]
 
@@ -55,7 +56,7 @@ def test_an_offline_bar_takes_cups_back_up_to_its_cap(tmp_path, stack, require_p
     staff.reads("The top half faces the guest.")
 
     def tap(light, word):
-        staff.reads("Tap your wristband.")
+        staff.reads(f"{Prompt.TAP_WRISTBAND}.")
         staff.inspect()
         bar.present()
         staff.sees(light, word)
@@ -64,12 +65,12 @@ def test_an_offline_bar_takes_cups_back_up_to_its_cap(tmp_path, stack, require_p
         return texts
 
     staff.touch("Cup back", "Refund")
-    assert (tap("green", "REFUNDED"), staff.touches) == (["", "Your balance: EUR 12.00"], 2)
-    staff.touch("Beer", "Beer", "Pay")
+    assert (tap("green", Headline.REFUNDED), staff.touches) == (["", "Your balance: EUR 12.00"], 2)
+    staff.touch("Beer", "Beer", Button.PAY)
     staff.reads("2 Beer, with 4.00 deposit")
-    assert "Do not serve. Not enough balance: has EUR 12.00" in tap("red", "DECLINED")[0]
+    assert f"{Prompt.DO_NOT_SERVE}. Not enough balance: has EUR 12.00" in tap("red", Headline.DECLINED)[0]
     staff.touch("Discard", "Beer", *["Cup back"] * 6, "Refund")
-    assert tap("green", "REFUNDED")[0] == "Serve 1 Beer."
+    assert tap("green", Headline.REFUNDED)[0] == "Serve 1 Beer."
 
     stop(bar.program)
     bar.start("--screen=0")

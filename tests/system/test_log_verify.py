@@ -20,6 +20,7 @@ from tests.support.processes.commands import LOG
 from tests.support.processes.nodes import Enrolled, aborts, own_venue, until_stored
 from tests.support.processes.programs import eventually, run, unwrap
 from tests.support.replication.network import runs_of
+from tests.support.wording import Effect
 
 NO_PREV = bytes(32)
 
@@ -195,7 +196,7 @@ def test_missing_store_and_non_database_file_are_reported(tmp_path: Path) -> Non
     (tmp_path / "text.db").write_bytes(b"this is no database" * 1000)
     code, (first, _totals), _ = _verify(tmp_path / "text.db", root)
     assert code == 4
-    assert "nothing was changed" in first["text"].lower()
+    assert Effect.NOTHING_CHANGED.lower() in first["text"].lower()
 
 
 # Invalid entries signed by their author

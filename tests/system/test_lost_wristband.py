@@ -15,6 +15,7 @@ from tests.support.office import running_office
 from tests.support.processes.commands import TAPMESH, VENUE
 from tests.support.processes.deployment import Reader, create_office, enrol, stop
 from tests.support.processes.programs import eventually, run_ok
+from tests.support.wording import Button, Headline
 
 pytestmark = pytest.mark.full
 
@@ -38,10 +39,10 @@ def test_block_survives_a_restart_and_the_owner_gets_a_replacement(tmp_path, sta
     assert till.tap("payout")["reason"] == "lost"
     browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), Gallery(None))
-    Fingers(staff.page).touch("More", "Wristbands", "Replace wristband", *number.replace("-", ""), "OK")
+    Fingers(staff.page).touch(Button.MORE, Button.WRISTBANDS, "Replace wristband", *number.replace("-", ""), "OK")
     staff.reads("Replacement PIN from the help desk")
     Fingers(staff.page).touch(*pin, "OK")
-    staff.sees("plain", "BALANCE TRANSFER")
+    staff.sees("plain", Headline.BALANCE_TRANSFER)
     till.present("replacement")
     assert till.program.until("green")["balance_minor"] == 2000
 

@@ -25,6 +25,7 @@ from tests.support.office import OfficeBrowser
 from tests.support.processes.commands import GATEWAY, TAPMESH
 from tests.support.processes.deployment import HOST, stop
 from tests.support.processes.programs import Program, eventually, free_tcp_ports, run
+from tests.support.wording import Button, Headline, Prompt
 
 LOOPBACK_ONLY = ("--no-mdns", f"--interface={HOST}", "--json")
 
@@ -79,8 +80,8 @@ class Laptop:
         antenna.chip = None
 
     def order_beer(self):
-        self.touch("Beer", "Pay")
-        self.register.sees("plain", "TO PAY")
+        self.touch("Beer", Button.PAY)
+        self.register.sees("plain", Headline.TO_PAY)
 
     def has_programs(self):
         return is_locked(self.venue / "ledger") or is_locked(self.venue / "register")
@@ -104,12 +105,12 @@ def reach_first_sale(laptop):
     laptop.pn532.plug_in()
     eventually(lambda: "takes no wristbands" not in user.text())
     laptop.open_register()
-    laptop.touch("More", "Top up", "20")
-    laptop.register.reads("Opening float")
+    laptop.touch(Button.MORE, Button.TOP_UP, "20")
+    laptop.register.reads(Prompt.OPENING_FLOAT)
     laptop.touch("5", "0", "OK")
-    laptop.tap("TOPPED UP")
+    laptop.tap(Headline.TOPPED_UP)
     laptop.order_beer()
-    laptop.tap("PAID")
+    laptop.tap(Headline.PAID)
     assert "A sale has reached the ledger" in laptop.pages.wait_for("/", " 4.50 in the ledger").text
     assert laptop.clicks <= 15
 
@@ -122,7 +123,7 @@ def kill_during_sale(laptop):
     laptop.start_office()
     laptop.open_register()
     laptop.order_beer()
-    laptop.tap("PAID")
+    laptop.tap(Headline.PAID)
     assert "11.00 on wristbands" in laptop.pages.wait_for("/", " 9.00 in the ledger").text
 
 
@@ -137,7 +138,7 @@ def move_ledger(laptop):
     listen = f"--listen={laptop.board_address}"
     laptop.stack.enter_context(Program(GATEWAY, "run", "--dir", board.device, listen, *LOOPBACK_ONLY)).until("ready")
     laptop.order_beer()
-    laptop.tap("PAID")
+    laptop.tap(Headline.PAID)
     pages.wait_for("/", " 13.50 in the ledger")
     # Each log is acknowledged separately, so the old ledger's revocation may be settled after the sales.
     overview = pages.wait_for("/", "Nothing needs action").text

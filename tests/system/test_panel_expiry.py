@@ -7,6 +7,7 @@ import pytest
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.deployment import Reader, create_office, enrol
+from tests.support.wording import Headline
 
 SOUND_ALLOWED = "--autoplay-policy=no-user-gesture-required"
 """Otherwise a hint about sound takes the place of the last result."""
@@ -22,5 +23,5 @@ def test_result_gives_way_to_the_steady_panel(tmp_path, require_program):
         bar.request("float 100")
         bar.request("sale 6.50")
         bar.request("cash", "paid")
-        staff.reads("Last: PAID")
-        staff.sees("plain", "READY")
+        staff.reads(f"Last: {Headline.PAID}")
+        staff.sees("plain", Headline.READY)

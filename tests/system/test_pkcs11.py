@@ -25,6 +25,7 @@ from tests.support.paths import TREE
 from tests.support.processes.commands import DEVICE, JOIN, LOG, VENUE
 from tests.support.processes.deployment import Reader, create_office
 from tests.support.processes.programs import Line, Program, run, run_ok, unwrap
+from tests.support.wording import Effect
 
 __all__ = ["hsm"]  # Fixtures.
 
@@ -221,7 +222,7 @@ def test_tap_is_refused_before_the_card_is_written_when_the_token_is_gone(bar: T
     reader.type("sale 6.50")
     assert reader.wait() == 2, "the operator is told, and the program ends"
     output = unwrap(reader.stderr.read())
-    assert f"token '{LABEL}'" in output and "Nothing was signed" in output and "restart the program" in output
+    assert f"token '{LABEL}'" in output and Effect.NOTHING_SIGNED in output and "restart the program" in output
     band.kill()
     assert bar.band.read_bytes() == before
 
@@ -235,7 +236,7 @@ def test_tap_is_refused_before_the_card_is_written_when_the_token_is_gone(bar: T
 def test_device_without_its_token_does_not_start(bar: TokenReader) -> None:
     bar.hsm.remove_token()
     refused = bar.show()
-    assert refused.returncode == 2 and "Nothing was signed" in unwrap(refused.stderr)
+    assert refused.returncode == 2 and Effect.NOTHING_SIGNED in unwrap(refused.stderr)
 
 
 @pytest.mark.full

@@ -46,6 +46,7 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import eventually, free_tcp_ports, run_ok
+from tests.support.wording import Button, Headline, Prompt
 
 __all__ = ["hold_panels"]
 
@@ -91,11 +92,11 @@ def read_csv(path):
 
 def open_tablets_menu(tab, gallery):
     screen = InspectedScreen(tab, gallery)
-    screen.reads("Enter your PIN")
+    screen.reads(Prompt.ENTER_PIN)
     screen.type(PINS["Anna"])
-    screen.touch("Sign in")
+    screen.touch(Button.SIGN_IN)
     screen.reads("Anna is signed in.")
-    screen.touch("More", "Tablets")
+    screen.touch(Button.MORE, "Tablets")
     return screen
 
 
@@ -105,14 +106,14 @@ def scan_invitation(screen, zbarimg, picture):
     screen.reads("Scan this with the tablet's camera")
     screen.inspect()
     screen.page.picture(picture)
-    screen.touch("Back")
+    screen.touch(Button.BACK)
     return subprocess.check_output([zbarimg, "--quiet", "--raw", "--nodbus", picture], text=True).strip()
 
 
 def serve_first_guest(anna):
     """The first cash sale asks for the float."""
     anna.order("Beer")
-    anna.choose("Cash")
+    anna.choose(Button.CASH)
     anna.reads("float")
     anna.key_in(money(FLOAT))
     anna.pay_cash()
@@ -153,7 +154,7 @@ def serve_cash(anna):
     anna.enter(*FAVOURITES, "Beer", "Cup back")
     expire_panels()
     anna.page.until("document.querySelector('.order').offsetParent")  # The previous result leaves the card.
-    anna.touch("More", "Custom amount")
+    anna.touch(Button.MORE, "Custom amount")
     anna.key_in("1.5")
     anna.total += 150
     anna.order()
@@ -187,8 +188,8 @@ def serve_without_cash(ben, vouchers):
     ben.pay_by_voucher(vouchers[1])
 
     ben.order("Coffee")  # The bank card is declined.
-    ben.choose("Card")
-    ben.sees("amber", "CARD CHARGED?")
+    ben.choose(Button.CARD)
+    ben.sees("amber", Headline.CARD_CHARGED)
     ben.choose("No")
     ben.sees("red", "NOT CHARGED")
     end_red_light(ben)
@@ -213,7 +214,7 @@ def correct_mistakes(anna):
     anna.order("Coffee")
     anna.pay_cash()
     with anna.at_most(3):  # That was the wrong order.
-        anna.touch("More", "Void last sale")
+        anna.touch(Button.MORE, Button.VOID_LAST_SALE)
         anna.total = -price("Coffee")
         anna.reads("It was paid in cash.")
         expire_panels()
@@ -245,7 +246,7 @@ def correct_mistakes(anna):
 
     anna.order("Beer")
     anna.reader.present("blank")
-    anna.sees("red", "DECLINED")
+    anna.sees("red", Headline.DECLINED)
     anna.reader.wristband.kill()
     anna.choose("Pay another way")
     anna.pay_cash(10)
@@ -264,7 +265,7 @@ def survive_interruptions(anna, ben, bar):
     ben.page.reload()
     ben.order()
     ben.page.reload()
-    ben.sees("plain", "TO PAY")
+    ben.sees("plain", Headline.TO_PAY)
     ben.pay_cash()
 
     anna.order("Beer", quantity=2)
@@ -283,10 +284,10 @@ def survive_interruptions(anna, ben, bar):
 def close_day(anna, bar, *, receipts):
     """Count the drawer, and compare the Z report and the ledger with the test's accounts."""
     accounts = bar.accounts
-    anna.touch("More", "Cash drawer", "Count and close")
+    anna.touch(Button.MORE, Button.CASH_DRAWER, Button.COUNT_AND_CLOSE)
     anna.key_in(money(accounts.drawer))
     anna.reads("That is as expected.")
-    anna.touch("End shift")
+    anna.touch(Button.END_SHIFT)
     report = bar.reader.program.until("report")
     anna.reads("Counted")
     anna.inspect()

@@ -9,6 +9,7 @@ from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
 from tests.support.processes.panel_clock import hold_panels
+from tests.support.wording import Button, Headline
 
 __all__ = ["hold_panels"]
 
@@ -89,17 +90,17 @@ def test_fallback_for_container_units_gives_the_same_layout(open_register):
     tab = open_register("chromium")
 
     def layouts():
-        Fingers(tab).sees("plain", "TO PAY")
+        Fingers(tab).sees("plain", Headline.TO_PAY)
         Fingers(tab).reads("Drink 2")
         for size in ((1024, 768), (390, 844), (800, 480)):
             tab.resize(*size)
             tab.next_frame()
             # The card chooses its type size when it is drawn, and a timer may have drawn it during the resize.
-            Fingers(tab).choose("Cash")
-            Fingers(tab).choose("Back")
+            Fingers(tab).choose(Button.CASH)
+            Fingers(tab).choose(Button.BACK)
             yield from tab.run(BOXES)
 
-    Fingers(tab).touch("Drink 1", "Pay")
+    Fingers(tab).touch("Drink 1", Button.PAY)
     native = list(layouts())
     assert tab.run(USES_CONTAINER_UNITS)
     reload_with(tab, "CSS.supports = () => false")

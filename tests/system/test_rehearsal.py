@@ -10,6 +10,7 @@ from tests.support.deadline import DEADLINE_S
 from tests.support.office import running_office
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.programs import eventually, run_ok
+from tests.support.wording import Button
 
 pytestmark = pytest.mark.full
 
@@ -37,7 +38,7 @@ def test_rehearsal_has_the_events_prices_but_not_its_keys_or_money(require_progr
         assert trainee.is_uncovered("#rehearsal")
         assert "Gyoza" not in trainee.screen("Main Bar").page.run("document.body.innerText")
         trainee.pay("Till", ("5000",), "Blue")
-        trainee.pay("Main Bar", ("Ramen", "Sake", "Pay"), "Blue")
+        trainee.pay("Main Bar", ("Ramen", "Sake", Button.PAY), "Blue")
         trainee.sees("#sales", "JPY 1600")
 
         (site,) = tmp_path.glob("tapmesh-demo-*")

@@ -13,6 +13,7 @@ from tests.support.processes.deployment import Reader, create_office, enrol, loa
 from tests.support.processes.nodes import until_linked
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import run, run_ok
+from tests.support.wording import Headline
 
 __all__ = ["hold_panels"]
 
@@ -46,7 +47,7 @@ def test_register_closes_stays_closed_and_hands_in_its_sales(tmp_path, programs,
     lost.request("cash", "paid")
     lost.request("sale 7")
     staff = Fingers(browser.open((lost.directory / "screen.html").as_uri(), 800, 480))
-    staff.sees("plain", "TO PAY")
+    staff.sees("plain", Headline.TO_PAY)
 
     run_ok(VENUE, "revoke", "Lost", "--venue", office, "--cut", "none")
     load_bootstrap_bundle(office, peer.directory)

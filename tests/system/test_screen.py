@@ -32,6 +32,7 @@ from tests.support.processes.commands import CATALOGUE, NODE, READER, STAFF, STO
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import Line, Program, free_udp_port, run, unwrap
+from tests.support.wording import Button, Headline, Prompt
 
 __all__ = ["hold_panels"]
 
@@ -78,7 +79,7 @@ class NfcField:
         until_gone(selling)
         self.present(name)
         balance = selling.until("balance")
-        staff.sees("plain", "BALANCE")  # Touches on an outdated screen are ignored.
+        staff.sees("plain", Headline.BALANCE)  # Touches on an outdated screen are ignored.
         return balance
 
     def end(self) -> None:
@@ -119,56 +120,56 @@ def lines_sold(device: Path) -> list[list[tuple[int, int]]]:
 
 
 def enter_float(staff: Fingers, amount: str) -> None:
-    staff.reads("Opening float")
+    staff.reads(Prompt.OPENING_FLOAT)
     staff.type(amount)
     staff.touch("OK")
 
 
 def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> None:
     """Sign in at the PIN prompt, and top up EUR 40."""
-    staff.reads("Enter your PIN")
+    staff.reads(Prompt.ENTER_PIN)
     staff.type("1111")
-    staff.touch("Sign in")
+    staff.touch(Button.SIGN_IN)
     staff.reads("rong PIN")
-    staff.reads("Enter your PIN")
+    staff.reads(Prompt.ENTER_PIN)
     staff.type("4711")
-    staff.touch("Sign in")
+    staff.touch(Button.SIGN_IN)
     staff.reads("Anna is signed in.")
-    staff.touch("More", "Top up")
+    staff.touch(Button.MORE, Button.TOP_UP)
     staff.type("40")
     staff.touch("OK")
     enter_float(staff, "60")
     field.present()
-    staff.sees("green", "TOPPED UP")
+    staff.sees("green", Headline.TOPPED_UP)
     field.end()
     until_gone(selling)
 
 
 def refund_one_line(staff: Fingers) -> None:
-    staff.touch("More", "Receipts", "2 Drink 2, 2 Cup, 1 Cup back", "Refund 1 Drink 2")
+    staff.touch(Button.MORE, "Receipts", "2 Drink 2, 2 Cup, 1 Cup back", "Refund 1 Drink 2")
     staff.reads("It was paid in cash.")
     expire_panels()
-    staff.sees("plain", "REFUND")
-    staff.choose("Cash")
-    staff.sees("green", "REFUNDED")
+    staff.sees("plain", Headline.REFUND)
+    staff.choose(Button.CASH)
+    staff.sees("green", Headline.REFUNDED)
 
 
 def close_and_open(staff: Fingers, selling: Program) -> None:
     """Close the night with the button that follows a count, then open and close the next from the menu."""
     staff.choose("Close night 1")
     selling.until("closed")
-    staff.sees("plain", "NIGHT CLOSED")
-    staff.reads("Enter your PIN")
+    staff.sees("plain", Headline.NIGHT_CLOSED)
+    staff.reads(Prompt.ENTER_PIN)
     staff.type("4711")
-    staff.touch("Sign in")
+    staff.touch(Button.SIGN_IN)
     staff.reads("Anna is signed in.")
     staff.reads("Which night is it?")
     staff.touch("Open night 2")
     staff.reads("Night 2 is open.")
-    staff.touch("More", "Cash drawer", "Close the night")
+    staff.touch(Button.MORE, Button.CASH_DRAWER, "Close the night")
     staff.reads("Night 2 is closed.")
-    staff.reads("Enter your PIN")
-    staff.touch("Back")
+    staff.reads(Prompt.ENTER_PIN)
+    staff.touch(Button.BACK)
 
 
 @pytest.mark.proves("S2.17", "S3.1")
@@ -182,38 +183,38 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
         sign_in_and_top_up(staff, field, selling)
 
         # A common sale is two touches. The next order is typed while this guest pays, and stays as it is.
-        staff.touch("Drink 1", "Pay")
-        staff.sees("plain", "TO PAY")
-        staff.touch("Drink 2", "Drink 2", "Drink 2", "Cup back", "More", "Remove item", "3 Drink 2", "Back")
+        staff.touch("Drink 1", Button.PAY)
+        staff.sees("plain", Headline.TO_PAY)
+        staff.touch("Drink 2", "Drink 2", "Drink 2", "Cup back", Button.MORE, "Remove item", "3 Drink 2", Button.BACK)
         field.present()
-        staff.sees("green", "PAID")
+        staff.sees("green", Headline.PAID)
         assert staff.text(".staff .say") == "Serve 1 Drink 1."
         assert staff.text(".sell .go span:last-child") == "7.00"
         field.end()
         until_gone(selling)
-        staff.touch("Pay")
-        staff.sees("plain", "TO PAY")
+        staff.touch(Button.PAY)
+        staff.sees("plain", Headline.TO_PAY)
 
         # A part on one wristband, and the rest in cash.
         staff.choose("Split")
         staff.type("4")
         staff.touch("OK")
         field.present()
-        staff.sees("plain", "STILL TO PAY")
+        staff.sees("plain", Headline.STILL_TO_PAY)
         assert staff.text(".guest .sum") == "3.00"
         staff.choose("5")
-        staff.sees("green", "PAID")
+        staff.sees("green", Headline.PAID)
         assert "Change EUR 2.00" in staff.text(".staff .say")
         field.end()
         until_gone(selling)
 
         refund_one_line(staff)
-        staff.touch("More", "Tablets", "Pair a tablet")
+        staff.touch(Button.MORE, "Tablets", "Pair a tablet")
         staff.reads("Scan this with the tablet's camera")
-        staff.touch("Back", "Back", "Back")
-        staff.touch("More", "Cash drawer", "Count and close")
+        staff.touch(Button.BACK, Button.BACK, Button.BACK)
+        staff.touch(Button.MORE, Button.CASH_DRAWER, Button.COUNT_AND_CLOSE)
         staff.type("140.5")
-        staff.touch("OK", "End shift")
+        staff.touch("OK", Button.END_SHIFT)
         staff.reads("Counted")
         staff.touch("Continue", "Keep the night open")
         close_and_open(staff, selling)
@@ -230,20 +231,20 @@ def test_keypad_sales_are_durable_once_approved(device: Path, field: NfcField, b
     with reader(device, field.port) as selling:
         screen = selling.until("screen")
         staff = Fingers(browser.open((device / "screen.html").as_uri()))
-        staff.sees("plain", "READY")
-        staff.touch("More", "Top up")
+        staff.sees("plain", Headline.READY)
+        staff.touch(Button.MORE, Button.TOP_UP)
         staff.type("20")
         staff.touch("OK")
         enter_float(staff, "100")
         field.present()
-        staff.sees("green", "TOPPED UP")
+        staff.sees("green", Headline.TOPPED_UP)
         field.end()
         until_gone(selling)
         staff.type("6.5")
         staff.touch("Sale")
-        staff.sees("plain", "TO PAY")
+        staff.sees("plain", Headline.TO_PAY)
         field.present()
-        staff.sees("green", "PAID")
+        staff.sees("green", Headline.PAID)
         selling.kill()
     assert amounts_stored(device)[-2:] == [2000, 650]
     staff.reads("The reader is not responding")
@@ -254,7 +255,7 @@ def test_keypad_sales_are_durable_once_approved(device: Path, field: NfcField, b
         field.present_again(again, staff)
         staff.type("51")
         staff.touch("Sale")
-        staff.sees("red", "DECLINED")
+        staff.sees("red", Headline.DECLINED)
         again.type("quit")
         assert again.wait() == 0, "a page that is open holds nobody up"
 
@@ -270,10 +271,10 @@ def test_page_offers_every_wristband_operation(
         staff = Fingers(browser.open((desk / "screen.html").as_uri()))
 
         def wristbands(what: str, typed: str = "") -> None:
-            staff.touch("More", "Wristbands", what)
+            staff.touch(Button.MORE, Button.WRISTBANDS, what)
             staff.type(typed)
 
-        staff.sees("plain", "READY")
+        staff.sees("plain", Headline.READY)
         wristbands("New wristband")
         staff.touch("OK")
         staff.sees("plain", "NEW WRISTBAND")
@@ -283,16 +284,16 @@ def test_page_offers_every_wristband_operation(
         wristbands("New wristband", "5")
         staff.touch("OK")
         enter_float(staff, "100")
-        staff.sees("red", "DECLINED")
+        staff.sees("red", Headline.DECLINED)
         staff.reads("already in use")
-        staff.touch("More", "Top up")
+        staff.touch(Button.MORE, Button.TOP_UP)
         staff.type("20")
         staff.touch("OK")
-        staff.sees("green", "TOPPED UP")
+        staff.sees("green", Headline.TOPPED_UP)
         field.present_again(selling, staff)
         wristbands("Credit without receipt", "1.50")
         staff.touch("OK", "Overcharged")
-        staff.sees("green", "CREDITED")
+        staff.sees("green", Headline.CREDITED)
         staff.reads("Your balance: EUR 21.50")
         number = field.present_again(selling, staff)["wristband"]
         wristbands("Sync balance")
@@ -302,7 +303,7 @@ def test_page_offers_every_wristband_operation(
         assert staff.text(".typed") == number
         field.end()
         staff.touch("OK")
-        staff.sees("plain", "BALANCE TRANSFER")
+        staff.sees("plain", Headline.BALANCE_TRANSFER)
         field.present("new band")
         staff.sees("green", "READY TO USE")
         field.present_again(selling, staff, "new band")
@@ -336,12 +337,12 @@ def test_screen_is_the_same_with_and_without_peers(device: Path, field: NfcField
             )
 
         async with page.stream:
-            await until("READY")
+            await until(Headline.READY)
             selling.type("topup 20.00")
             await until("TOP-UP")
             field.present(band)
-            await until("TOPPED UP")
-            for typed, word in (("sale 6.50", "PAID"), ("sale 49", "DECLINED")):
+            await until(Headline.TOPPED_UP)
+            for typed, word in (("sale 6.50", Headline.PAID), ("sale 49", Headline.DECLINED)):
                 field.end()
                 until_gone(selling)
                 field.present(band)
@@ -367,7 +368,9 @@ def test_page_speaks_the_venues_language_and_standard_output_english(
     printed = run(READER, "texts")
     assert printed.stdout == toml_template()
     file, wrong = tmp_path / "german.toml", tmp_path / "wrong.toml"
-    file.write_text(printed.stdout.replace('"READY" = ""', '"READY" = "BEREIT"'), encoding="utf-8")
+    file.write_text(
+        printed.stdout.replace(f'"{Headline.READY}" = ""', f'"{Headline.READY}" = "BEREIT"'), encoding="utf-8"
+    )
     wrong.write_text('"Serve {0}." = "Ausgeben."\n', encoding="utf-8")
     refused = run(READER, "run", "--dir", device, "--device", "none", "--texts", wrong, *NETWORK_OPTIONS)
     assert refused.returncode != 0 and "line 1: {0} is missing" in unwrap(refused.stderr)
@@ -455,20 +458,20 @@ def test_result_that_was_laid_out_in_advance_is_invisible_until_it_is_real(tmp_p
     page = browser.open((bar.directory / "screen.html").as_uri(), 800, 480)
     staff = Fingers(page)
     bar.tap("topup 20")
-    staff.touch("Drink 1", "Pay")
-    staff.sees("plain", "TO PAY")
+    staff.touch("Drink 1", Button.PAY)
+    staff.sees("plain", Headline.TO_PAY)
     page.run(WATCH_PREVIEW)
     bar.present("band", "--tear-after", "0")
     page.until("document.querySelector('.faces').dataset.light === 'amber'")
     torn = picture_of_card(page)
     page.run("preview.hidden = true")
     assert picture_of_card(page) == torn and not page.run(
-        "!!window.wasRevealed || /PAID/.test(document.body.innerText)"
+        f"!!window.wasRevealed || document.body.innerText.includes({Headline.PAID!r})"
     )
 
     page.run("preview.hidden = false")
     bar.present("band")
-    staff.sees("green", "PAID")
+    staff.sees("green", Headline.PAID)
     paid = picture_of_card(page)
     assert page.run("wasRevealed && !preview.matches('.revealed')")
     page.run("preview.style.opacity = 1; document.querySelector('.faces').style.visibility = 'hidden'")

@@ -29,11 +29,12 @@ from tests.support.processes.deployment import create_office, enrol
 from tests.support.processes.manual import Terminal
 from tests.support.processes.nodes import LOOPBACK, stop, until_in_sync
 from tests.support.processes.programs import Program, run, run_ok, unwrap
+from tests.support.wording import Prompt
 
 PAGE: Final = TREE / "docs" / "STALL.md"
 REPORT: Final = "mesh.commands.report:report"
 _FENCE: Final = re.compile(r"^```(?P<words>\S[^\n]*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
-_ANSWERS: Final = {"float": "Opening float", "order": "take the payment", "cash": "GREEN", "count": "DIFFERENCE"}
+_ANSWERS: Final = {"float": Prompt.OPENING_FLOAT, "order": "take the payment", "cash": "GREEN", "count": "DIFFERENCE"}
 """The expected response to each typed order."""
 
 

@@ -10,6 +10,7 @@ from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE, STAFF
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
 from tests.support.processes.panel_clock import expire_panels, hold_panels
+from tests.support.wording import Button, Headline, Prompt
 
 __all__ = ["hold_panels"]
 
@@ -29,25 +30,25 @@ def test_page_asks_for_a_cashier_and_then_for_a_supervisor(tmp_path, require_pro
         bar = Reader(enrol(office, "Bar", "reader", "till"), stack)
         browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
         staff = Fingers(browser.open(bar.start("--screen=0").first("screen")["address"], 800, 480))
-        staff.reads("Enter your PIN")
-        staff.touch("Back", "More", "Wristbands")
-        enter(staff, "Enter your PIN", "4711", "Sign in")
+        staff.reads(Prompt.ENTER_PIN)
+        staff.touch(Button.BACK, Button.MORE, Button.WRISTBANDS)
+        enter(staff, Prompt.ENTER_PIN, "4711", Button.SIGN_IN)
         staff.reads("Anna is signed in.")
 
-        staff.touch("Champagne", "More", "Discount", "On the house", "Pay")
+        staff.touch("Champagne", Button.MORE, "Discount", "On the house", Button.PAY)
         enter(staff, "Supervisor's PIN: On the house EUR 90.00", "4711", "Approve")
         staff.reads("not a supervisor's PIN")
         enter(staff, "Supervisor's PIN: On the house EUR 90.00", "8264", "Approve")
         bar.program.until("paid")
         staff.reads("Serve 1 Champagne")
 
-        staff.touch("More", "Wristbands", "Credit without receipt")
+        staff.touch(Button.MORE, Button.WRISTBANDS, "Credit without receipt")
         staff.type("400")
         staff.touch("OK", "Goodwill")
         enter(staff, "Supervisor's PIN: Credit (goodwill) EUR 400.00", "8264", "Approve")
         staff.sees("plain", "CREDIT")
         bar.present()
-        staff.sees("green", "CREDITED")
+        staff.sees("green", Headline.CREDITED)
     approved = [(one.cashier, one.approved_minor, one.supervisors) for one in read_night(bar.directory).giveaways]
     assert approved == [("Anna", 40_000, ("Ben",)), ("Anna", 9000, ("Ben",))]
 
@@ -60,11 +61,11 @@ def test_pin_that_is_typed_on_a_tills_keypad_is_not_shown_as_an_amount(tmp_path,
         till = Reader(enrol(office, "Till", "till"), stack)
         browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
         staff = Fingers(browser.open(till.start("--screen=0").first("screen")["address"], 800, 480))
-        staff.reads("Enter your PIN")
-        staff.touch("Back")
+        staff.reads(Prompt.ENTER_PIN)
+        staff.touch(Button.BACK)
         staff.type("4711")
-        staff.sees("plain", "READY")
-        staff.touch("Sign in")
+        staff.sees("plain", Headline.READY)
+        staff.touch(Button.SIGN_IN)
         staff.reads("Anna is signed in.")
 
 
@@ -80,15 +81,15 @@ def test_prompt_that_outlasts_its_request_approves_nothing(tmp_path, require_pro
         browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
         staff = Fingers(browser.open(screen["address"], 800, 480))
         staff.type("60")
-        staff.touch("Pay")
+        staff.touch(Button.PAY)
         staff.choose("60.00")
-        staff.touch("More", "Void last sale")
+        staff.touch(Button.MORE, Button.VOID_LAST_SALE)
         staff.reads("Supervisor's PIN: Refund of a sale EUR 60.00")
 
         bar.program.kill()
         staff.reads("The reader is not responding")
         bar.start(f"--screen={screen['port']}", nfc=False)
-        staff.sees("plain", "READY")
+        staff.sees("plain", Headline.READY)
         enter(staff, "Supervisor's PIN: Refund of a sale EUR 60.00", "8264", "Approve")
         assert "nothing is waiting for approval" in bar.program.until("refused", "amber").get("reason", "")
 
@@ -101,9 +102,9 @@ def test_queue_of_crew_allowances(tmp_path, require_program):
         till = Reader(enrol(office, "Till", "till"), stack)
         browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
         staff = Fingers(browser.open(till.start("--screen=0").first("screen")["address"], 800, 480))
-        enter(staff, "Enter your PIN", "4711", "Sign in")
+        enter(staff, Prompt.ENTER_PIN, "4711", Button.SIGN_IN)
         staff.reads("Anna is signed in.")
-        staff.touch("More", "Wristbands", "Crew allowance")
+        staff.touch(Button.MORE, Button.WRISTBANDS, "Crew allowance")
         enter(staff, "Allowance per person", "30", "OK")
         staff.touch("A queue of people")
         enter(staff, "Supervisor's PIN: Crew allowances of EUR 30.00 each", "8264", "Approve")
@@ -112,5 +113,5 @@ def test_queue_of_crew_allowances(tmp_path, require_program):
         staff.sees("green", "ALLOWANCE ADDED")
         expire_panels()
         staff.reads("Given so far: 1.")
-        staff.choose("Cancel")
+        staff.choose(Button.CANCEL)
         staff.reads("The allowances that were added remain valid.")

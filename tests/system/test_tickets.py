@@ -26,6 +26,7 @@ from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.payouts import Festival, execute, tap
 from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.ticket_shop import CREDIT, GUEST, code_of, export, order
+from tests.support.wording import Button, Headline
 
 __all__ = ["hold_panels"]
 
@@ -164,7 +165,7 @@ def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, requ
     browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
     gallery = Gallery((screenshots := os.environ.get("TAPMESH_SCREENSHOTS")) and Path(screenshots) / "tickets")
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
-    staff.reads("Top up")
+    staff.reads(Button.TOP_UP)
 
     def scan_until(code, light, word, layout=("us", "us")):
         scan(staff.page, code, *layout)
@@ -178,8 +179,8 @@ def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, requ
     scan_until("203105z", "plain", "NOTICE")
     scan_until("2031000417", "plain", "TICKET CREDIT")
     till.present("broken", "--tear-after", "50")
-    staff.sees("amber", "TAP AGAIN")
-    staff.choose("Cancel")
+    staff.sees("amber", Headline.TAP_AGAIN)
+    staff.choose(Button.CANCEL)
     staff.reads("Does the guest keep that wristband?")
     expire_panels()
     staff.sees("amber", "WRISTBAND KEPT?")
@@ -187,7 +188,7 @@ def test_scan_and_tap_need_no_touch_on_any_keyboard_layout(tmp_path, stack, requ
     staff.reads("Destroy that wristband")
     scan_until("2031000417", "plain", "TICKET CREDIT")
     till.present()
-    staff.sees("green", "TOPPED UP")
+    staff.sees("green", Headline.TOPPED_UP)
     staff.inspect()
     till.remove_wristband()
     scan_until("2031000417", "plain", "NOTICE")

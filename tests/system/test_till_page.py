@@ -28,6 +28,7 @@ from tests.support.processes.deployment import (
 from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import eventually, run_ok
 from tests.support.settlement.report_text import section
+from tests.support.wording import Button, Headline, Prompt
 
 __all__ = ["hold_panels"]
 
@@ -37,9 +38,9 @@ PRICES = "product;price;vat;deposit;bars\nBeer;6,50;20;Cup;Bar A\nWine;7;20;Glas
 
 def top_up(staff, till, printer):
     staff.type("200")
-    staff.touch("Top up", "Change amount")
+    staff.touch(Button.TOP_UP, "Change amount")
     staff.type("20")
-    staff.touch("Top up", "Yes, top up 20.00")
+    staff.touch(Button.TOP_UP, "Yes, top up 20.00")
     staff.sees("plain", "TOP-UP")
     till.present()
     number = till.program.until("green")["wristband"]
@@ -55,55 +56,55 @@ def top_up(staff, till, printer):
 def correct_top_ups(staff, till):
     """A top-up by card is lowered, one in cash is voided, and the guest gets a credit."""
     staff.type("15")
-    staff.touch("Top up")
-    staff.choose("Card")
-    staff.sees("amber", "CARD CHARGED?")
+    staff.touch(Button.TOP_UP)
+    staff.choose(Button.CARD)
+    staff.sees("amber", Headline.CARD_CHARGED)
     till.present("other")
-    staff.sees("green", "TOPPED UP")
+    staff.sees("green", Headline.TOPPED_UP)
     staff.choose("Void")
     staff.touch("Correct the amount", "5", "OK")
     staff.sees("amber", "REFUND TO CARD")
-    staff.choose("Card")
+    staff.choose(Button.CARD)
     staff.sees("amber", "CARD REFUNDED?")
     staff.choose("Yes")
     staff.sees("green", "VOIDED")
     till.remove_wristband()
 
-    staff.touch("8", "Top up")
+    staff.touch("8", Button.TOP_UP)
     staff.sees("plain", "TOP-UP")
     till.present("other")
-    staff.sees("green", "TOPPED UP")
+    staff.sees("green", Headline.TOPPED_UP)
     till.remove_wristband()
-    staff.touch("More", "Wristbands", "Void or correct top-up", "Void last top-up")
+    staff.touch(Button.MORE, Button.WRISTBANDS, "Void or correct top-up", "Void last top-up")
     staff.sees("plain", "VOID TOP-UP")
     till.present("other")
     staff.sees("green", "VOIDED")
     till.remove_wristband()
 
-    staff.touch("More", "Wristbands", "Credit without receipt", "2", "OK", "Goodwill")
+    staff.touch(Button.MORE, Button.WRISTBANDS, "Credit without receipt", "2", "OK", "Goodwill")
     staff.sees("plain", "CREDIT")
     till.present("other")
-    staff.sees("green", "CREDITED")
+    staff.sees("green", Headline.CREDITED)
     till.remove_wristband()
 
 
 def return_deposits(staff, till):
     """Three cups go onto a wristband, and a glass is paid back in cash."""
     staff.touch("Return deposit", "Cup", "3", "OK")
-    staff.sees("plain", "REFUND")
+    staff.sees("plain", Headline.REFUND)
     till.present()
     assert till.program.until("green")["balance_minor"] == 2600
     till.remove_wristband()
     staff.touch("Return deposit", "Glass", "1×")
-    staff.choose("Cash")
+    staff.choose(Button.CASH)
     staff.reads("Refund EUR 3.00 in cash.")
 
 
 def count(staff, till, amount):
     """Count the drawer and pass the Z report, which is returned."""
-    staff.touch("More", "Cash drawer", "Count and close")
+    staff.touch(Button.MORE, Button.CASH_DRAWER, Button.COUNT_AND_CLOSE)
     staff.type(amount)
-    staff.touch("OK", "End shift")
+    staff.touch("OK", Button.END_SHIFT)
     report = till.program.until("report")
     staff.touch("Continue")
     return report
@@ -112,7 +113,7 @@ def count(staff, till, amount):
 def close_after_second_shift(staff, till, printer):
     staff.touch("Keep the night open")
     assert till.request("float 50")["night"] == 1
-    staff.reads("Opening float: EUR 50.00.")
+    staff.reads(f"{Prompt.OPENING_FLOAT}: EUR 50.00.")
     assert count(staff, till, "50")["z"] == 2
     printer.paper("Z 2")
     staff.touch("Print Z report")
@@ -121,7 +122,7 @@ def close_after_second_shift(staff, till, printer):
     staff.inspect()
     staff.page.touch(".keys .key")  # "Close night 1", which the panel has too.
     assert till.program.until("closed")["night"] == 1
-    staff.sees("plain", "NIGHT CLOSED")
+    staff.sees("plain", Headline.NIGHT_CLOSED)
     staff.reads("Return deposit")
 
 
@@ -165,7 +166,7 @@ def test_shift_at_a_till(tmp_path, stack, require_program):
 
 
 def enter_float(staff, then):
-    staff.reads("Opening float")
+    staff.reads(Prompt.OPENING_FLOAT)
     staff.touch(*"50", "OK")
     staff.sees(*then)
 
@@ -187,37 +188,37 @@ def test_first_cash_movement_of_each_shift_asks_for_the_float(tmp_path, stack, r
     gallery = Gallery(screenshots and Path(screenshots) / f"float-{len(terminal)}")
     staff = InspectedScreen(browser.open(till.program.first("screen")["address"], 800, 480), gallery)
     staff.reads("Return deposit")
-    staff.touch("8", "Top up")
+    staff.touch("8", Button.TOP_UP)
     if terminal:
-        staff.choose("Card")
-        staff.sees("amber", "CARD CHARGED?")
-        tap(staff, till, "TOPPED UP")
-        staff.touch("8", "Top up")
-        staff.choose("Cash")
-    staff.reads("Opening float")
+        staff.choose(Button.CARD)
+        staff.sees("amber", Headline.CARD_CHARGED)
+        tap(staff, till, Headline.TOPPED_UP)
+        staff.touch("8", Button.TOP_UP)
+        staff.choose(Button.CASH)
+    staff.reads(Prompt.OPENING_FLOAT)
     staff.touch(*"1600", "OK")
     staff.reads("is a large float")
     staff.touch("Change amount")
     enter_float(staff, then=("plain", "TOP-UP"))
     staff.reads("Take cash.")
-    tap(staff, till, "TOPPED UP")
-    staff.touch("More", "Cash drawer", "Count and close", "5", "OK")
-    staff.reads("Opening float: 50.00.")
-    staff.touch("Back")
+    tap(staff, till, Headline.TOPPED_UP)
+    staff.touch(Button.MORE, Button.CASH_DRAWER, Button.COUNT_AND_CLOSE, "5", "OK")
+    staff.reads(f"{Prompt.OPENING_FLOAT}: 50.00.")
+    staff.touch(Button.BACK)
     assert count(staff, till, "58")["drawer"]["difference_minor"] == 0
     staff.touch("Keep the night open")
     staff.reads("Close night 1")
     assert staff.page.run("!document.querySelector('.card button.lit')")
 
     if terminal:
-        staff.touch("More", "Cash drawer", "Cash out", "3", "OK")
+        staff.touch(Button.MORE, Button.CASH_DRAWER, "Cash out", "3", "OK")
         enter_float(staff, then=("plain", "CASH OUT"))
     else:
         till.request("close", "closed")
-        staff.sees("plain", "NIGHT CLOSED")
+        staff.sees("plain", Headline.NIGHT_CLOSED)
         staff.touch("Return deposit", "Glass", "1×")
-        staff.choose("Cash")
-        enter_float(staff, then=("green", "REFUNDED"))
+        staff.choose(Button.CASH)
+        enter_float(staff, then=("green", Headline.REFUNDED))
     assert till.request("count 47", "report")["drawer"]["difference_minor"] == 0
     assert till.request("close", "closed")["night"] == 1
     assert not any(gallery.problems.values())

@@ -10,6 +10,7 @@ from tests.support.processes.commands import CATALOGUE
 from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle, publish_list
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import free_tcp_ports
+from tests.support.wording import Button, Headline
 
 __all__ = ["hold_panels"]
 
@@ -54,8 +55,8 @@ def register(tmp_path, require_program):
 
 
 def submit(staff, *products):
-    staff.touch(*products, "Pay")
-    staff.sees("plain", "TO PAY")
+    staff.touch(*products, Button.PAY)
+    staff.sees("plain", Headline.TO_PAY)
 
 
 def end_green_light(staff):
@@ -65,10 +66,10 @@ def end_green_light(staff):
 
 
 def has_unpaid_order(staff):
-    staff.touch("More")
+    staff.touch(Button.MORE)
     staff.reads("Receipts")
     found = staff.page.run("document.body.innerText.includes('Unpaid orders')")
-    staff.touch("Back")
+    staff.touch(Button.BACK)
     return found
 
 
@@ -77,16 +78,16 @@ def test_unpaid_order_survives_reloads_a_decline_other_guests_and_restarts(regis
     register.start()
     bar, staff = register.reader, register.open_tab()
     bar.request("float 50")
-    staff.touch("2×", "Beer", "More", "Custom amount")
+    staff.touch("2×", "Beer", Button.MORE, "Custom amount")
     staff.type("1.5")
     staff.touch("OK")
     staff.page.reload()
     submit(staff, "Fries")
     staff.page.reload()
     bar.present()
-    staff.sees("red", "DECLINED")
+    staff.sees("red", Headline.DECLINED)
     bar.wristband.kill()
-    staff.choose("Cancel")
+    staff.choose(Button.CANCEL)
     staff.reads("Not paid: 15.50 · 2 Beer, 1 Fries")
 
     submit(staff, "Water")
@@ -117,7 +118,7 @@ def test_order_that_was_paid_while_its_page_was_away_is_not_offered_again(regist
     bar, staff = register.reader, register.open_tab()
     bar.request("float 50")
     submit(staff, "Fries")
-    staff.choose("Cancel")
+    staff.choose(Button.CANCEL)
     submit(staff, "Beer")
     staff.page.navigate("about:blank")
     staff.page.until("location.href === 'about:blank'")
@@ -200,7 +201,7 @@ def test_addition_at_a_stall_never_takes_the_next_order_or_completes_the_sale(re
     register.start(nfc=False)
     staff = register.open_tab()
     submit(staff, "Beer")
-    staff.choose("Card")
+    staff.choose(Button.CARD)
     staff.reads("Yes")
     staff.touch("Water")  # For the next guest, while this one is at the terminal.
     staff.choose("No")
@@ -208,7 +209,7 @@ def test_addition_at_a_stall_never_takes_the_next_order_or_completes_the_sale(re
     staff.touch("Water")
     staff.reads("Add 4.00 to this order")
 
-    staff.touch("More", "Discount", "On the house", "Pay")
+    staff.touch(Button.MORE, "Discount", "On the house", Button.PAY)
     assert register.paid() == 0
     end_green_light(staff)
     staff.reads("Not paid: 5.00 · 1 Beer")
@@ -217,23 +218,23 @@ def test_addition_at_a_stall_never_takes_the_next_order_or_completes_the_sale(re
     submit(staff, "Fries")
     staff.touch("Cup back")
     staff.reads("Add −4.00 to this order")  # It would complete the sale, so it needs a touch of its own.
-    staff.choose("Cancel")
+    staff.choose(Button.CANCEL)
     staff.sees("plain", "CANCELLED")
     expire_panels()
     staff.choose("−")
     staff.choose("Discard")
 
     submit(staff, "Beer")
-    staff.touch("More", "Discount", "On the house", "Fries")
-    staff.choose("Cancel")
-    staff.touch("Pay")
+    staff.touch(Button.MORE, "Discount", "On the house", "Fries")
+    staff.choose(Button.CANCEL)
+    staff.touch(Button.PAY)
     assert register.paid() == 0
     end_green_light(staff)
     staff.reads("Not paid: 5.00 · 1 Beer")  # The gift did not make the beer free.
     staff.choose("Discard")
 
     submit(staff, "Staff", "Fries")
-    staff.choose("Card")
+    staff.choose(Button.CARD)
     staff.reads("Yes")
     staff.touch("Beer")
     staff.choose("No")
@@ -252,7 +253,7 @@ def test_second_tab_is_its_own_screen_even_if_duplicated_or_its_storage_is_damag
     anna.reads("Another screen is serving a guest.")
     for key in [*"1" * 20, "Enter"]:  # Anna's scanner must not pay for Ben's guest.
         anna.page.run(f"dispatchEvent(new KeyboardEvent('keydown', {{ key: {key!r} }}))")
-    ben.choose("Cancel")
+    ben.choose(Button.CANCEL)
     ben.reads("Not paid: 2.00")
 
     ben.page.run("""for (const key of Object.keys(localStorage).filter((key) => key.startsWith("orders"))) {
@@ -276,7 +277,7 @@ def test_order_that_is_too_large_returns_and_a_quantity_can_be_taken_off(registe
         staff.touch("OK")
 
     choose_quantity()
-    staff.touch("Beer", "Beer", "Pay")
+    staff.touch("Beer", "Beer", Button.PAY)
     staff.reads("order is too large")
     expire_panels()
     choose_quantity()

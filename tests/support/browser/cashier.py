@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from decimal import Decimal
 
 from tests.support.browser.inspected_screen import InspectedScreen, money
+from tests.support.wording import Button, Headline, Prompt
 
 PINS = {"Anna": "4711", "Ben": "4712"}
 FLOAT, CUP, VOUCHER, ROUNDING, STAFF_BEER = 10_000, 200, 500, 5, 325
@@ -42,9 +43,9 @@ class Cashier(InspectedScreen):
     def __init__(self, name, page, gallery, bar):
         super().__init__(page, gallery)
         self.name, self.reader, self.accounts = name, bar.reader, bar.accounts
-        self.reads("Enter your PIN")
+        self.reads(Prompt.ENTER_PIN)
         self.type(PINS[name])
-        self.touch("Sign in")
+        self.touch(Button.SIGN_IN)
         self.reads(f"{name} is signed in.")
 
     @contextmanager
@@ -60,14 +61,14 @@ class Cashier(InspectedScreen):
 
     def order(self, *items, quantity=1):
         self.enter(*items, quantity=quantity)
-        self.touch("Pay")
-        self.sees("plain", "TO PAY")
+        self.touch(Button.PAY)
+        self.sees("plain", Headline.TO_PAY)
 
     def key_in(self, amount):
         self.type(amount)
         self.touch("OK")
 
-    def book(self, word="PAID", **tenders):
+    def book(self, word=Headline.PAID, **tenders):
         """Wait for the approval. `tenders` must add up to the total."""
         total, self.total = self.total, None
         self.sees("green", word)
@@ -79,7 +80,7 @@ class Cashier(InspectedScreen):
         """Take the exact amount, a banknote from the buttons, or a typed amount. Return the change."""
         due = ROUNDING * round(self.total / ROUNDING)
         if typed:
-            self.choose("Cash")
+            self.choose(Button.CASH)
             self.choose("Other")
             self.key_in(typed)
         else:
@@ -92,14 +93,14 @@ class Cashier(InspectedScreen):
         return change
 
     def pay_out_cash(self):
-        self.sees("plain", "REFUND")
-        self.choose("Cash")
+        self.sees("plain", Headline.REFUND)
+        self.choose(Button.CASH)
         self.accounts.drawer += self.total
-        self.book("REFUNDED", cash=self.total)
+        self.book(Headline.REFUNDED, cash=self.total)
 
     def pay_by_card(self):
-        self.choose("Card")
-        self.sees("amber", "CARD CHARGED?")
+        self.choose(Button.CARD)
+        self.sees("amber", Headline.CARD_CHARGED)
         self.choose("Yes")
         self.book(card=self.total)
 
@@ -109,7 +110,7 @@ class Cashier(InspectedScreen):
         self.reader.remove_wristband()
 
     def enter_voucher(self, number):
-        self.touch("More", "Voucher")
+        self.touch(Button.MORE, "Voucher")
         self.key_in(number)
 
     def pay_by_voucher(self, number):
@@ -118,7 +119,7 @@ class Cashier(InspectedScreen):
         self.enter_voucher(number)
         if rest:
             self.total = rest
-            self.sees("plain", "STILL TO PAY")
+            self.sees("plain", Headline.STILL_TO_PAY)
             self.choose(money(rest))
             self.total = total
             self.accounts.drawer += rest
@@ -126,17 +127,17 @@ class Cashier(InspectedScreen):
 
     def top_up(self, wristband, amount):
         with self.at_most(3):
-            self.touch("More", "Top up", str(amount))
+            self.touch(Button.MORE, Button.TOP_UP, str(amount))
         self.page.until("document.querySelector('.faces').dataset.light !== 'green'")  # The previous guest's result.
         self.reader.present(wristband)
-        self.sees("green", "TOPPED UP")
+        self.sees("green", Headline.TOPPED_UP)
         self.reader.remove_wristband()
         self.accounts.drawer += 100 * amount
         self.accounts.top_ups += 100 * amount
 
     def cancel(self):
         total, self.total = self.total, None
-        self.choose("Cancel")
+        self.choose(Button.CANCEL)
         self.reads(f"Not paid: {money(total)}")
         return total
 
@@ -144,4 +145,4 @@ class Cashier(InspectedScreen):
         with self.at_most(1):
             self.choose("Resume")
         self.total = total
-        self.sees("plain", "TO PAY")
+        self.sees("plain", Headline.TO_PAY)

@@ -5,6 +5,7 @@ import json
 from tests.support.browser.chromium import Page
 from tests.support.browser.tab import BrowserError
 from tests.support.browser.touch_screen import Fingers
+from tests.support.wording import Button, Prompt
 
 _RECORD_LIGHTS = """((faces, { dataset }) => {
   dataset.lights = "";
@@ -50,7 +51,7 @@ class Visitor:
 
     def wait_until_ready(self):
         self.page.until("!document.querySelector('main').hidden")
-        for name, words in {"Till": "Top up", "Main Bar": "Pale ale", "Beach Bar": "Mojito"}.items():
+        for name, words in {"Till": Button.TOP_UP, "Main Bar": "Pale ale", "Beach Bar": "Mojito"}.items():
             self.screen(name).reads(words)
         self.phone.reads("Main Bar")
 
@@ -129,7 +130,7 @@ class Visitor:
 
     def order(self, register, *buttons):
         self.screen(register).touch(*buttons)
-        self.screen(register).reads("then tap your wristband." if register == "Till" else "Tap your wristband.")
+        self.screen(register).reads("then tap your wristband." if register == "Till" else f"{Prompt.TAP_WRISTBAND}.")
 
     def pay(self, register, buttons, wristband, light="green"):
         self.order(register, *buttons)
@@ -143,20 +144,20 @@ class Visitor:
         """Top up 50.00, and buy for 9.00 and 6.50 at Main Bar and for 9.00 at Beach Bar. Yield each finished step."""
         self.pay("Till", ("50",), "Blue")
         yield "Top-up"
-        self.pay("Main Bar", ("Lager", "Pretzel", "Pay"), "Blue")
+        self.pay("Main Bar", ("Lager", "Pretzel", Button.PAY), "Blue")
         yield "Sale"
         self.sees("[data-node='Beach Bar'] .slot[data-register='Main Bar'][data-here=true]")
         self.follow("network south")
         yield "Outage"
         self.follow("clone", "Blue")
-        self.pay("Main Bar", ("Pale ale", "Pay"), "Blue")
-        self.pay("Beach Bar", ("Mojito", "Pay"), "Blue clone")
+        self.pay("Main Bar", ("Pale ale", Button.PAY), "Blue")
+        self.pay("Beach Bar", ("Mojito", Button.PAY), "Blue clone")
         yield "Clone"
         self.follow("walk Beach Bar")
         self.sees("#case", "Caught offline at Beach Bar")
         self.follow("walk Main Bar")
         yield "Courier"
-        self.pay("Beach Bar", ("Spritz", "Pay"), "Blue clone", "red")
+        self.pay("Beach Bar", ("Spritz", Button.PAY), "Blue clone", "red")
         yield "Decline"
         self.follow("network south")
         self.follow("resend")

@@ -33,6 +33,7 @@ from reader.screen.page_protocol import (
     encode_state,
 )
 from tests.support.browser.chromium import Chromium, Page
+from tests.support.wording import Headline, Prompt
 
 EUR: Final = Currency("EUR", 2)
 READER: Final = """
@@ -156,7 +157,7 @@ def still_page(
         page.call("Page.navigate", url=f"{origin}/#key")
         page.until("document.querySelector('.clock').textContent === '22:47'")
         made = StillPage(page, texts)
-        made.says(Panel(Light.PLAIN, "READY", attendee="Tap your wristband.", choices=(*may, Choice.VOID)))
+        made.says(Panel(Light.PLAIN, Headline.READY, attendee=f"{Prompt.TAP_WRISTBAND}.", choices=(*may, Choice.VOID)))
         yield made
         browser.call("Target.closeTarget", targetId=page.call("Target.getTargetInfo")["targetInfo"]["targetId"])
     finally:

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE, STAFF
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
+from tests.support.wording import Button, Headline, Prompt
 
 PRICES = "product;price\nBeer;5.50\nCider;6.00\nWine;6.50\nWater;3.00\nCola;4.50\nFries;4.50\n"
 WIDTH, HEIGHT = 800, 480
@@ -47,61 +48,61 @@ def picture_staff_page(browser, directory, output):
 
 
 def _start_shift(staff):
-    staff.reads("Enter your PIN")
+    staff.reads(Prompt.ENTER_PIN)
     staff.type("4711")
-    staff.touch("Sign in")
+    staff.touch(Button.SIGN_IN)
     staff.reads("Anna is signed in.")
-    staff.touch("More", "Screen", "Light", "Back", "Back")  # The light theme prints best.
-    staff.touch("More", "Cash drawer", "Open drawer")
+    staff.touch(Button.MORE, "Screen", "Light", Button.BACK, Button.BACK)  # The light theme prints best.
+    staff.touch(Button.MORE, Button.CASH_DRAWER, "Open drawer")
     staff.type("100")
     staff.touch("OK")
     staff.reads("100.00")
 
 
 def _sell(staff, bar):
-    staff.sees("plain", "READY")
+    staff.sees("plain", Headline.READY)
     staff.touch("Beer", "Beer", "Fries")
     staff.picture("order")
-    staff.touch("Pay")
-    staff.sees("plain", "TO PAY")
+    staff.touch(Button.PAY)
+    staff.sees("plain", Headline.TO_PAY)
     staff.picture("to-pay", is_result=True)
     bar.present()
-    staff.sees("green", "PAID")
+    staff.sees("green", Headline.PAID)
     staff.picture("paid", is_result=True)
     bar.remove_wristband()
 
-    staff.touch("3×", "Cider", "Pay")
-    staff.sees("plain", "TO PAY")
+    staff.touch("3×", "Cider", Button.PAY)
+    staff.sees("plain", Headline.TO_PAY)
     bar.present()
-    staff.sees("red", "DECLINED")
+    staff.sees("red", Headline.DECLINED)
     staff.picture("declined", is_result=True)
     bar.wristband.kill()
-    staff.choose("Cancel")
+    staff.choose(Button.CANCEL)
     staff.choose("Discard")
 
-    staff.touch("Wine", "Pay")
-    staff.sees("plain", "TO PAY")
+    staff.touch("Wine", Button.PAY)
+    staff.sees("plain", Headline.TO_PAY)
     bar.present("band", "--tear-after", "50")
-    staff.sees("amber", "TAP AGAIN")
+    staff.sees("amber", Headline.TAP_AGAIN)
     staff.picture("tap-again", is_result=True)
     bar.wristband.wait()
     bar.present()
-    staff.sees("green", "PAID")
+    staff.sees("green", Headline.PAID)
     bar.wristband.kill()
 
 
 def _void(staff, bar):
-    staff.sees("plain", "READY")
-    staff.touch("More", "Void last sale")
-    staff.sees("plain", "REFUND")
+    staff.sees("plain", Headline.READY)
+    staff.touch(Button.MORE, Button.VOID_LAST_SALE)
+    staff.sees("plain", Headline.REFUND)
     bar.present()
-    staff.sees("green", "REFUNDED")
+    staff.sees("green", Headline.REFUNDED)
     bar.wristband.kill()
 
 
 def _close(staff):
-    staff.touch("More", "Cash drawer", "Count and close")
+    staff.touch(Button.MORE, Button.CASH_DRAWER, Button.COUNT_AND_CLOSE)
     staff.type("130")
-    staff.touch("OK", "End shift", "Continue")
+    staff.touch("OK", Button.END_SHIFT, "Continue")
     staff.choose("Close night 1")
-    staff.sees("plain", "NIGHT CLOSED")
+    staff.sees("plain", Headline.NIGHT_CLOSED)

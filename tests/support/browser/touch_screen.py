@@ -45,7 +45,7 @@ class Fingers:
     def sees(self, light: str, word: str) -> None:
         """Wait until the panel has this colour and headline."""
         shown = "document.querySelector('.guest .word span').textContent.toUpperCase()"
-        self.page.until(f"document.querySelector('.faces').dataset.light === {light!r} && {shown} === {word!r}")
+        self.page.until(f"document.querySelector('.faces').dataset.light === {light!r} && {shown} === {word.upper()!r}")
 
     def reads(self, words: str) -> None:
         """Wait until this text is visible."""

@@ -17,6 +17,7 @@ from typing import Final
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 from tests.support.processes.programs import next_line
+from tests.support.wording import Prompt
 
 DOCS: Final = TREE / "docs"
 POSTGRESQL_PAGE: Final = DOCS / "operating" / "postgresql.md"
@@ -26,7 +27,7 @@ NAMES: Final = {"ledger": "Laptop", "bar-a": "Bar A", "bar-b": "Bar B"}
 NFC_PORT: Final = 54321
 ANSWERS: Final = {
     "sign": "is signed in",
-    "float": "Opening float",
+    "float": Prompt.OPENING_FLOAT,
     "order": "tap a wristband",
     "cash": "change EUR 7.25",
     "close": "Night 1 is closed",

@@ -23,6 +23,7 @@ from tests.support.paths import TREE
 from tests.support.register.checkout import EUR, Counter, World
 from tests.support.register.orders import BEER, CASH, order, ring
 from tests.support.register.tap_scenarios import ALL_NOTICES, all_scenarios
+from tests.support.wording import Headline
 
 AMOUNT, DEVICE = "EUR 188.50", "Lakeside Terrace Bar"
 _DECLINING = (
@@ -145,4 +146,4 @@ def _texts(text):
 
 
 def _decline(staff, attendee):
-    return Panel(Light.RED, _("DECLINED"), AMOUNT, attendee, sentences(staff, NOT_CHARGED), _UNPAID)
+    return Panel(Light.RED, _(Headline.DECLINED), AMOUNT, attendee, sentences(staff, NOT_CHARGED), _UNPAID)

@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from tests.support.paths import TREE
+from tests.support.wording import Effect
 from tools.package import list_checksums
 
 SCRIPT = TREE / "packaging/archive/install"
@@ -55,7 +56,7 @@ def install(tmp_path):
 
 def assert_refused(done, reason):
     assert (done.returncode, done.stdout) == (2, "")
-    assert reason in done.stderr and done.stderr.endswith("Nothing was changed.\n")
+    assert reason in done.stderr and done.stderr.endswith(f"{Effect.NOTHING_CHANGED}.\n")
 
 
 @pytest.mark.parametrize(

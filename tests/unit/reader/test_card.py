@@ -12,6 +12,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, SIGNED_RECORD_B
 from reader import card
 from tests.support.factory import EnrolledDevice, Venue
 from tests.support.register.checkout import EUR
+from tests.support.wording import Effect
 
 VENUE = Venue()
 BAR = VENUE.device("bar", Role.READER, Role.TILL)
@@ -175,10 +176,10 @@ def test_overdraft_error_states_balance_and_price():
 
 def test_amount_and_seq_overflow_is_rejected():
     full = after(None, AMOUNT_MINOR_MAX)
-    with pytest.raises(card.BalanceTooHigh, match="Nothing was charged"):
+    with pytest.raises(card.BalanceTooHigh, match=Effect.NOTHING_CHARGED):
         after(full, 1)
     spent = after(full, -AMOUNT_MINOR_MAX)
-    with pytest.raises(card.BalanceTooHigh, match="Nothing was charged"):
+    with pytest.raises(card.BalanceTooHigh, match=Effect.NOTHING_CHARGED):
         after(after(spent, 100), -1)
     worn = WristbandRecord(CARD, EVENT, CARD_SEQ_MAX, 100, 0, 1, 0, bytes(4), bytes(8))
     with pytest.raises(card.CardWornOut, match="replace this wristband"):

@@ -13,6 +13,7 @@ from mesh.office.payouts.guest_page import office_token
 from mesh.payments.formats.access_code import access_link, printed_code_digest
 from tests.support.factory import Wristband
 from tests.support.guest_page import IBAN, Guest, create_office
+from tests.support.wording import Effect
 
 WRONG = {"code": "00000-00000"}
 
@@ -129,7 +130,7 @@ def test_address_is_normalised_and_can_be_removed(tmp_path):
 
     create_office(tmp_path / "event")
     assert "Guest page: https://example.org/balance/" in edit("Example.org/balance")
-    assert "Not published yet" not in edit("https://example.org/balance/"), "the same address is no change"
+    assert Effect.NOT_PUBLISHED not in edit("https://example.org/balance/"), "the same address is no change"
     assert "needs an HTTPS address" in edit("http://example.org")
     assert "Guest page" not in edit("")
 

@@ -20,6 +20,7 @@ from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.lock import StoreInUse, lock_directory, share_directory
 from tests.support.deadline import DEADLINE_S
 from tests.support.office import running_office
+from tests.support.wording import Effect
 
 
 @pytest.fixture(scope="module")
@@ -128,7 +129,7 @@ def test_strangers_upload_is_refused_before_its_body_is_sent(browser, path, is_f
     with closing(HTTPConnection(browser.origin.removeprefix("http://"), timeout=DEADLINE_S)) as connection:
         connection.request("POST", path, headers=sender | size)
         with connection.getresponse() as response:
-            assert response.status == 403 and b"Nothing was changed" in response.read()
+            assert response.status == 403 and Effect.NOTHING_CHANGED in response.read().decode()
 
 
 def test_multipart_keeps_binary_files_whole():

@@ -15,6 +15,7 @@ from mesh.payments.views.config.seller import missing_seller_warning
 from reader.program.stall_setup import StallSetup, create_stall, update_stall
 from tests.support.night.closing import tapmesh
 from tests.support.processes.programs import unwrap
+from tests.support.wording import Effect
 
 DETAILS = (
     *("--seller-name", "Riverside SAS", "--seller-address", " 1 rue du Port,\n75012 Paris"),
@@ -38,8 +39,8 @@ def test_fiscal_mode_warns_until_every_detail_is_stated(edit):
     assert "with --seller-name, --seller-address, --siret, --vat-number," in edit("--fiscal", "fr")
     output = edit(*DETAILS)
     assert "Riverside SAS 1 rue du Port, 75012 Paris SIRET 12345678200010 VAT number FR11123456782" in output
-    assert "WARNING" not in output and "Not published yet" in output
-    assert "Not published yet" not in edit(*DETAILS), "the same details are no change"
+    assert "WARNING" not in output and Effect.NOT_PUBLISHED in output
+    assert Effect.NOT_PUBLISHED not in edit(*DETAILS), "the same details are no change"
     assert "with --siret, and" in edit("--siret", "")
 
 

@@ -19,6 +19,7 @@ from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.lock import share_directory
 from tests.support.night.closing import tapmesh
+from tests.support.wording import Effect
 
 OFFLINE = "--no-mdns --interface 127.0.0.1"
 REMEDY = "tapmesh venue publish --venue event"
@@ -117,7 +118,7 @@ def test_commands_that_change_nothing_for_devices_ask_for_no_publishing(event):
 def test_running_office_is_said_to_publish(event):
     with share_directory(event / "manager"):
         output = office("venue limits --ceiling 120")
-    assert "Not published yet. 'tapmesh office' is running" in output and REMEDY not in output
+    assert f"{Effect.NOT_PUBLISHED}. 'tapmesh office' is running" in output and REMEDY not in output
 
 
 @pytest.mark.parametrize("then", ["returns", "fails", "reaches nobody"])
@@ -136,4 +137,4 @@ def test_new_command_is_reported_without_any_code_and_keeps_its_json(event, then
     result = CliRunner().invoke(new, ["--venue", "event", "--json"])
     assert result.exit_code == (then == "fails"), result.output
     assert json.loads(result.stdout) == {}
-    assert f"Not published yet. Run: {REMEDY}" in result.stderr
+    assert f"{Effect.NOT_PUBLISHED}. Run: {REMEDY}" in result.stderr

@@ -46,6 +46,7 @@ from tests.support.replication.quotas import (
     revocation,
     shrink_quotas,
 )
+from tests.support.wording import Effect
 
 
 @pytest.fixture
@@ -227,7 +228,7 @@ async def test_office_reserves_the_end_of_its_quota_for_revocations(tmp_path, mo
     write_office(VENUE, tmp_path, FAULTY)
     async with open_device(tmp_path / "manager") as device:
         await device.append(Lane.CONTROL, FILLER, bytes(28_500))
-        with pytest.raises(QuotaExhausted, match="nothing was changed"):
+        with pytest.raises(QuotaExhausted, match=Effect.NOTHING_CHANGED.lower()):
             await device.append(Lane.CONTROL, Kind.STOCK, b"")
     assert (await revoke(tmp_path, "faulty", None)).is_new
 

@@ -10,6 +10,7 @@ from mesh.core.entry import BadField, encode_payload
 from mesh.core.kinds import Kind
 from mesh.errors import LocalError
 from mesh.limits import ENTRY_SEQ_MAX, LOGS_PER_SIGNER_MAX
+from tests.support.wording import Effect
 
 SALE, GENESIS = int(Kind.TAP), int(Kind.GENESIS)
 NO_PREV = bytes(32)
@@ -205,7 +206,7 @@ def test_only_a_domain_is_a_domain(domain):
     ("error", "fields"), [(signing.NotOurLog, {"log_id": bytes(16), "seq": 1}), (signing.NoGenesis, {"kind": SALE})]
 )
 def test_refusal_explains_its_consequences(signer, error, fields):
-    signer.refuses(error, "Nothing was signed, and earlier signatures remain valid", **fields)
+    signer.refuses(error, f"{Effect.NOTHING_SIGNED}, and earlier signatures remain valid", **fields)
 
 
 def test_batch_is_the_chain_that_a_peer_decodes_and_spends_all_its_seqs(signer):

@@ -14,6 +14,7 @@ from mesh.payments.formats.join import DeviceAssignment
 from mesh.payments.service.night import open_holdings, read_night
 from mesh.payments.service.program import UnknownZone, choose_zone
 from mesh.payments.views.config.automerge_document import ConfigEdit
+from tests.support.wording import Effect
 
 
 def run(*words, exit_code=0):
@@ -97,7 +98,7 @@ def test_zone_that_is_added_to_the_list_reaches_an_enrolled_device(event, tmp_pa
     list_devices(event, f"{spelling},reader,")
     enrol("Bar", "--device=bar")
     output = list_devices(event, f"{spelling},reader,Süd")
-    assert "will start in zone Süd" in output and "Not published yet" in output and "differs" not in output
+    assert "will start in zone Süd" in output and Effect.NOT_PUBLISHED in output and "differs" not in output
     assert trio.run(edit_document, event, ConfigEdit()).zone_of("Bar") == "Süd"
     assert "Not published" not in list_devices(event, f"{spelling},reader,Süd")
 

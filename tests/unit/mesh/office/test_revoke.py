@@ -29,6 +29,7 @@ from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Venue, Wristband
 from tests.support.replication.network import runs_of
 from tests.support.rules import config_log
+from tests.support.wording import Effect
 
 
 class Office:
@@ -143,7 +144,7 @@ async def test_lowered_cutoff_drops_later_logs_and_raised_cutoff_keeps_earlier_o
 async def test_unknown_position_needs_complete_ids(office):
     wrong_id = CutoffPosition(office.bar_log.log_id.hex()[:8], 1, "0000")
     for position in (CutoffPosition("abcdef", 1), office.position(9), wrong_id):
-        with refused("nothing was signed"):
+        with refused(Effect.NOTHING_SIGNED.lower()):
             await office.revoke([position])
     far = LogWriter(office.bar, number=7)
     position = CutoffPosition(far.log_id.hex(), 5, entry_id(b"far away").hex())

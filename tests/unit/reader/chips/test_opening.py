@@ -30,6 +30,7 @@ from reader.chips.timing import Chip
 from reader.program.nfc_check import nfc_device
 from tests.support.hardware.radio import Memory, find
 from tests.support.hardware.serial_board import SPEEDS, SerialBoard
+from tests.support.wording import Effect
 
 PATH = "tty:USB0:pn532"
 FIRST_BAUD = 115_200
@@ -136,7 +137,7 @@ def test_serial_line_is_open_for_one_program_only(monkeypatch):
 def error_message(path: str) -> str:
     with pytest.raises(NoReaderDevice) as refused:
         open_radio(path)
-    assert str(refused.value).endswith("Nothing was charged")
+    assert str(refused.value).endswith(Effect.NOTHING_CHARGED)
     return str(refused.value)
 
 

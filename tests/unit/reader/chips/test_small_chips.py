@@ -31,6 +31,7 @@ from reader.tap.events import TapNotice
 from reader.wristbands.authorisation import DeclineReason
 from tests.support.factory import NO_DOCUMENT, Venue, Wristband
 from tests.support.register.checkout import EUR, MAC_KEY, Chip, Counter, World, greens, notices, reds
+from tests.support.wording import Effect
 
 VENUE = Venue("Small chips")
 BAR = VENUE.device("bar", Role.READER, Role.TILL)
@@ -179,10 +180,10 @@ def test_first_write_torn_at_any_byte_leaves_a_blank_card(count, garbage):
     ("change", "error", "message"),
     [
         ({"balance": PACKED_AMOUNT_MINOR_MAX + 1}, card.BalanceTooHigh, r"is EUR 167,?772\.15"),
-        ({"offline_spent": PACKED_AMOUNT_MINOR_MAX + 1}, card.BalanceTooHigh, "Nothing was charged"),
+        ({"offline_spent": PACKED_AMOUNT_MINOR_MAX + 1}, card.BalanceTooHigh, Effect.NOTHING_CHARGED),
         ({"seq": PACKED_SEQ_MAX + 1, "allowance_seq": PACKED_SEQ_MAX}, card.CardWornOut, "replace this wristband"),
         ({"seq": PACKED_TAPS_MAX + 2, "allowance_seq": 1}, card.AllowanceUsedUp, "255 payments"),
-        ({"period": PACKED_PERIOD_MAX + 1}, card.AllowanceUsedUp, "Nothing was charged"),
+        ({"period": PACKED_PERIOD_MAX + 1}, card.AllowanceUsedUp, Effect.NOTHING_CHARGED),
     ],
 )
 def test_field_overflow_is_rejected_before_writing(change, error, message):

@@ -16,6 +16,7 @@ from reader.register.escpos import transliterate
 from tests.support.paths import TREE
 from tests.support.prerequisites import unless_system
 from tests.support.register.translations import pseudo_translate
+from tests.support.wording import Headline
 
 TRANSLATED = pytest.mark.parametrize("language", LANGUAGES[1:])
 VERBATIM = re.compile(r"\{\w+\}|(?<!\w)'[^']+'(?!\w)|--[a-z-]+")
@@ -41,13 +42,14 @@ def test_placeholders_and_commands_are_kept_and_the_printer_has_every_character(
 
 
 def test_language_is_selected_by_its_code_and_an_unknown_one_is_named(tmp_path):
-    assert [load_translator(name, tmp_path).translate(_("PAID")) for name in ("en", "DE", "fr")] == [
-        *("PAID", "BEZAHLT", "PAYÉ")
+    assert [load_translator(name, tmp_path).translate(_(Headline.PAID)) for name in ("en", "DE", "fr")] == [
+        *(Headline.PAID, "BEZAHLT", "PAYÉ")
     ]
     with pytest.raises(LocalError, match="unknown language 'nl': use en, de, fr or a translation file"):
         load_translator("nl", tmp_path)
-    (tmp_path / "de").write_text('"PAID" = "ERLEDIGT"', "utf-8")
-    assert load_translator("de", tmp_path).translate(_("PAID")) == "ERLEDIGT", "an existing file takes precedence"
+    (tmp_path / "de").write_text(f'"{Headline.PAID}" = "ERLEDIGT"', "utf-8")
+    translator = load_translator("de", tmp_path)
+    assert translator.translate(_(Headline.PAID)) == "ERLEDIGT", "an existing file takes precedence"
 
 
 def test_po_file_of_the_released_template_translates_reworded_messages(ids):

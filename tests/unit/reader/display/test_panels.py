@@ -26,6 +26,7 @@ from reader.tap.events import Amber, CommitEntry, Screen, Show
 from reader.tap.venue_views import NO_CURRENCY
 from tests.support.register.checkout import EUR, Counter, World
 from tests.support.register.tap_scenarios import ALL_NOTICES
+from tests.support.wording import Effect, Headline, Prompt
 
 BAR = Abilities(frozenset({Role.READER}))
 ORDERS = order_choices(Abilities())
@@ -71,11 +72,11 @@ def enter_order(bar: Bar, amount_minor: int, operation: Operation = Operation.SA
 
 def test_order_waits_with_its_amount_until_it_is_cancelled(bar):
     prompt = enter_order(bar, 650)
-    assert (prompt.light, prompt.title, prompt.amount) == (Light.PLAIN, "TO PAY", "EUR 6.50")
+    assert (prompt.light, prompt.title, prompt.amount) == (Light.PLAIN, Headline.TO_PAY, "EUR 6.50")
     assert prompt.choices == (Choice.CANCEL,)
     assert bar.later(3600) == prompt
     cancelled = bar.show(bar.counter.cancel()).panel
-    assert (cancelled.title, cancelled.attendee) == ("CANCELLED", "Nothing was charged.")
+    assert (cancelled.title, cancelled.attendee) == ("CANCELLED", f"{Effect.NOTHING_CHARGED}.")
     assert bar.later(6).choices == ORDERS
 
 
@@ -83,34 +84,34 @@ def test_order_waits_with_its_amount_until_it_is_cancelled(bar):
 def test_paid_is_green_with_a_shape_a_word_and_a_tone_and_gives_way_to_the_next_order(world, bar):
     enter_order(bar, 650)
     shown = bar.show(bar.counter.hold(world.chip(2000)))
-    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.GREEN, "PAID", Sound.PAID)
+    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.GREEN, Headline.PAID, Sound.PAID)
     assert (shown.panel.amount, shown.panel.attendee) == ("EUR 6.50", "Your balance: EUR 13.50")
     offered = (*ORDERS, Choice.VOID, Choice.RECEIPT)
     assert shown.panel.choices == offered, "it can be taken back, or the next order rung up, while green"
     after = bar.later(5)
-    assert (after.light, after.title) == (Light.PLAIN, "READY")
-    assert bar.live.current().last == "PAID EUR 6.50"
+    assert (after.light, after.title) == (Light.PLAIN, Headline.READY)
+    assert bar.live.current().last == f"{Headline.PAID} EUR 6.50"
 
 
 @pytest.mark.proves("S2.17")
 def test_declined_is_red_with_a_reason_for_both_and_another_tone(world, bar):
     enter_order(bar, 3000)
     shown = bar.show(bar.counter.hold(world.chip(2000)))
-    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.RED, "DECLINED", Sound.DECLINED)
-    reason = "Not enough balance: has EUR 20.00, needs EUR 30.00. Nothing was charged."
+    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.RED, Headline.DECLINED, Sound.DECLINED)
+    reason = f"Not enough balance: has EUR 20.00, needs EUR 30.00. {Effect.NOTHING_CHARGED}."
     assert (shown.panel.amount, shown.panel.attendee) == ("EUR 30.00", reason)
-    assert shown.panel.staff == f"Do not serve. {reason}"
+    assert shown.panel.staff == f"{Prompt.DO_NOT_SERVE}. {reason}"
 
 
 def test_torn_tap_asks_for_the_same_wristband_until_it_is_held_again(world, bar):
     chip = world.chip(2000)
     enter_order(bar, 650)
     shown = bar.show(bar.counter.hold(chip, torn_after=50))
-    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.AMBER, "TAP AGAIN", Sound.HOLD_AGAIN)
+    assert (shown.panel.light, shown.panel.title, shown.sound) == (Light.AMBER, Headline.TAP_AGAIN, Sound.HOLD_AGAIN)
     other = bar.show(bar.counter.hold(world.chip(2000))).panel
     assert (other.title, other.choices) == ("WRONG WRISTBAND", (Choice.CANCEL,))
     assert bar.later(60) == shown.panel, "what is unfinished stays on the screen"
-    assert bar.show(bar.counter.hold(chip)).panel.title == "PAID"
+    assert bar.show(bar.counter.hold(chip)).panel.title == Headline.PAID
 
 
 def test_paid_before_a_restart_stays_until_somebody_says_served(world, bar):
@@ -119,11 +120,11 @@ def test_paid_before_a_restart_stays_until_somebody_says_served(world, bar):
     paid = bar.show(bar.counter.restart()).panel
     assert (paid.light, paid.title, paid.amount) == (Light.AMBER, "PAID: SERVE", "EUR 6.50")
     assert paid.choices == (Choice.SERVED, *ORDERS) and "paid before the restart" in paid.staff
-    assert enter_order(bar, 300).title == "TO PAY"
+    assert enter_order(bar, 300).title == Headline.TO_PAY
     bar.show(bar.counter.cancel())
     assert bar.later(60) == paid
     bar.show(bar.counter.served())
-    assert bar.later(60).title == "READY"
+    assert bar.later(60).title == Headline.READY
 
 
 @pytest.mark.parametrize(("operation", "title"), [(Operation.SALE, "SERVED?"), (Operation.TOP_UP, "CASH HANDED OVER?")])
@@ -138,14 +139,14 @@ def test_wristband_used_since_asks_staff_about_the_goods_or_the_cash(world, bar,
     assert (prompt.light, prompt.title, prompt.choices) == (Light.AMBER, title, (Choice.SERVED, Choice.NOT_SERVED))
     assert ("served?" in prompt.staff) is (operation is Operation.SALE)
     if operation is Operation.SALE:
-        assert bar.show(bar.counter.not_served()).panel.title == "REFUNDED"
+        assert bar.show(bar.counter.not_served()).panel.title == Headline.REFUNDED
 
 
 def test_cancel_that_came_too_late_does_not_hide_that_it_was_paid(world, bar):
     enter_order(bar, 650)
     bar.show(bar.counter.hold(world.chip(2000)))
     bar.live.show_foreign_tag("A phone is on the reader")
-    assert bar.show(bar.counter.cancel()).panel.title == "PAID"
+    assert bar.show(bar.counter.cancel()).panel.title == Headline.PAID
     bar.seconds += 5
     assert bar.show(bar.counter.cancel()).panel.title == "NO ORDER"
 
@@ -155,13 +156,13 @@ def test_chip_that_cannot_be_read_is_visibly_declined_and_leaves_the_order_open(
     bar.live.show_foreign_tag("this wristband is a copy")
     panel, sound = bar.live.current().panel, bar.live.current().sound
     assert (panel.light, panel.title, panel.amount, sound) == (Light.RED, "NOT ACCEPTED", "EUR 6.50", Sound.DECLINED)
-    assert panel.staff == "This wristband is a copy. Nothing was charged."
-    assert bar.show(bar.counter.hold(world.chip(2000))).panel.title == "PAID"
+    assert panel.staff == f"This wristband is a copy. {Effect.NOTHING_CHARGED}."
+    assert bar.show(bar.counter.hold(world.chip(2000))).panel.title == Headline.PAID
 
 
 def test_wristband_without_an_order_shows_its_balance(world, bar):
     shown = bar.show(bar.counter.hold(world.chip(2000)))
-    assert (shown.panel.title, shown.panel.amount, shown.sound) == ("BALANCE", "EUR 20.00", None)
+    assert (shown.panel.title, shown.panel.amount, shown.sound) == (Headline.BALANCE, "EUR 20.00", None)
 
 
 def test_till_offers_what_its_role_allows_and_a_bar_only_sells():
@@ -207,7 +208,7 @@ def test_reader_that_is_far_behind_shows_progress_instead_of_ready_and_takes_ord
         rows = re.split(r"\x1b\[\d+;1H", draw(console, live.current(), 80, height))[1:]
         assert len(rows) == height and rows[-2].startswith(" catching up 42% █")
     backlog = None
-    assert live.current().panel.title == "READY"
+    assert live.current().panel.title == Headline.READY
 
 
 def test_refund_done_before_a_restart_is_not_to_be_served(world, bar):
@@ -291,12 +292,12 @@ async def test_wait_painted_waits_only_for_pages_that_report_paints(world, bar, 
 
 async def test_slow_viewer_gets_only_the_current_state(world, bar):
     viewer = bar.live.follow()
-    assert (await anext(viewer)).panel.title == "READY"
+    assert (await anext(viewer)).panel.title == Headline.READY
     for amount in (100, 200, 300):
         enter_order(bar, amount)
         bar.show(bar.counter.hold(world.chip(2000)))
     shown = await anext(viewer)
-    assert (shown.panel.title, shown.panel.amount) == ("PAID", "EUR 3.00")
+    assert (shown.panel.title, shown.panel.amount) == (Headline.PAID, "EUR 3.00")
     await viewer.aclose()
 
 
@@ -307,16 +308,16 @@ def test_follow_up_comes_after_the_result_on_the_guests_screens_and_yields_to_th
         bar.live.payments.operator = screen
         enter_order(bar, 650)
         bar.show(bar.counter.hold(world.chip(2000)))
-    assert bar.live.current("till").panel.title == "PAID" and not asked
+    assert bar.live.current("till").panel.title == Headline.PAID and not asked
     bar.later(5)
     assert [bar.live.current(screen).panel.title for screen in ("till", "tablet", "facing")] == [
         "GUEST PAGE",
-        "READY",
+        Headline.READY,
         "GUEST PAGE",
     ]
     assert len(asked) == 1
     bar.later(30)
-    assert bar.live.current("till").panel.title == "READY"
+    assert bar.live.current("till").panel.title == Headline.READY
     bar.seconds -= 30
     enter_order(bar, 100)
-    assert bar.live.current("till").panel.title == "TO PAY"
+    assert bar.live.current("till").panel.title == Headline.TO_PAY

@@ -43,11 +43,12 @@ from tests.support.register.business_day import HEADING, worked_example
 from tests.support.register.checkout import EUR, Counter, World
 from tests.support.register.tap_scenarios import ALL_NOTICES, all_scenarios
 from tests.support.register.translations import GERMAN, foreign, german_texts
+from tests.support.wording import Effect
 from tools import texts as tool
 
 NAMES: Final = re.compile(
     r"EUR|[Bb]ar [A-Z]\b|[Tt]ill [A-Z]\b|--[a-z-]+|[0-9a-f]{4}-[0-9a-f]{4}|\b[0-9a-f]{8}\b|"
-    r"beer|Unknown command|The storage is full. Nothing was charged|it was refused"
+    rf"beer|Unknown command|The storage is full. {Effect.NOTHING_CHARGED}|it was refused"
 )
 """Names, and plain strings that the scenarios themselves supply."""
 

@@ -11,6 +11,7 @@ from mesh.payments.entries.catalogue import Product
 from mesh.payments.entries.sale import LineKind, open_amount_line
 from mesh.payments.views.lists.stock import stock_movements
 from tests.support.register.typed_orders import order, refund, sold
+from tests.support.wording import Effect
 
 BEER = Product(1, "Beer", "", 650, 2000, staff_minor=400)
 BAR = Product(2, "Bar", "", 350, 2000, staff_minor=100, hours=((0, 60, 200),))
@@ -71,7 +72,7 @@ def test_each_amount_can_be_refunded_by_itself(is_fiscal):
     history = sold(order("beer, 2 amount 3.50, amount 1.20", BEER, BAR, is_fiscal=is_fiscal))
     assert refund(history, "1 amount 3.50", BEER, BAR).total_minor == -350
     assert refund(history, "amount 3.50, amount 1.20", BEER, BAR).total_minor == -820
-    with pytest.raises(LocalError, match="Nothing was changed"):
+    with pytest.raises(LocalError, match=Effect.NOTHING_CHANGED):
         refund(history, "amount 6.50", BEER, BAR)
 
 

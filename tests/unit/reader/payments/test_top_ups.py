@@ -19,6 +19,7 @@ from reader.tap.machine import ORDER_TIMEOUT_S
 from tests.support.register.checkout import EUR, Counter, greens, notices, reds
 from tests.support.register.orders import CARD, CASH, WRISTBAND, order, settled, told
 from tests.support.register.tap_scenarios import balance, scenario
+from tests.support.wording import Effect
 
 REFUND_THE_CARD = "The card was charged: refund it on the card terminal."
 
@@ -63,7 +64,7 @@ def test_paid_top_up_survives_commands_timeouts_declines_and_restarts(world, bar
     assert notices(bar.hold(new)) == [TapNotice.TOP_UP_WAITS] and balance(bar, new) == 0
     bar.happens(Pay(WRISTBAND))
     [red] = reds(bar.hold(used))
-    assert "The card was charged" in told([red]) and "Nothing was charged" not in told([red])
+    assert "The card was charged" in told([red]) and Effect.NOTHING_CHARGED not in told([red])
     assert notices(bar.restart()) == [TapNotice.TOP_UP_WAITS]
     assert steady_panel(bar.machine, EUR, Abilities()).choices == ("wristband", Choice.CANCEL)
     bar.happens(Pay(WRISTBAND))

@@ -25,6 +25,7 @@ from tests.support.devices.replicas import store_logs
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.histories import clone_case
 from tests.support.rules import config_log
+from tests.support.wording import Effect
 
 
 class ClonedWristband:
@@ -188,7 +189,7 @@ async def test_dispute_that_leaves_nothing_to_move_says_that_it_was_recorded(tmp
     band.sell(till, 500)
     store_logs(scene.directory, till, bar)
     async with open_device(scene.directory) as device:
-        for outcome in ("The dispute was recorded", "Nothing was changed"):
+        for outcome in ("The dispute was recorded", Effect.NOTHING_CHANGED):
             with pytest.raises(CannotReissue, match=f"no balance to move. {outcome}$"):
                 await parse_account_command(f"reissue {wristband_number(band.card)} not 1", device, None)
             assert reimbursements(device, band) == [500]

@@ -24,6 +24,7 @@ from reader.register.fiscal_deadline import UNSENT_FILE, FiscalDeadline
 from tests.support.factory import EnrolledDevice, Venue
 from tests.support.fiscal.acknowledgements import mark_about
 from tests.support.fiscal.company import FIELDS
+from tests.support.wording import Effect
 
 HOUR = 3_600_000
 
@@ -123,7 +124,7 @@ async def test_staff_can_reopen_a_register_closed_by_a_wrong_clock(tmp_path):
         assert "type: clock was wrong" in (fiscal.obstacle() or "")
         assert "You can sell" in fiscal.clock_was_wrong().text
         assert fiscal.obstacle() is None
-        assert "Nothing was changed" in fiscal.clock_was_wrong().text
+        assert Effect.NOTHING_CHANGED in fiscal.clock_was_wrong().text
         bar.later(24)
         assert "clock was wrong" not in (fiscal.obstacle() or "clock was wrong")
 

@@ -19,6 +19,7 @@ from reader.register.drawer import RegisterError
 from reader.register.own_sales import SaleHistory
 from reader.register.refund_selection import RefundRequest, build_refund, open_payments
 from tests.support.factory import LogWriter, Venue, Wristband
+from tests.support.wording import Effect
 
 WRISTBAND, CARD, CASH, VOUCHER, _ = sorted(PAYMENT_METHODS)
 BEER = Product(1, "Beer", "", 455, 1900, staff_minor=301)
@@ -67,7 +68,7 @@ def test_lines_of_either_sign_can_be_selected(selection, total_minor, summary):
 
 @pytest.mark.parametrize("selection", ["beer, beer", "2 beer, 1 #1", "0 beer", "5 cup back", ",", "wine", "bee"])
 def test_selection_that_is_empty_ambiguous_or_excessive_is_refused(selection):
-    with pytest.raises(RegisterError, match="Nothing was changed"):
+    with pytest.raises(RegisterError, match=Effect.NOTHING_CHANGED):
         back(sold(MIXED), selection)
 
 

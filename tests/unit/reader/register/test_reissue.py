@@ -30,6 +30,7 @@ from tests.support.devices.replicas import store_logs
 from tests.support.factory import EnrolledDevice, LogWriter, Venue, Wristband
 from tests.support.histories.clone_case import ClonedWristband
 from tests.support.rules import config_log
+from tests.support.wording import Effect
 
 
 class Scene:
@@ -154,7 +155,7 @@ async def test_unreplicated_top_up_is_reported_and_can_be_moved_later(tmp_path, 
     async with scene.open_till(cut_off, again=True) as device:
         assert device.cards.account(new.card).balance_minor == 5700
         assert device.cards.standing(new.card, bytes(32), bytes(8), bytes(16)).status is WristbandStatus.OPEN
-        with pytest.raises(CannotReissue, match=r"another one\. Nothing was changed"):
+        with pytest.raises(CannotReissue, match=rf"another one\. {Effect.NOTHING_CHANGED}"):
             await parse_account_command(f"reissue {scene.number}", device, None)
 
 

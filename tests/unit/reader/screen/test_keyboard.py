@@ -9,6 +9,7 @@ from tests.support.browser.scanner import scan, type_keys
 from tests.support.browser.scripted_page import still_page
 from tests.support.browser.touch_screen import Fingers
 from tests.support.register.price_lists import products
+from tests.support.wording import Button, Headline
 
 KEY_CODES = {"Enter": 13, "Tab": 9, " ": 32}
 BAR = RegisterInfo("Bar", 22 * 60 + 47, False, 0, "", False, ("sale",), ("cash", "card"), has_open_drawer=True)
@@ -55,7 +56,7 @@ def test_enter_confirms_and_never_repeats_the_last_button(browser, has_mouse):
         page, staff = still.page, Fingers(still.page)
         if has_mouse:
             use_mouse(page)
-        staff.touch("More", "Cash drawer", "Cash in")
+        staff.touch(Button.MORE, Button.CASH_DRAWER, "Cash in")
         staff.type("250")
         press(page, " ", "Enter")
         assert still.said == ["put in 250.00"]
@@ -73,11 +74,11 @@ def test_keyboard_alone_operates_the_page(browser):
         tab_to(page, "Radler 0.4")
         press(page, "Enter", repeats=3)
         press(page, " ")
-        tab_to(page, "Pay")
+        tab_to(page, Button.PAY)
         press(page, "Enter")
         assert [command.partition("~1367 ")[2] for command in still.said] == ["2 #2"]
 
-        for label in ("More", "Cash drawer", "Cash in", "2"):
+        for label in (Button.MORE, Button.CASH_DRAWER, "Cash in", "2"):
             tab_to(page, label)
             press(page, "Enter")
         press(page, "5", "0", "Enter")
@@ -97,7 +98,7 @@ def test_numeric_keypad_types_digits_without_num_lock(browser):
 def test_enter_does_not_charge_a_guest_who_may_be_topping_up(browser):
     with still_page(browser) as still:
         press(still.page, "2", "0", "Enter")
-        Fingers(still.page).touch("Top up")
+        Fingers(still.page).touch(Button.TOP_UP)
         assert still.said == ["topup 20.00"]
 
 
@@ -116,7 +117,7 @@ def test_foreign_barcode_neither_reaches_a_keypad_nor_pays(browser, many):
         for keys, codes in (("1 47", ["147"]), (["S", "Tab", *"47"], ["S47"]), (["B", "Enter", *"47"], ["B", "47"])):
             type_keys(page, ["Escape", *keys, "Enter"], pause_s=0)
             assert still.said == [f"scan {code} {code}" for code in codes]
-        staff.touch("More", "Cash drawer", "Cash in")
+        staff.touch(Button.MORE, Button.CASH_DRAWER, "Cash in")
         type_keys(page, "4C71", pause_s=0)  # This scanner sends no Enter.
         assert staff.text(".typed") == ""
         type_keys(page, ["Enter"])
@@ -129,10 +130,10 @@ def test_person_types_amounts_and_numbers_and_corrects_a_slip(browser):
         page, staff = still.page, Fingers(still.page)
         type_keys(page, [*"12,5", "Enter"])
         assert still.said == ["sale 12.50"]
-        staff.touch("More", "Cash drawer", "Cash in")
+        staff.touch(Button.MORE, Button.CASH_DRAWER, "Cash in")
         type_keys(page, ["q", "Backspace", *"75", "Enter"])
         assert still.said == ["put in 75.00"]
-        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=("cash", "voucher number")))
-        staff.touch("More", "Voucher")
+        still.says(Panel(Light.PLAIN, Headline.TO_PAY, "EUR 6.50", choices=("cash", "voucher number")))
+        staff.touch(Button.MORE, "Voucher")
         type_keys(page, [*"6500-0482-9301-6529-5926", "Enter"])
         assert still.said == ["voucher 65000482930165295926"]

@@ -18,7 +18,7 @@ from mesh.web.qr import qr_svg
 from reader.display.panel_parts import Choice, Light, Panel
 from reader.display.panels import steady_panel
 from reader.display.translation import load_translator, parse_translation
-from reader.messages import type_or_touch
+from reader.messages import NOT_CHARGED, type_or_touch
 from reader.payments.abilities import Abilities
 from reader.register.reply import TAKE_A_PHOTO
 from reader.screen.outcomes import Outcome
@@ -30,6 +30,7 @@ from tests.support.browser.layout import wrong
 from tests.support.browser.scripted_page import EUR, StillPage, still_page
 from tests.support.browser.touch_screen import TOUCH_GUARD_MS, Fingers
 from tests.support.register.price_lists import OFTEN, products
+from tests.support.wording import Button, Headline, Prompt
 
 GERMAN: Final = Path(__file__).parents[4] / "deploy" / "texts"
 SIZES: Final = ((800, 480), (1024, 600), (1280, 800), (768, 1024), (360, 640))
@@ -43,8 +44,8 @@ ASKED: Final = capitalise(
 LEFT: Final = _("Your balance: {amount}").format(amount="EUR 14.50")
 SERVE: Final = _("Serve {items}.").format(items="2 Beer 0.4, 1 Fries")
 LOCKED: Final = sentences(
-    _("Do not serve."),
-    _("Nothing was charged."),
+    _(f"{Prompt.DO_NOT_SERVE}."),
+    NOT_CHARGED,
     "This wristband is locked, because a copy of it was used: EUR 1.00 at Forest "
     "bar at 21:40, EUR 2.00 at Beach bar at 21:52.",
 )
@@ -53,13 +54,13 @@ NUMBER: Final = _("Wristband {number}").format(number="3f9a-77c2")
 RECEIPT: Final = _("RECEIPT {number}").format(number=412)
 LINES: Final = (("22:31", "Forest bar", "−6.50", "14.50"), ("", "Lakeside terrace", "−5.50", "21.00")) * 2
 PANELS: Final = (
-    Panel(Light.PLAIN, _("READY"), "", _("Tap your wristband to see your balance."), "", SELLS),
-    Panel(Light.PLAIN, _("TO PAY"), "EUR 122.50", _("Tap your wristband."), "2 Beer 0.4, 1 Fries", WAYS),
-    Panel(Light.GREEN, _("PAID"), "EUR 122.50", LEFT, SERVE, SELLS),
-    Panel(Light.RED, _("DECLINED"), "EUR 18.50", _("Nothing was charged."), LOCKED, (*WAYS, "wristband", *SELLS)),
-    Panel(Light.PLAIN, _("STILL TO PAY"), "EUR 12.00", "Another wristband.", PAID, WAYS, progress=(650, 1850)),
+    Panel(Light.PLAIN, _(Headline.READY), "", _("Tap your wristband to see your balance."), "", SELLS),
+    Panel(Light.PLAIN, _(Headline.TO_PAY), "EUR 122.50", _(f"{Prompt.TAP_WRISTBAND}."), "2 Beer 0.4, 1 Fries", WAYS),
+    Panel(Light.GREEN, _(Headline.PAID), "EUR 122.50", LEFT, SERVE, SELLS),
+    Panel(Light.RED, _(Headline.DECLINED), "EUR 18.50", NOT_CHARGED, LOCKED, (*WAYS, "wristband", *SELLS)),
+    Panel(Light.PLAIN, _(Headline.STILL_TO_PAY), "EUR 12.00", "Another wristband.", PAID, WAYS, progress=(650, 1850)),
     Panel(Light.AMBER, _("SERVED?"), "EUR 6.50", _("One moment, please."), ASKED, (Choice.SERVED, Choice.NOT_SERVED)),
-    Panel(Light.PLAIN, _("BALANCE"), "EUR 14.50", "On your wristband.", NUMBER, SELLS, table=LINES),
+    Panel(Light.PLAIN, _(Headline.BALANCE), "EUR 14.50", "On your wristband.", NUMBER, SELLS, table=LINES),
     Panel(Light.PLAIN, RECEIPT, "", "", TAKE_A_PHOTO, SELLS, qr=qr_svg("x" * 100), receipt=f"{'-' * 32}\n" * 24),
 )
 
@@ -80,15 +81,15 @@ def faults(still: StillPage, many: int) -> Iterator[str]:
     if many:
         staff.touch("Radler 0.4", "Beer 0.4", "Beer 0.4", "Cup back")
         yield from (f"an order: {one}" for one in wrong(still.page))
-    staff.touch("More")
+    staff.touch(Button.MORE)
     yield from (f"more: {one}" for one in wrong(still.page))
-    staff.touch("Top up")
+    staff.touch(Button.TOP_UP)
     staff.type("20")
     yield from (f"an amount: {one}" for one in wrong(still.page))
     report = "\n".join(["Wristbands   " + "1234.50" * 4] * 30)
     still.says(Panel(Light.PLAIN, "REPORT", sheet=report, choices=SELLS), 9)
     yield from (f"a report: {one}" for one in wrong(still.page))
-    staff.touch("Back", "Back", "Back")
+    staff.touch(Button.BACK, Button.BACK, Button.BACK)
 
 
 @pytest.mark.parametrize(
@@ -143,7 +144,7 @@ def test_key_shows_the_stock_and_still_sells_at_zero(browser):
         staff.reads("TEST")
         shown: list[str] = still.page.run("[...document.querySelectorAll('.key i')].map((one) => one.textContent)")
         assert [one for one in shown if one] == ["10 left", "Sold out", "3 left"]
-        staff.touch("Radler 0.4", "Pay")
+        staff.touch("Radler 0.4", Button.PAY)
         assert still.said == [f"order @{'01' * 8}~1367 1 #2"]
         assert not wrong(still.page)
 
@@ -196,10 +197,12 @@ def test_total_is_visible_at_every_order_length_size_and_zoom(browser, stands):
     sizes = ((390, 844), (800, 480), (1024, 768), (360, 640), (844, 390))
     items = ", ".join(f"12 {product.name}" for product in products(40))
     panels = (
-        Panel(Light.PLAIN, "TO PAY", "EUR 1234.50", "Tap your wristband.", items, WAYS),
-        Panel(Light.PLAIN, "STILL TO PAY", "EUR 1234.50", "Another wristband.", items, WAYS, progress=(650, 1850)),
-        Panel(Light.RED, "DECLINED", "EUR 1234.50", "Nothing was charged.", LOCKED, (*WAYS, "wristband")),
-        Panel(Light.GREEN, "PAID", "EUR 1234.50", LEFT, items, SELLS),
+        Panel(Light.PLAIN, Headline.TO_PAY, "EUR 1234.50", f"{Prompt.TAP_WRISTBAND}.", items, WAYS),
+        Panel(
+            Light.PLAIN, Headline.STILL_TO_PAY, "EUR 1234.50", "Another wristband.", items, WAYS, progress=(650, 1850)
+        ),
+        Panel(Light.RED, Headline.DECLINED, "EUR 1234.50", NOT_CHARGED, LOCKED, (*WAYS, "wristband")),
+        Panel(Light.GREEN, Headline.PAID, "EUR 1234.50", LEFT, items, SELLS),
     )
     with still_page(browser, products(11), look={"stands": stands}) as still:
         Fingers(still.page).touch(*(product.name for product in products(11)[:-1]))
@@ -223,7 +226,7 @@ def test_cash_offers_the_exact_amount_and_the_likely_notes(browser):
     }
     with still_page(browser, products(8)) as still:
         for due, notes in offers.items():
-            still.says(Panel(Light.PLAIN, "TO PAY", f"EUR {due}", choices=WAYS))
+            still.says(Panel(Light.PLAIN, Headline.TO_PAY, f"EUR {due}", choices=WAYS))
             shown = still.page.run("[...document.querySelectorAll('.tenders button')].map((one) => one.textContent)")
             assert shown == [due, *notes]
         Fingers(still.page).choose("100")
@@ -239,7 +242,7 @@ def test_wrong_clock_is_named_and_the_usual_price_holds(browser):
         staff.touch(beer.name)
         staff.reads("The clock is wrong")
         assert staff.text(".guest .sum") == "5.50"
-        staff.touch("Pay")
+        staff.touch(Button.PAY)
         assert still.said == [f"order @{'01' * 8} 1 #1"]
 
 
@@ -248,7 +251,7 @@ def test_first_page_returns_after_each_sale(browser):
     with still_page(browser, products(300), often=OFTEN) as still:
         staff = Fingers(still.page)
         first_page = staff.text(".keys")
-        staff.touch("Wine", "10×", "Red wine 0.2", "Rosé 0.2", "Pay")
+        staff.touch("Wine", "10×", "Red wine 0.2", "Rosé 0.2", Button.PAY)
         assert still.said == [f"order @{'01' * 8}~1367 10 #16, 1 #17"]
         assert staff.text(".keys") == first_page
 
@@ -269,17 +272,17 @@ def test_a_touch_is_answered_without_asking_the_reader(browser):
 def test_missed_order_is_resent_and_rejected_order_is_restored(browser):
     with still_page(browser, products(8)) as still:
         staff = Fingers(still.page)
-        staff.touch("Radler 0.4", "Pay")
+        staff.touch("Radler 0.4", Button.PAY)
         [said] = still.said
-        still.says(Panel(Light.PLAIN, "BALANCE", "EUR 3.00", choices=SELLS), 5)
+        still.says(Panel(Light.PLAIN, Headline.BALANCE, "EUR 3.00", choices=SELLS), 5)
         still.receive(encode_missed(1))
         still.answers(Outcome.UNPAID)
         assert still.said == [said]
         still.says(Panel(Light.PLAIN, "NOTICE", staff="It is not sold any more.", choices=SELLS, is_rejection=True), 5)
         still.answers(Outcome.UNPAID)
-        staff.touch("Pay")
+        staff.touch(Button.PAY)
         assert still.said == [said]
-        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 7.50", choices=WAYS))
+        still.says(Panel(Light.PLAIN, Headline.TO_PAY, "EUR 7.50", choices=WAYS))
         still.answers(Outcome.OPEN)
         assert not staff.text(".sell .go span:last-child"), "the reader has it"
 
@@ -288,13 +291,13 @@ def test_missed_order_is_resent_and_rejected_order_is_restored(browser):
 def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser):
     with still_page(browser, products(8)) as still:
         staff = Fingers(still.page)
-        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 7.50", choices=WAYS))
-        staff.touch("More", "Top up")
+        still.says(Panel(Light.PLAIN, Headline.TO_PAY, "EUR 7.50", choices=WAYS))
+        staff.touch(Button.MORE, Button.TOP_UP)
         staff.type("20")
         staff.touch("OK", "Top up 20.00")
         staff.reads("Finish the current payment first")
         assert still.said == []
-        still.says(Panel(Light.GREEN, "PAID", "EUR 7.50", choices=SELLS), 4)
+        still.says(Panel(Light.GREEN, Headline.PAID, "EUR 7.50", choices=SELLS), 4)
         staff.touch("Top up 20.00")
         assert still.said == ["topup 20.00"]
 
@@ -302,7 +305,7 @@ def test_a_top_up_does_not_end_the_order_that_a_guest_is_about_to_pay(browser):
 @pytest.mark.full
 @pytest.mark.parametrize("many", [0, 8])
 def test_top_up_and_its_receipt_fit_with_their_buttons(browser, many):
-    green = Panel(Light.GREEN, "TOPPED UP", "EUR 120.00", LEFT, f"Paid by card: take no cash. {NUMBER}", SELLS)
+    green = Panel(Light.GREEN, Headline.TOPPED_UP, "EUR 120.00", LEFT, f"Paid by card: take no cash. {NUMBER}", SELLS)
     receipt = replace(PANELS[-1], title="TOP-UP RECEIPT", staff=NUMBER, offers=(("Print", "print topup"),))
     with still_page(browser, products(many) if many else ()) as still:
         for size, (panel, button) in itertools.product(SIZES, ((green, "Receipt"), (receipt, "Print"))):
@@ -316,12 +319,12 @@ def test_top_up_above_the_set_amount_asks_once(browser):
     about = RegisterInfo("Till", 22 * 60 + 47, True, 0, "", False, SELLS, (), large_top_up_minor=10_000)
     with still_page(browser, about=about, size=(800, 480)) as still:
         staff = Fingers(still.page)
-        for path, command in ((["Top up"], "topup"), (["Wristbands", "New wristband"], "issue")):
-            staff.touch("More", *path)
+        for path, command in (([Button.TOP_UP], "topup"), ([Button.WRISTBANDS, "New wristband"], "issue")):
+            staff.touch(Button.MORE, *path)
             staff.type("1000")
             staff.touch("OK", "Change amount")
             staff.type("100")
-            staff.touch("OK", "More", *path)
+            staff.touch("OK", Button.MORE, *path)
             staff.type("100.01")
             staff.touch("OK")
             staff.reads("100.01 is a large top-up")
@@ -334,13 +337,13 @@ def test_top_up_above_the_set_amount_asks_once(browser):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize(("button", "command"), [("Top up", "topup"), ("Sale", "sale")])
+@pytest.mark.parametrize(("button", "command"), [(Button.TOP_UP, "topup"), ("Sale", "sale")])
 def test_a_till_that_also_sells_without_a_price_list_names_both_uses_of_an_amount(browser, button, command):
     with still_page(browser, size=(800, 480)) as still:
         staff = Fingers(still.page)
-        staff.reads("Top up")
+        staff.reads(Button.TOP_UP)
         staff.type("20")
-        assert "Pay" not in staff.text(".sell") and not wrong(still.page)
+        assert Button.PAY not in staff.text(".sell") and not wrong(still.page)
         staff.touch(button)
         assert still.said == [f"{command} 20.00"]
 
@@ -352,8 +355,8 @@ def test_a_voucher_is_typed_or_scanned_and_no_amount_is_left_of_it(browser):
         with still_page(browser, products(many) if many else ()) as still:
             staff = Fingers(still.page)
             still.page.resize(800, 480)
-            still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=(*WAYS, "voucher number")))
-            staff.touch("More", "Voucher")
+            still.says(Panel(Light.PLAIN, Headline.TO_PAY, "EUR 6.50", choices=(*WAYS, "voucher number")))
+            staff.touch(Button.MORE, "Voucher")
             staff.type(number.replace("-", ""))
             assert staff.text(".typed") == number and not wrong(still.page)
             staff.touch("OK")
@@ -378,7 +381,7 @@ def test_page_messages_keep_their_values_and_special_characters(browser):
     with still_page(browser, texts=parse_translation(toml, "de.toml")) as still:
         staff = Fingers(still.page)
         assert staff.text(".here") == "`nur` ${hier} 5%: 412.50"
-        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=("cash", Choice.CANCEL)))
+        still.says(Panel(Light.PLAIN, Headline.TO_PAY, "EUR 6.50", choices=("cash", Choice.CANCEL)))
         staff.choose('B"ar')
         staff.choose("6.50")
         assert still.said == ["cash 6.50"]
@@ -387,7 +390,7 @@ def test_page_messages_keep_their_values_and_special_characters(browser):
 @pytest.mark.full
 def test_double_touch_on_cash_chooses_no_banknote(browser):
     with still_page(browser) as still:
-        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=("cash", Choice.CANCEL)))
+        still.says(Panel(Light.PLAIN, Headline.TO_PAY, "EUR 6.50", choices=("cash", Choice.CANCEL)))
         still.page.run(f"new Promise((done) => setTimeout(done, {TOUCH_GUARD_MS}))")
         still.page.run("for (const _ of [1, 2]) document.querySelector('.card .actions > button').click()")
         Fingers(still.page).reads("Other")
@@ -428,5 +431,5 @@ def test_long_words_stay_whole_and_five_categories_have_tabs(browser):
         for tab in ("Popular", *categories):
             staff.touch(tab)
             assert not still.page.run(broken) and not wrong(still.page)
-        staff.touch(long[14], "Pay")
+        staff.touch(long[14], Button.PAY)
         assert still.said == [f"order @{'01' * 8}~1367 1 #15"]

@@ -21,6 +21,7 @@ from reader.screen.page_protocol import PageProtocolError, StatePainted, Transit
 from reader.screen.touch_queue import TouchQueue
 from tests.support.network.http_clients import Socket, ask
 from tests.support.register.checkout import EUR, Counter, World
+from tests.support.wording import Headline
 
 BAR = Abilities(frozenset({Role.READER}))
 
@@ -136,7 +137,7 @@ async def test_garbage_closes_only_its_own_connection(bar, sent):
     await stream.send_eof()
     while await stream.receive_some():
         pass
-    assert (await (await bar.open_page()).state())["word"] == "READY"
+    assert (await (await bar.open_page()).state())["word"] == Headline.READY
 
 
 async def test_staff_ring_up_an_order_on_the_page_as_if_it_had_been_typed(bar):
@@ -166,7 +167,7 @@ async def test_slow_page_blocks_nobody_and_skips_to_the_current_state(bar):
         bar.remark(f"remark {number}")
         if number % 50 == 0:
             assert (await quick.state())["staff"] == f"Remark {number}."
-    assert (await slow.state())["word"] == "READY"
+    assert (await slow.state())["word"] == Headline.READY
     assert (await slow.state())["staff"] == "Remark 199."
 
 
@@ -183,7 +184,7 @@ async def test_one_page_too_many_takes_the_place_of_the_oldest(bar):
     for page in pages:
         await page.state()
     newest = await bar.open_page()
-    assert (await newest.state())["word"] == "READY"
+    assert (await newest.state())["word"] == Headline.READY
     assert await pages[0].end() == page_server.ANOTHER_VIEWER
     bar.remark("for the rest")
     assert (await pages[1].state())["staff"] == "For the rest."
@@ -191,7 +192,7 @@ async def test_one_page_too_many_takes_the_place_of_the_oldest(bar):
 
 async def test_crowd_of_silent_connections_does_not_keep_the_page_out(bar):
     crowd = [await bar.connect() for _ in range(4 * SCREEN_UNAUTHENTICATED_MAX)]
-    assert (await (await bar.open_page()).state())["word"] == "READY"
+    assert (await (await bar.open_page()).state())["word"] == Headline.READY
     for stream in crowd[: 2 * SCREEN_UNAUTHENTICATED_MAX]:
         assert await stream.receive_some() == b"", "those that waited longest were sent away"
 

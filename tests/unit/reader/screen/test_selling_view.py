@@ -15,6 +15,7 @@ from tests.support.browser.chromium import Chromium
 from tests.support.browser.contrast import contrast
 from tests.support.browser.scripted_page import still_page
 from tests.support.browser.touch_screen import Fingers
+from tests.support.wording import Headline
 
 DRINKS = [Product(number, f"Beer 0.{number}", f"Tap {number % 5}", 450, 1900) for number in range(1, 14)]
 CREPE = Product(14, "Crêpe", "Food", 600, 700, bars=("Crêperie",))
@@ -45,7 +46,7 @@ def test_german_page_shows_commas_and_sends_points(browser, tmp_path):
         staff.touch("6", ",", "5")
         staff.reads("6,50")
         staff.touch("Zahlen")
-        still.says(Panel(Light.PLAIN, "TO PAY", "EUR 6.50", choices=("cash", "cancel")))
+        still.says(Panel(Light.PLAIN, Headline.TO_PAY, "EUR 6.50", choices=("cash", "cancel")))
         staff.choose("6,50")
         assert still.said == ["sale 6.50", "cash 6.50"]
 

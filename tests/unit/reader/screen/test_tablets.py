@@ -23,6 +23,7 @@ from tests.support.browser.chromium import Chromium
 from tests.support.browser.touch_screen import Fingers
 from tests.support.deadline import DEADLINE_S
 from tests.support.register.checkout import EUR, World
+from tests.support.wording import Button, Headline
 
 HERE = Endpoint("127.0.0.1", 0)
 
@@ -83,7 +84,7 @@ async def test_tablet_pairs_once_sells_and_is_unpaired(tmp_path, invited, requir
     def work() -> None:
         with Chromium(require_program("chromium"), tmp_path / "profile", "--ignore-certificate-errors") as browser:
             bar = browser.open(local.address)
-            Fingers(bar).sees("plain", "READY")
+            Fingers(bar).sees("plain", Headline.READY)
             request = (
                 "fetch('/tablets', {method: 'POST', body: WISH, headers: {'x-tapmesh-key': location.hash.slice(1)}})"
             )
@@ -91,12 +92,12 @@ async def test_tablet_pairs_once_sells_and_is_unpaired(tmp_path, invited, requir
                 request.replace("WISH", "'in'") + ".then((answer) => answer.json()).then((it) => it.qr)"
             )
             tablet = Fingers(browser.open(invited[0]))
-            tablet.sees("plain", "READY")
+            tablet.sees("plain", Headline.READY)
             assert tablet.page.run("[isSecureContext, location.hash]") == [True, ""], "its screen may stay on"
             tablet.type("5")
-            tablet.touch("Pay")
+            tablet.touch(Button.PAY)
             tablet.page.call("Page.reload")
-            tablet.sees("plain", "READY")
+            tablet.sees("plain", Headline.READY)
             late = Fingers(browser.open(invited[0]), connects=False)
             late.reads("This screen is not connected")
             assert bar.run(request.replace("WISH", "'out 1'") + ".then((answer) => answer.status)") == 200

@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from tests.support.browser.scripted_page import EUR, still_page
 from tests.support.browser.touch_screen import Fingers
 from tests.support.register.price_lists import products
 from tests.support.register.verdicts import AMOUNT, all_verdicts, with_long_values
+from tests.support.wording import Button, Prompt
 
 pytestmark = pytest.mark.full
 FIND_CLIPPED = """((states) => states.flatMap((data) => {
@@ -63,7 +65,7 @@ def test_no_verdict_is_clipped_at_800x480(browser, verdicts, language, layout):
     with still_page(browser, price_list, size=(800, 480), look={"stands": layout}, texts=translator) as still:
         clipped = still.page.run(f"{FIND_CLIPPED}({json.dumps(states)})")
         assert not clipped, "\n".join(sorted(set(clipped)))
-        too_long = encode(replace(verdicts[0], staff="Do not serve. " * 300), translator)
+        too_long = encode(replace(verdicts[0], staff=f"{Prompt.DO_NOT_SERVE}. " * 300), translator)
         assert still.page.run(f"{FIND_CLIPPED}({json.dumps([too_long])})"), "the check must notice clipping"
 
 
@@ -72,7 +74,8 @@ def test_no_verdict_is_clipped_at_800x480(browser, verdicts, language, layout):
 def test_translated_keys_and_menus_fit_at_800x480(browser, language, count):
     translator, found = load_translator(language, Path()), []
     with still_page(browser, products(count) if count else (), size=(800, 480), texts=translator) as still:
-        for label in ("More", "Wristbands", "Back", "Cash drawer", "Back", "Screen", "Back", "Top up"):
+        visits = ((menu, Button.BACK) for menu in (Button.WRISTBANDS, Button.CASH_DRAWER, "Screen"))
+        for label in (Button.MORE, *chain.from_iterable(visits), Button.TOP_UP):
             found += [*wrong(still.page), *still.page.run(FIND_OVERFULL_BUTTONS)]
             Fingers(still.page).touch(translator.catalogue[label])
         found += [*wrong(still.page), *still.page.run(FIND_OVERFULL_BUTTONS)]

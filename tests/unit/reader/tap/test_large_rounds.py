@@ -18,6 +18,7 @@ from reader.wristbands.refusal import DeclineReason
 from tests.support.register.checkout import EUR, greens, notices, reds
 from tests.support.register.orders import CASH, WRISTBAND, line, order, refund_lines, ring, shown, tenders
 from tests.support.register.partitions import Site
+from tests.support.wording import Prompt
 
 
 def panel(bar):
@@ -126,7 +127,7 @@ def test_cancel_and_void_refund_every_part(world, bar, taps, undo):
         bar.hold(chip)
     getattr(bar, undo)()
     for _ in range(taps):
-        assert panel(bar).attendee == "Tap your wristband."
+        assert panel(bar).attendee == f"{Prompt.TAP_WRISTBAND}."
         bar.hold(chip)
     assert balance(bar, chip) == 12_000 and bar.machine.partial is None
 

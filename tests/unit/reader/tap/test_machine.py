@@ -15,6 +15,7 @@ from reader.wristbands.terms import VenueTerms
 from tests.support.register.checkout import CAP_MINOR, EUR, Chip, Counter, greens, notices, reds
 from tests.support.register.tap_scenarios import balance, declined, scenario
 from tests.support.rules import make_wristbands_view
+from tests.support.wording import Prompt
 
 # --- The plain tap ----------------------------------------------------------------------------------------------
 
@@ -150,7 +151,8 @@ def test_a_clone_spent_at_two_bars_is_declined_at_the_third_naming_both_taps(wor
     third = world.counter("bar D")
     assert declined(third, clone, 650) is DeclineReason.HELD
     [red] = reds(third.screens)
-    assert red.refusal.staff.startswith("Do not serve. Send the guest to a till") and "entry" not in red.refusal.staff
+    assert red.refusal.staff.startswith(f"{Prompt.DO_NOT_SERVE}. Send the guest to a till")
+    assert "entry" not in red.refusal.staff
     assert all(words in red.refusal.detail for words in ("bar A (entry", "bar C (entry", "EUR 6.50 at risk"))
     assert red.refusal.detail in format_line(red, EUR) and fields(red)[1]["detail"] == red.refusal.detail
     assert {tap.tap_id for tap in red.refusal.taps} == {bar.taps[0], far.taps[0]}

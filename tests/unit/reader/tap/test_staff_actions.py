@@ -15,6 +15,7 @@ from reader.tap.phases import Armed, ConfirmingServed, Idle, Unfinished
 from reader.wristbands.offline_limits import SettlementStatus
 from tests.support.register.checkout import EUR, Counter, greens, notices
 from tests.support.register.tap_scenarios import balance, scenario
+from tests.support.wording import Effect
 
 
 def render(screens: list[Screen]) -> str:
@@ -145,7 +146,7 @@ def test_cancelled_order_that_may_be_on_the_wristband_is_not_called_uncharged(wo
     bar.sale(650)
     bar.hold(chip, away_after_write=True)
     output = render(bar.cancel())
-    assert "Nothing was charged" not in output and "still shows it" in output and "correct" in output
+    assert Effect.NOTHING_CHARGED not in output and "still shows it" in output and "correct" in output
     assert balance(bar, chip) == 2000
 
 

@@ -22,6 +22,7 @@ from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus,
 from reader.wristbands.online_checks import OnlineCheckTracker
 from tests.support.factory import LogWriter, Wristband
 from tests.support.register.checkout import CAP_MINOR, Chip, Counter, World, greens, notices, reds
+from tests.support.wording import Effect
 
 MINUTE_US = 60_000_000
 
@@ -140,7 +141,7 @@ def test_refused_online_check_ends_the_order_with_its_reason(world, bar, verdict
     chip = world.chip(5000)
     bar.backing = SettlementStatus(response=check_response(chip, verdict))
     (red,) = reds(buy(bar, chip, 1))
-    assert red.refusal.reason is DeclineReason.CHECK_REFUSED and "Nothing was charged" in red.refusal.staff
+    assert red.refusal.reason is DeclineReason.CHECK_REFUSED and Effect.NOTHING_CHARGED in red.refusal.staff
     assert isinstance(bar.machine.phase, Idle)
 
 

@@ -23,6 +23,7 @@ from tests.support.office import running_office
 from tests.support.processes.programs import unwrap
 from tests.support.settlement.mishap import Mishap
 from tests.support.settlement.trader_event import Stall
+from tests.support.wording import Effect
 
 
 @pytest.fixture(autouse=True)
@@ -60,7 +61,7 @@ def test_taps_that_could_be_either_traders_wait_for_a_night(event):
         event.command("adjust", "missing-taps", "--decide=accept", *options)
     assert event.due() == {"Tacos": 7_00, "Crepes": 0}
     event.command("adjust", "missing-taps", "--night=2")
-    assert "Nothing was signed" in event.command(
+    assert Effect.NOTHING_SIGNED in event.command(
         "adjust", "missing-taps", "--decide=accept", "--wristband", event.number
     )
     assert "already posted stay" in event.command("adjust", "missing-taps", "--night=1")
@@ -73,7 +74,7 @@ def test_two_offices_post_one_gap_once(event, tmp_path):
         event.home = home
         assert "Signed 1" in event.command("adjust", "missing-taps", "Bar A")
         event.upload()
-    assert "Nothing was signed" in event.command("adjust", "missing-taps", "Bar A")
+    assert Effect.NOTHING_SIGNED in event.command("adjust", "missing-taps", "Bar A")
     assert event.books() == (169_00, 0, 30_00)
 
 
@@ -210,7 +211,7 @@ def test_dead_tills_correction_of_the_chip_is_no_top_up(event):
 def test_device_in_service_is_not_posted_unless_it_is_named(event):
     event.sell_unseen(30_00)
     printed = event.command("adjust", "missing-taps", "--decide=reject")
-    assert "may still sync" in printed and "Nothing was signed" in printed
+    assert "may still sync" in printed and Effect.NOTHING_SIGNED in printed
 
 
 @pytest.mark.parametrize("has_arrived", [False, True], ids=["missing", "untrusted"])
@@ -222,7 +223,7 @@ def test_manager_decides_on_a_stolen_tills_taps(event, has_arrived, verdict, bal
     event.revoke_bar_a()
     if has_arrived:
         event.late.clear()
-    assert "Nothing was signed" in event.command("adjust", "missing-taps")
+    assert Effect.NOTHING_SIGNED in event.command("adjust", "missing-taps")
     event.command("adjust", "missing-taps", "--decide", verdict)
     assert event.books()[:2] == (balance, 0)
 

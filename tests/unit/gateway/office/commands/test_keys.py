@@ -7,6 +7,7 @@ import pytest
 from tests.support.devices.replicas import OFFLINE
 from tests.support.night.closing import tapmesh
 from tests.support.processes.programs import unwrap
+from tests.support.wording import Effect
 
 
 @pytest.fixture
@@ -21,7 +22,7 @@ def office(tmp_path, monkeypatch):
 
 def test_keys_are_off_by_default_and_wait_for_a_device_that_never_ran(office):
     office("venue enrol Bar --role reader --device bar")
-    assert "Bar. Nothing was changed" in office("venue keys on", *OFFLINE, code=2)
+    assert f"Bar. {Effect.NOTHING_CHANGED}" in office("venue keys on", *OFFLINE, code=2)
     shown = office("venue keys show")
     assert shown.startswith("Keyed wristbands off Device")
     assert "Bar unknown upgrade not reported" in shown

@@ -5,6 +5,7 @@ from click.testing import CliRunner
 
 from gateway.office.text.office_warnings import name_lines
 from mesh.cli import main
+from tests.support.wording import Effect
 
 
 def tapmesh(*arguments):
@@ -40,7 +41,7 @@ def test_limits_mark_defaults_and_say_that_a_change_is_not_published(tmp_path):
     assert "Not published" not in tapmesh("venue", "limits", *venue)
     words = " ".join(tapmesh("venue", "limits", *venue, "--ceiling", "120").split())
     assert "EUR 120.00 --ceiling" in words and "EUR 500.00 (default) --top-up-cap" in words
-    assert "Not published yet. No device is enrolled" in words
+    assert f"{Effect.NOT_PUBLISHED}. No device is enrolled" in words
 
 
 def test_two_hundred_devices_are_all_named_on_one_screen():

@@ -36,6 +36,7 @@ from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
 from tests.support.night.closing import tapmesh
 from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
+from tests.support.wording import Effect
 
 
 def test_a_run_is_not_signed_before_the_event_is_over(desk):
@@ -243,7 +244,7 @@ def test_a_returned_transfer_is_paid_again_once_or_rejected(ended):
         (payout,) = ended.json("list", ended.json("run", "--sign")["run"])["payouts"]
         assert payout["amount_minor"] == 37_00
         ended.export()
-        assert "Nothing was changed" in ended.run("retry", claim, code=2)
+        assert Effect.NOTHING_CHANGED in ended.run("retry", claim, code=2)
         ended.run("returned", payout["payment_id"])
         assert "payouts retry" in ended.run("run")
         assert unanswered_and_expiring(ended) == (1, 0)

@@ -21,6 +21,7 @@ from tests.support.devices.replicas import store_logs
 from tests.support.factory import NOON_MS, LogWriter, Venue, Wristband
 from tests.support.processes.terminal import on_terminal
 from tests.support.rules import config_log
+from tests.support.wording import Effect
 
 DAY_MS = 24 * 3_600_000
 THEFT_MS = NOON_MS + DAY_MS + 600_000
@@ -172,7 +173,7 @@ def test_preview_says_which_guests_may_be_declined(theft):
 
 
 def test_found_device_gets_a_new_cutoff_and_can_go_missing_again(theft):
-    assert "is not revoked; nothing was signed" in theft.run(command="found", status=2)
+    assert f"is not revoked; {Effect.NOTHING_SIGNED.lower()}" in theft.run(command="found", status=2)
     theft.run("--cut", "none")
     assert "Cutoff changed: 'till'" in theft.run("--cut", "held")
     for options, is_missing in (([], False), (["--withdraw"], True)):

@@ -8,6 +8,7 @@ from mesh.errors import LocalError
 from mesh.limits import STATEMENT_BYTES_MAX, STATEMENT_FILES_MAX, STATEMENT_TAGS_MAX
 from mesh.office.payouts.return_list import read_returns
 from tests.support.bank_statements import FORMATS, Detail, Entry, single, statement, whole_statement, zipped
+from tests.support.wording import Effect
 
 FIRST, SECOND = "ab" * 16, "cd" * 16
 SAMPLE = statement(single(FIRST, "20.00", "AC04"))
@@ -100,5 +101,5 @@ REFUSED = {
 @pytest.mark.parametrize("name", REFUSED)
 def test_other_files_are_refused_with_their_cause(name):
     make, cause = REFUSED[name]
-    with pytest.raises(LocalError, match=f"{cause}.*Nothing was changed"):
+    with pytest.raises(LocalError, match=f"{cause}.*{Effect.NOTHING_CHANGED}"):
         read(make())

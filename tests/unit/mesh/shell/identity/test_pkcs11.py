@@ -19,6 +19,7 @@ from mesh.shell.identity.keys import TwoLogKeys, load_identity
 from mesh.shell.identity.pkcs11_uri import BadTokenUri, TokenUri, parse_token_uri
 from mesh.shell.system.files import KeyFileExposed
 from tests.support.devices.enrolment import enrol
+from tests.support.wording import Effect
 
 TREE = Path(__file__).resolve().parents[5]
 MODULE = "module-path=/usr/lib/softhsm/libsofthsm2.so"
@@ -79,7 +80,7 @@ def test_invalid_uri_is_refused(text, complaint):
 def test_final_pin_attempt_is_never_used(flag):
     after_one_failure = TokenFlag.TOKEN_INITIALIZED | TokenFlag.USER_PIN_COUNT_LOW
     pkcs11.require_pin_may_be_tried(URI, after_one_failure)
-    with pytest.raises(pkcs11.TokenLocked, match="Nothing was signed"):
+    with pytest.raises(pkcs11.TokenLocked, match=Effect.NOTHING_SIGNED):
         pkcs11.require_pin_may_be_tried(URI, after_one_failure | flag)
 
 
@@ -100,7 +101,7 @@ def test_final_pin_attempt_is_never_used(flag):
 def test_token_errors_are_translated_into_advice(error, kind, advice):
     explained = pkcs11._translate_error(URI, error)
     assert type(explained) is kind
-    for part in (advice, "the token 'bar a'", "Nothing was signed", "interrupted tap is recovered"):
+    for part in (advice, "the token 'bar a'", Effect.NOTHING_SIGNED, "interrupted tap is recovered"):
         assert part in str(explained)
 
 
@@ -121,7 +122,7 @@ def test_faulty_signature_is_never_returned():
     public_key = bytes(token.key.verify_key)
     key = pkcs11.TokenKey(URI, token, public_key)
     VerifyKey(public_key).verify(b"a sale", key.sign(b"a sale"))
-    with pytest.raises(pkcs11.WrongSignature, match=r"Nothing was signed.*Do not use this token again"):
+    with pytest.raises(pkcs11.WrongSignature, match=rf"{Effect.NOTHING_SIGNED}.*Do not use this token again"):
         key.sign(b"another sale")
 
 
@@ -153,7 +154,7 @@ def test_public_key_in_another_form_is_refused(point):
 def test_device_with_both_a_key_file_and_a_token_is_refused(tmp_path):
     bar = enrol(create_authority(tmp_path / "authority", "Riverside"), tmp_path / "bar", "Bar", Role.READER)
     (bar.directory / "log.pkcs11").write_text(str(URI), encoding="utf-8")
-    with pytest.raises(TwoLogKeys, match="Nothing was signed"):
+    with pytest.raises(TwoLogKeys, match=Effect.NOTHING_SIGNED):
         load_identity(bar.directory)
 
 
@@ -184,7 +185,7 @@ def test_machine_without_the_library_says_how_to_get_it(tmp_path):
     (tmp_path / "log.pkcs11").write_text(str(URI), encoding="utf-8")
     command = [sys.executable, "-c", WITHOUT_LIBRARY, str(tmp_path)]
     done = subprocess.run(command, cwd=TREE, capture_output=True, text=True, check=True)
-    assert "tapmesh[pkcs11]" in done.stdout and "nothing was signed" in done.stdout
+    assert "tapmesh[pkcs11]" in done.stdout and Effect.NOTHING_SIGNED.lower() in done.stdout
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

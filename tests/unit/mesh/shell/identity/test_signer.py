@@ -34,6 +34,7 @@ from mesh.errors import LocalError
 from mesh.limits import ENTRY_BODY_BYTES_MAX, LOGS_PER_SIGNER_MAX
 from mesh.shell.identity.keys import FileKey
 from mesh.shell.identity.signers import KeyFailed, LogSigner
+from tests.support.wording import Effect
 
 TREE = Path(__file__).resolve().parents[5]
 SALE, GENESIS = int(Kind.TAP), int(Kind.GENESIS)
@@ -134,7 +135,7 @@ def test_seq_that_was_signed_is_never_signed_again(caller, key, seq):
     prev = entry_id(caller.logs[log_id][seq - 1])
     before = len(key.signed)
     with pytest.raises(
-        signing.SeqAlreadySigned, match=r"untrusted.*Nothing was signed.*Restart the program"
+        signing.SeqAlreadySigned, match=rf"untrusted.*{Effect.NOTHING_SIGNED}.*Restart the program"
     ) as refused:
         caller.ask(log_id, seq, prev, b"another sale")
     assert len(key.signed) == before and f"seq {seq} " in str(refused.value)
@@ -209,9 +210,9 @@ def test_failed_signing_closes_the_log(caller, key):
 def test_malformed_signature_is_rejected(caller, key, answer):
     log_id = caller.open()
     key.answer = answer
-    with pytest.raises(KeyFailed, match="nothing was signed"):
+    with pytest.raises(KeyFailed, match=Effect.NOTHING_SIGNED.lower()):
         caller.append(log_id)
-    with pytest.raises(KeyFailed, match="nothing was signed"):
+    with pytest.raises(KeyFailed, match=Effect.NOTHING_SIGNED.lower()):
         caller.signer.sign(signing.Domain.CARD, b"a record")
 
 
@@ -237,7 +238,7 @@ def test_statement_is_signed_under_its_domain(caller, key, domain):
     ],
 )
 def test_entry_cannot_be_signed_as_a_statement(caller, key, domain, message):
-    with pytest.raises(signing.NotAStatement, match="Nothing was signed"):
+    with pytest.raises(signing.NotAStatement, match=Effect.NOTHING_SIGNED):
         caller.signer.sign(domain, message)
     assert key.signed == []
 

@@ -30,6 +30,7 @@ from reader.wristbands.terms import VenueTerms
 from tests.support.factory import NO_DOCUMENT, LogWriter, Venue, Wristband
 from tests.support.replication.network import runs_of
 from tests.support.rules import config_log
+from tests.support.wording import Effect
 
 VENUE = Venue("Revoked writer")
 BAR, STOLEN = VENUE.device("bar", Role.READER), VENUE.device("gone", Role.READER)
@@ -114,7 +115,7 @@ async def test_balance_forged_with_a_revoked_key_is_declined(checkout: Checkout)
     refusal = checkout.sale(forged)
     assert isinstance(refusal, TapRefusal)
     assert refusal.reason is DeclineReason.UNVOUCHED
-    assert "Nothing was charged" in refusal.staff
+    assert Effect.NOTHING_CHARGED in refusal.staff
     assert refusal.attendee == GO_TO_TILL
     assert refusal.taps == ()
 

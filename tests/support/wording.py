@@ -1,0 +1,67 @@
+"""The product's words that several test modules must match, so that rewording one takes a single edit here.
+
+Prefer a route, a field name, a state, a result code or an amount to any of these. A message that only one module checks
+stays in that module.
+"""
+
+from enum import StrEnum
+
+
+class _Words(StrEnum):
+    # Failure reports and the scripts for a browser quote the words, not the member's name.
+    __repr__ = str.__repr__
+
+
+class Headline(_Words):
+    """The large word on a register's panel."""
+
+    READY = "READY"
+    TO_PAY = "TO PAY"
+    STILL_TO_PAY = "STILL TO PAY"
+    TAP_AGAIN = "TAP AGAIN"
+    CARD_CHARGED = "CARD CHARGED?"
+    PAID = "PAID"
+    DECLINED = "DECLINED"
+    TOPPED_UP = "TOPPED UP"
+    REFUND = "REFUND"
+    REFUNDED = "REFUNDED"
+    CREDITED = "CREDITED"
+    BALANCE = "BALANCE"
+    BALANCE_TRANSFER = "BALANCE TRANSFER"
+    NIGHT_CLOSED = "NIGHT CLOSED"
+
+
+class Prompt(_Words):
+    """What a register asks of the staff or the guest."""
+
+    ENTER_PIN = "Enter your PIN"
+    OPENING_FLOAT = "Opening float"
+    TAP_WRISTBAND = "Tap your wristband"
+    DO_NOT_SERVE = "Do not serve"
+
+
+class Button(_Words):
+    """The labels on a register's page."""
+
+    PAY = "Pay"
+    CASH = "Cash"
+    CARD = "Card"
+    CANCEL = "Cancel"
+    MORE = "More"
+    BACK = "Back"
+    TOP_UP = "Top up"
+    SIGN_IN = "Sign in"
+    CASH_DRAWER = "Cash drawer"
+    COUNT_AND_CLOSE = "Count and close"
+    END_SHIFT = "End shift"
+    VOID_LAST_SALE = "Void last sale"
+    WRISTBANDS = "Wristbands"
+
+
+class Effect(_Words):
+    """The sentence with which a message says what became of the money or the data."""
+
+    NOTHING_CHARGED = "Nothing was charged"
+    NOTHING_CHANGED = "Nothing was changed"
+    NOTHING_SIGNED = "Nothing was signed"
+    NOT_PUBLISHED = "Not published yet"
