@@ -30,6 +30,11 @@ JARGON = re.compile(r"\b([Bb]ranch|[Rr]eissu|(of|from) \d+ bars?\b(?! night)|(?<
 """Nor may any page have these words, or count registers as bars."""
 
 
+def read_join_slip(text):
+    """Return the office's port and the join code from the text of the page that issued it."""
+    return re.search(r"ADDRESS:(\d+).* ((?:\w{5}-){4}\w{5})", text).groups()
+
+
 class Document(HTMLParser):
     """A response. `forms` has the action and the (name, value) pairs that each form would submit untouched."""
 

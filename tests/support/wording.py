@@ -65,3 +65,27 @@ class Effect(_Words):
     NOTHING_CHANGED = "Nothing was changed"
     NOTHING_SIGNED = "Nothing was signed"
     NOT_PUBLISHED = "Not published yet"
+
+
+class Figure(_Words):
+    """The label beside an amount in the office and in reports."""
+
+    SALES = "Sales, deposits and tips"
+    OWED_TO_GUESTS = "Owed to guests"
+    IN_LEDGER = "in the ledger"
+    ON_WRISTBANDS = "on wristbands"
+
+
+class ClaimStatus(_Words):
+    """What the guest page says about a refund."""
+
+    RECEIVED = "Claim received"
+    SENT = "Transfer sent"
+
+
+class NightVerdict(_Words):
+    """Templates for the verdict of the night report, which also heads the dashboard."""
+
+    OPEN = "{count} of {total} registers are open"
+    ACCOUNTED_FOR = "{count} of {total} registers are accounted for"
+    COMPLETE = "Night {night} is complete"

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from tests.support.browser.keyboard import open_keyboard
+from tests.support.browser.office import RESULT, open_office_user
 from tests.support.processes.commands import GATEWAY, TAPMESH
 from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, Reader, create_office, enrol, peer_option, stop
 from tests.support.processes.payouts import execute
@@ -106,60 +106,63 @@ def run_the_night(event):
 
 def settle(event, user):
     """The only two decisions of the closing are made here."""
-    user.go("Closing")
+    user.open("/closing")
     user.see("2 of 3")
-    user.go("Closing")
-    user.type("Cart", " ")
-    user.see("Was it stolen?")
-    user.type("No, it is dead", " ")
+    user.open("/closing")
+    user.toggle("/closing/sign-off", "device", "Cart")
+    user.fill("/closing/sign-off", decision="lost")
     user.tab.picture(event.directory / "dead-reader.png")
-    user.go("Preview", "Confirm")
-    user.see("Written off permanently: Cart")
-    user.see("Close the bars Done")
-    user.go("End the event", "End the event")
-    user.see("Settle open items Next")
+    user.submit("/closing/sign-off")
+    user.confirm()
+    assert "Cart" in user.see_element(RESULT)
+    user.see_step("bars", "done")
+    user.submit("/closing/end")
+    user.confirm()
+    user.see_step("settle", "next")
     user.tab.picture(event.directory / "steps.png")
-    user.go("Preview the outcomes")
-    user.pick("Decide later", "Reimburse them")
-    user.go("Confirm")
+    user.submit("/closing/settle")
+    user.confirm(clones="reimburse")
     user.tab.picture(event.directory / "preview.png")
     user.see("Cost to the organiser EUR 16.00")
-    user.go("Confirm")
+    user.confirm()
+
+
+def enter_totals_and_archive(event, user):
+    user.see_step("totals", "next")
+    user.take_step("totals")
+    user.submit("/summary/totals", cash=str(event.cash), card="0")
+    user.confirm()
+    user.open("/closing")
+    user.submit("/closing/archive")
+    user.confirm()
 
 
 def pay_the_guests(event, user):
-    user.see("Pay the guests Next")
-    user.go("Open the payouts")
-    user.unfold("Import a list")
+    user.see_step("guests", "next")
+    user.take_step("guests")
     claims = (f"{event.numbers[guest]},{guest} Guest,{iban}" for guest, iban in ACCOUNTS.items())
-    user.choose_file("List of claims", "\n".join(["wristband,name,iban", *claims]))
-    user.go("Preview the import", "Import")
-    user.unfold("Account to pay from")
-    user.type("Account holder", "Fest")
-    user.type("IBAN", "DE02120300000000202051")
-    user.go("Save")
-    user.unfold("New run")
-    user.go("Preview a run", "Sign the run")
-    user.unfold("Export a run")
-    user.go("Export", "Closing")
+    user.submit("/payouts/import", list="\n".join(["wristband,name,iban", *claims]).encode())
+    user.confirm()
+    user.submit("/payouts/payer", name="Fest", iban="DE02120300000000202051")
+    user.submit("/payouts/run")
+    user.confirm()
+    user.submit("/payouts/export")
+    user.open("/closing")
 
 
 @pytest.mark.full
 def test_ordinary_event_is_finished_with_two_decisions(tmp_path, stack, require_program):
     event = Event(tmp_path, stack)
     run_the_night(event)
-    user = stack.enter_context(open_keyboard("chromium", require_program, tmp_path / "profile", tmp_path / "downloads"))
-    user.tab.navigate(event.office.until("ready")["address"])
-    user.see("Closing")
+    user = stack.enter_context(
+        open_office_user("chromium", require_program, tmp_path / "profile", tmp_path / "downloads")
+    )
+    user.sign_in(event.office.until("ready")["address"])
     settle(event, user)
-    user.see("Enter the totals Next")
-    user.go("Enter the totals")
-    user.unfold("Enter the totals")
-    user.type("Cash", str(event.cash))
-    user.type("Card payments", "0")
-    user.go("Preview", "Record", "Closing", "Archive night 1", "Archive")
+    enter_totals_and_archive(event, user)
     pay_the_guests(event, user)
-    assert "Next" not in user.see("Check the summary Done Finished")
+    user.see_step("summary", "done")
+    assert not user.has_next_step()
     user.tab.picture(tmp_path / "finished.png")
 
     transfers = [(iban, 100 * event.owed[guest]) for guest, iban in ACCOUNTS.items()]

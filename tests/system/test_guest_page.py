@@ -18,6 +18,7 @@ from tests.support.network.nginx import start_nginx
 from tests.support.processes.commands import GUEST_PAGE
 from tests.support.processes.deployment import LISTEN, port_of
 from tests.support.processes.programs import Program, eventually, run_ok
+from tests.support.wording import ClaimStatus
 
 
 def request(port, method, path, body=None, **headers):
@@ -48,7 +49,7 @@ def test_guest_scans_claims_and_corrects_and_the_office_fetches(tmp_path, requir
             phone.click("#claim button", name="Jörg Müßig", account=account)
             phone.sees("Check your details")
             phone.click("[value=confirm]")
-            phone.sees("Claim received")
+            phone.sees(ClaimStatus.RECEIVED)
         phone.do("location.reload()")
         phone.sees("Change your claim")
 
@@ -63,7 +64,7 @@ def test_guest_scans_claims_and_corrects_and_the_office_fetches(tmp_path, requir
         def shows_payout():
             phone.do("location.reload()")
             phone.sees("Beer 0.4")
-            return "Transfer sent" in phone.page.run("document.body.innerText")
+            return ClaimStatus.SENT in phone.page.run("document.body.innerText")
 
         eventually(shows_payout)
         phone.click("nav [lang=de]")

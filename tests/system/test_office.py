@@ -6,15 +6,21 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.browser.keyboard import open_keyboard
+from tests.support.browser.office import CHECKLIST, NIGHT_IS_COMPLETE, link_to, open_office_user
 from tests.support.night.commands import night
+from tests.support.office import read_join_slip
 from tests.support.processes.commands import JOIN, TAPMESH
 from tests.support.processes.deployment import HOST, Reader, port_of, start_gateway, start_settlement, stop
 from tests.support.processes.programs import Program, eventually, free_tcp_ports, run_ok
 from tests.support.processes.readers import clone
+from tests.support.wording import Figure
 
-DEVICES = {"Bar A": "Both", "Bar B": "Bar register", "Gate": "Gateway", "Ledger": "Settlement"}
-"""Each device's kind, or its only role."""
+DEVICES = {
+    "Bar A": {"kind": "both"},
+    "Bar B": {"kind": "bar"},
+    "Gate": {"role": "gateway"},
+    "Ledger": {"role": "settlement"},
+}
 
 
 class Event:
@@ -34,54 +40,42 @@ class Event:
     def command(self, *words):
         return json.loads(run_ok(TAPMESH, *words, "--json"))
 
-    def download(self, label, pattern):
-        self.user.activate(label)
+    def download(self, link, pattern):
+        self.user.activate(link)
         downloads = self.directory / "downloads"
         eventually(lambda: any(path.stat().st_size for path in downloads.glob(pattern)))
         return next(downloads.glob(pattern))
 
     def publish_prices(self, beer):
-        self.user.go("Lists")
-        self.user.unfold("Upload prices")
-        self.user.choose_file("Price list", f"product,price,vat\nBeer,{beer},19\nFries,4.00,7\n")
-        self.user.go("Check the price list")
+        self.user.open("/lists")
+        self.user.submit("/lists/prices", list=f"product,price,vat\nBeer,{beer},19\nFries,4.00,7\n".encode())
         self.user.see(f"EUR {beer}")
         self.look("price-preview")
-        self.user.go("Publish the price list")
+        self.user.confirm()
 
 
 def create(event):
     user = event.user
-    user.tab.navigate(event.office.until("ready")["address"])
-    user.see("Create the event")
-    user.type("Event name", "Riverside")
-    user.type("Keep the ledger", " ")
+    user.sign_in(event.office.until("ready")["address"])
+    user.fill("/create", name="Riverside")
+    user.toggle("/create", "keep_ledger")
     event.look("create")
-    user.go("Create the event")
-    user.see("Get ready for the first night")
+    user.submit("/create")
+    user.see_element(CHECKLIST)
     event.look("checklist")
-    user.go("Back up")
-    user.see("Back up the root key")
+    user.take_step("backup")
     event.look("backup")
-    event.download("Download the backup", "*.tar.gz")
-    user.type("I have copied", " ")
-    user.go("Continue")
+    event.download(link_to("/backup/download"), "*.tar.gz")
+    user.submit("/backup/confirm", stored="on")
     event.publish_prices("6.50")
 
 
 def enrol(event):
     user = event.user
-    for name, label in DEVICES.items():
-        user.go("Devices")
-        user.unfold("Add a device")
-        user.type("Name", name)
-        if name.startswith("Bar"):
-            user.pick("Bar register", label)
-        else:
-            user.unfold("Further roles")
-            user.type(label, " ")
-        user.go("Create the join code")
-        port, code = re.search(r"ADDRESS:(\d+).* ((?:\w{5}-){4}\w{5})", user.see("join codes")).groups()
+    for name, fields in DEVICES.items():
+        user.open("/devices")
+        user.submit("/devices/add", name=name, **fields)
+        port, code = read_join_slip(user.text())
         run_ok(JOIN, code, "--dir", event.directory / name, "--at", f"{HOST}:{port}", "--interface", HOST)
     event.look("join-code")
     ledger = event.stack.enter_context(start_settlement(event.directory / "Ledger"))
@@ -99,10 +93,10 @@ def pay(bar, order, wristband="band"):
 
 def sell(event):
     user, a = event.user, event.a
-    user.go("Sales")
+    user.open("/sales")
     pay(a, "topup 40.00")
     pay(a, "order 2 beer")
-    user.see("Sales, deposits and tips EUR 13.00")
+    user.see(f"{Figure.SALES} EUR 13.00")
     event.publish_prices("7.00")
     user.see("2 of 2 up to date")
     pay(a, "order beer")
@@ -111,11 +105,10 @@ def sell(event):
 
 def find_wristband(event):
     user = event.user
-    user.go("Sales")
-    user.see("Sales, deposits and tips EUR 20.00")
-    user.go("Wristbands")
-    user.type("Amount", "40")
-    user.go("Search")
+    user.open("/sales")
+    user.see(f"{Figure.SALES} EUR 20.00")
+    user.open("/wristbands")
+    user.submit("/wristbands", amount="40")
     user.see("Balance EUR 20.00")
 
 
@@ -128,71 +121,68 @@ def resolve_clone(event):
     pay(b, "order fries", copy)
     stop(b.program)
     b.start(event.peer)
-    user.go("Overview")
-    user.see("Open the case")
+    user.open("/overview")
+    user.see_element(link_to("/cases/show"))
     event.look("overview")
-    user.go("Open the case")
-    user.unfold("Resolve the case")
+    user.follow("/cases/show")
     number = re.search(r"History (\d): EUR 7.00 spent", user.text())[1]
-    label = f"[...document.querySelectorAll('label')].find((label) => label.innerText.includes('history {number}'))"
-    user.tab.run(f"{label}.control.focus()")  # As the arrow keys would.
-    user.tab.press(" ")
-    user.go("Preview")
+    user.choose("/cases/resolve", "keep", f"history {number}")
+    user.submit("/cases/resolve")
     user.see("reimbursed for this case 0.00 4.00")
-    user.go("Resolve")
+    user.confirm()
     (case,) = event.command("cases", "list", "--venue", event.venue)["cases"]
     assert (case["resolution"], case["at_risk_minor"]) == ("unblocked", 0)
 
 
 def revoke_and_close(event):
     user = event.user
-    user.go("Devices", "Traders")
-    user.unfold("Assign bars")
-    user.type("Trader", "Anna")
+    user.open("/traders")
+    user.fill("/traders/assign", trader="Anna")
     for bar in ("Bar A", "Bar B"):
-        user.type(bar, " ")
-    user.type("Commission", "10")
-    user.go("Assign")
+        user.toggle("/traders/assign", "bar", bar)
+    user.submit("/traders/assign", rate="10")
     for bar in (event.a, event.b):
         bar.request("close", "closed")
     eventually(lambda: night(event.venue / "manager")["is_complete"])
-    user.go("Settings")
+    user.open("/settings")
     event.look("settings")
-    user.go("Devices", "Bar B")
+    user.open("/devices")
+    user.follow("/devices/show", "Bar B")
     user.see("Trader Anna")
-    user.unfold("Revoke")
+    user.fill("/devices/revoke", keep="held")
     event.look("device")
-    user.go("Preview the revocation")
+    user.submit("/devices/revoke")
     user.see("The bar is still paid for these sales")
     event.look("revoke-preview")
-    user.go("Revoke Bar B")
+    user.confirm()
     user.see("Revoked")
     event.look("devices")
-    user.go("Closing")
-    user.see("Night 1: complete")
-    user.go("Archive night 1", "Archive")
-    user.see("Download night-1.zip")
+    user.open("/closing")
+    user.see_element(NIGHT_IS_COMPLETE)
+    user.submit("/closing/archive")
+    user.confirm()
+    user.see_element("a[href*='night-1.zip']")
 
 
 def check_figures(event):
     user = event.user
-    user.go("Devices", "Traders")
-    user.unfold("Issue statements")
-    user.go("Issue statements")
+    user.open("/traders")
+    user.submit("/traders/statements")
     user.see("Was Bar B stolen?")
-    user.go("Confirm and continue")
+    user.confirm()
     due = "-12.10"  # Sales of 31.00, less the commission and the 40.00 in Bar A's drawer.
     user.see(f"EUR {due} due")
-    assert due in event.download("CSV", "*.csv").read_text("utf-8-sig")
+    assert due in event.download("a[href*='.csv']", "*.csv").read_text("utf-8-sig")
     options = ("--venue", event.venue, "--out", event.directory / "statements", "--no-mdns", f"--interface={HOST}")
     assert "12.10" in run_ok(TAPMESH, "traders", "statement", *options)
     money = night(event.directory / "Ledger")["money"]
     assert money["on_wristbands_minor"] == 1300
-    user.go("Overview")
-    assert "13.00 on wristbands" in user.see(f"{money['in_ledger_minor'] / 100:.2f} in the ledger")
-    user.go("Sales")
-    user.see("Sales, deposits and tips EUR 31.00")
-    user.go("Z reports", "Open")
+    user.open("/overview")
+    assert f"13.00 {Figure.ON_WRISTBANDS}" in user.see(f"{money['in_ledger_minor'] / 100:.2f} {Figure.IN_LEDGER}")
+    user.open("/sales")
+    user.see(f"{Figure.SALES} EUR 31.00")
+    user.open("/sales/z-reports")
+    user.go("a[href^='/sales/z-report?'][href$='z=0']")  # The open shift.
     user.see("RECEIPTS 27.00 3")
     event.look("x-report")
 
@@ -202,7 +192,9 @@ def check_figures(event):
 )
 def test_event_is_run_from_the_browser(tmp_path, require_program, engine):
     with ExitStack() as stack:
-        user = stack.enter_context(open_keyboard(engine, require_program, tmp_path / "profile", tmp_path / "downloads"))
+        user = stack.enter_context(
+            open_office_user(engine, require_program, tmp_path / "profile", tmp_path / "downloads")
+        )
         event = Event(tmp_path, stack, user)
         for step in (create, enrol, sell, find_wristband, resolve_clone, revoke_and_close, check_figures):
             step(event)

@@ -3,7 +3,6 @@
 test_quick_start.py repeats the first part as an ordinary user, with the installed wheel.
 """
 
-import re
 import socket
 from contextlib import closing, suppress
 
@@ -14,24 +13,24 @@ from mesh.shell.system.lock import is_locked
 from reader.chips.image import blank_image
 from reader.chips.timing import Chip
 from tests.support.browser.chromium import Chromium
-from tests.support.browser.keyboard import Keyboard
+from tests.support.browser.office import REGISTER_LINK, OfficeUser
 from tests.support.browser.touch_screen import Fingers
 from tests.support.hardware.board import FakeBoard
 from tests.support.hardware.radio import Memory
 from tests.support.hardware.serial_board import IN_LIST_PASSIVE_TARGET, PtyBoard
 from tests.support.machines.register import POLLS_TO_NOTICE_REMOVAL
 from tests.support.night.commands import night
-from tests.support.office import OfficeBrowser
+from tests.support.office import OfficeBrowser, read_join_slip
 from tests.support.processes.commands import GATEWAY, TAPMESH
 from tests.support.processes.deployment import HOST, stop
 from tests.support.processes.programs import Program, eventually, free_tcp_ports, run
-from tests.support.wording import Button, Headline, Prompt
+from tests.support.wording import Button, Figure, Headline, Prompt
 
 LOOPBACK_ONLY = ("--no-mdns", f"--interface={HOST}", "--json")
 
 
 class Laptop:
-    """`clicks` counts every button, link and checkbox. Text is typed."""
+    """`clicks` counts those on the register, and the one that opens it."""
 
     def __init__(self, directory, stack, browser):
         self.directory = directory
@@ -48,22 +47,18 @@ class Laptop:
         options = ("--port=0", "--join-port=0", f"--peer={self.board_address}", *LOOPBACK_ONLY)
         self.office = self.stack.enter_context(Program(TAPMESH, "office", "--venue", self.venue, *options))
         address = self.office.until("ready")["address"]
-        self.user = Keyboard(self.browser.open(address))
+        self.user = OfficeUser(self.browser.open(address))
         self.pages = self.stack.enter_context(closing(OfficeBrowser(address)))
 
-    def click(self, *labels):
-        self.clicks += len(labels)
-        self.user.go(*labels)
-
-    def tick(self, label):
-        self.clicks += 1
-        self.user.type(label, " ")
-
     def open_register(self):
-        self.clicks += 1
-        self.user.see("Open the register")
-        self.user.tab.run("Object.assign(document.querySelector('#hosted a'), {target: ''}).click()")
+        self.user.see_element(REGISTER_LINK)
+        self.user.tab.run(f"Object.assign(document.querySelector({REGISTER_LINK!r}), {{target: ''}}).click()")
         self.register = Fingers(self.user.tab)
+        self.clicks += 1
+
+    def wait_until_settled(self, amount):
+        """Return the overview's text once the ledger has this amount."""
+        return self.pages.wait_for("/", f" {amount} {Figure.IN_LEDGER}").text
 
     def touch(self, *labels):
         self.clicks += len(labels)
@@ -91,15 +86,14 @@ def reach_first_sale(laptop):
     laptop.start_office()
     user = laptop.user
     user.see("While this laptop is closed")
-    user.type("Event name", "Riverside")
-    laptop.tick("Use this computer as a register")
+    user.fill("/create", name="Riverside", be_register="on")
     user.tab.picture(laptop.directory / "create.png")
-    laptop.click("Create the event")
+    user.submit("/create")
     assert "accounted for" not in user.text()
-    laptop.click("Add a product")
-    user.type("Name", "Beer")
-    user.type("Price", "4.50")
-    laptop.click("Preview", "Publish", "Overview")
+    user.take_step("prices")
+    user.submit("/lists/product", product="Beer", price="4.50")
+    user.confirm()
+    user.open("/overview")
     user.see("Until then, it takes no wristbands")
     user.tab.picture(laptop.directory / "overview.png")
     laptop.pn532.plug_in()
@@ -111,8 +105,8 @@ def reach_first_sale(laptop):
     laptop.tap(Headline.TOPPED_UP)
     laptop.order_beer()
     laptop.tap(Headline.PAID)
-    assert "A sale has reached the ledger" in laptop.pages.wait_for("/", " 4.50 in the ledger").text
-    assert laptop.clicks <= 15
+    assert "A sale has reached the ledger" in laptop.wait_until_settled("4.50")
+    assert user.clicks + laptop.clicks <= 15
 
 
 def kill_during_sale(laptop):
@@ -124,13 +118,13 @@ def kill_during_sale(laptop):
     laptop.open_register()
     laptop.order_beer()
     laptop.tap(Headline.PAID)
-    assert "11.00 on wristbands" in laptop.pages.wait_for("/", " 9.00 in the ledger").text
+    assert f"11.00 {Figure.ON_WRISTBANDS}" in laptop.wait_until_settled("9.00")
 
 
 def move_ledger(laptop):
     pages = laptop.pages
     slip = pages.submit(pages.get("/devices"), "/devices/add", name="Server", kind="server").text
-    port, code = re.search(r"ADDRESS:(\d+).* ((?:\w{5}-){4}\w{5})", slip).groups()
+    port, code = read_join_slip(slip)
     board = FakeBoard(laptop.directory / "board")
     assert "The ledger has moved here" in board.tapmesh("setup", code, f"--at={HOST}:{port}")
     assert night(board.device)["money"]["in_ledger_minor"] == 900
@@ -139,11 +133,11 @@ def move_ledger(laptop):
     laptop.stack.enter_context(Program(GATEWAY, "run", "--dir", board.device, listen, *LOOPBACK_ONLY)).until("ready")
     laptop.order_beer()
     laptop.tap(Headline.PAID)
-    pages.wait_for("/", " 13.50 in the ledger")
+    laptop.wait_until_settled("13.50")
     # Each log is acknowledged separately, so the old ledger's revocation may be settled after the sales.
     overview = pages.wait_for("/", "Nothing needs action").text
-    assert " 13.50 in the ledger" in overview, overview
-    assert "6.50 on wristbands" in overview, overview
+    assert f" 13.50 {Figure.IN_LEDGER}" in overview, overview
+    assert f"6.50 {Figure.ON_WRISTBANDS}" in overview, overview
     assert "The ledger has moved" in pages.get("/devices").text
 
 

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 import trio
 
-from tests.support.browser.keyboard import open_keyboard
+from tests.support.browser.office import NIGHT_REPORT, NO_PROBLEMS, open_office_user
 from tests.support.couriers.site import Phone, Place
 from tests.support.night.commands import count_and_close, sell
 from tests.support.processes.commands import STAFF, TAPMESH, VENUE
@@ -22,11 +22,10 @@ from tests.support.processes.deployment import (
     start_settlement,
 )
 from tests.support.processes.programs import Program, eventually, run_ok
+from tests.support.wording import NightVerdict
 
 ZONES = {"Main Bar": "north", "Truck": "north", "Forest Bar": "forest"}
 PHONES = f"--phones={HOST}:0"
-ADVICE = """[...document.querySelectorAll('.cause, .remedy, .remedy-button, #devices td p, [data-light=amber]')].map(
-    (element) => element.textContent)"""
 
 
 class Event:
@@ -49,8 +48,8 @@ class Event:
         self.stops = [Place(one.first("phones")["port"]) for one in (forest.start(PHONES, nfc=False), gateway)]
         options = ("--port=0", "--join-port=0", "--no-mdns", f"--interface={HOST}", peer_option(gateway), "--json")
         office = stack.enter_context(Program(TAPMESH, "office", "--venue", venue, *options))
-        user.tab.navigate(office.until("ready")["address"])
-        user.see("Nothing needs action")
+        user.sign_in(office.until("ready")["address"])
+        user.see_element(NO_PROBLEMS)
 
     def expect(self, *texts, by_courier=False):
         """Reload the overview until it shows the texts. No page on the way may give any advice."""
@@ -58,9 +57,10 @@ class Event:
         def is_shown():
             if by_courier:
                 trio.run(self.phone.visit, *self.stops)
-            self.user.go("Overview")
-            shown = self.user.see("Registers, EUR")
-            assert self.user.tab.run(ADVICE) == []
+            self.user.open("/overview")
+            self.user.see_element(NIGHT_REPORT)
+            shown = self.user.text()
+            assert self.user.advice() == []
             return all(text in shown for text in texts)
 
         eventually(is_shown)
@@ -69,7 +69,9 @@ class Event:
 @pytest.mark.full
 def test_overview_suggests_no_remedy_in_two_ordinary_nights(tmp_path, require_program):
     with ExitStack() as stack:
-        user = stack.enter_context(open_keyboard("chromium", require_program, tmp_path / "profile", tmp_path / "files"))
+        user = stack.enter_context(
+            open_office_user("chromium", require_program, tmp_path / "profile", tmp_path / "files")
+        )
         event = Event(tmp_path, stack, user)
         main, truck, forest = event.bars
         event.expect("2 active, 1 awaiting a courier")
@@ -78,10 +80,11 @@ def test_overview_suggests_no_remedy_in_two_ordinary_nights(tmp_path, require_pr
                 bar.request("sign in 4711", "signed_in")
                 sell(bar, price)
             event.expect(f"Night {night}, EUR {2 * price}.00 sales")
-            event.expect(f"Night {night}, EUR {3 * price}.00 sales", "3 of 3 registers are open", by_courier=True)
+            all_open = NightVerdict.OPEN.format(count=3, total=3)
+            event.expect(f"Night {night}, EUR {3 * price}.00 sales", all_open, by_courier=True)
             count_and_close(truck, 100 + price)
-            event.expect("2 of 3 registers are open")
+            event.expect(NightVerdict.OPEN.format(count=2, total=3))
             for bar in (main, forest):
                 count_and_close(bar, 100 + price)
-            event.expect("2 of 3 registers are accounted for")
-            event.expect(f"Night {night} is complete", by_courier=True)
+            event.expect(NightVerdict.ACCOUNTED_FOR.format(count=2, total=3))
+            event.expect(NightVerdict.COMPLETE.format(night=night), by_courier=True)

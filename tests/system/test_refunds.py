@@ -14,6 +14,7 @@ from reader.chips.timing import Chip
 from tests.support.bank_statements import single, statement
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.forms import Visitor
+from tests.support.browser.office import NIGHT_REPORT
 from tests.support.office import running_office
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import HOST
@@ -21,6 +22,7 @@ from tests.support.processes.manual import plain_commands, read_pages
 from tests.support.processes.payouts import PAYOUTS, Festival, PageVisitor, audit, execute, tap
 from tests.support.processes.programs import eventually, run_ok
 from tests.support.supplier import random_code, supplier_list
+from tests.support.wording import ClaimStatus
 
 pytestmark = pytest.mark.full
 CLOSED, BRITISH, GERMAN = "NL91ABNA0417164300", "GB29NWBK60161331926819", "DE89370400440532013000"
@@ -57,7 +59,7 @@ class Phone(Visitor):
         self.click("#claim button", name="Jörg Müßig", account=account, **more)
         self.sees("Check your details")
         self.click("[value=confirm]")
-        self.sees("Claim received")
+        self.sees(ClaimStatus.RECEIVED)
 
     def reload_until(self, text):
         def is_shown():
@@ -90,7 +92,7 @@ def test_guest_with_only_a_printed_code_is_paid_after_a_rejected_file_and_a_retu
     client = stack.enter_context(running_office(festival.office, [peer]))
     browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile", "--accept-lang=en"))
     office = Office(browser.open(f"{client.origin}/#{client.token}"))
-    office.sees("Overview")
+    office.sees_element(NIGHT_REPORT)
 
     office.act("codes", "50 new codes", "The guest page has them", list=tmp_path / "supplier.csv")
     office.act("codes/check", "", "right for this sample", code=code, number=number)
@@ -101,10 +103,10 @@ def test_guest_with_only_a_printed_code_is_paid_after_a_rejected_file_and_a_retu
     phone.claim(CLOSED, email="joerg@example.org")
     office.act("payer", "", "Stored the account", name="Riverside e.V.", iban=GERMAN)
     rejected = office.pay(festival)
-    phone.reload_until("Transfer sent")
+    phone.reload_until(ClaimStatus.SENT)
     office.act("rejected", "Transfers in this file: 1, EUR 15.50", "Their claims stay in force", file=rejected.name)
     assert f"Download {rejected.name}" not in office.page.run("document.body.innerText")
-    phone.reload_until("Claim received")
+    phone.reload_until(ClaimStatus.RECEIVED)
 
     (bank := tmp_path / "bank").mkdir()
     shutil.copy(office.pay(festival), bank)
@@ -118,7 +120,7 @@ def test_guest_with_only_a_printed_code_is_paid_after_a_rejected_file_and_a_retu
     phone.claim(BRITISH, bic="NWBKGB2L")
     office.act("payer", "", "Stored the account", street="Uferweg", postcode="10115", town="Berlin", country="DE")
     shutil.copy(office.pay(festival), bank)
-    phone.reload_until("Transfer sent")
+    phone.reload_until(ClaimStatus.SENT)
 
     assert [transfer for key, transfer in execute(bank).items() if key != bounced] == [(BRITISH, 15_50)]
     books = audit(festival)

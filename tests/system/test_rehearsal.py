@@ -28,7 +28,7 @@ def test_rehearsal_has_the_events_prices_but_not_its_keys_or_money(require_progr
     run_ok(TAPMESH, "venue", "init", venue, "--name=Matsuri", "--currency=JPY", "--zone=main", "--per-tap-cap=5000")
     with Chromium(require_program("chromium"), tmp_path / "profile") as chromium, running_office(venue) as office:
         monkeypatch.setenv("TMPDIR", str(tmp_path))
-        assert "There are no prices yet" in office.get("/rehearsal").text
+        assert "/lists/product" in office.get("/rehearsal").links
         office.confirm(office.submit(office.get("/lists"), "/lists/prices", list=PRICES))
         office.submit(office.get("/rehearsal"), "/rehearsal/start", bar="Garden")
         page = office.wait_for("/rehearsal", "Open the rehearsal", deadline_s=WAIT_S_MAX + DEADLINE_S)
@@ -44,5 +44,5 @@ def test_rehearsal_has_the_events_prices_but_not_its_keys_or_money(require_progr
         (site,) = tmp_path.glob("tapmesh-demo-*")
         assert root_certificate(site).read_bytes() != office.get("/venue.pem").body
         assert "No register has joined yet" in office.get("/").text
-        assert "Start the rehearsal" in office.submit(page, "/rehearsal/stop").text
+        assert "/rehearsal/start" in dict(office.submit(page, "/rehearsal/stop").forms)
         eventually(lambda: not site.exists())

@@ -9,12 +9,22 @@ from mesh.payments.formats.access_code import access_link
 from tests.support.browser.axe import serious_findings
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.forms import Visitor
+from tests.support.browser.office import (
+    HOME_BY_ROLE,
+    MENU_BUTTON,
+    NIGHT_REPORT,
+    PAIRING_CODE,
+    UNPAIRED,
+    form_for,
+    navigation_entry,
+)
 from tests.support.guest_page import IBAN, GuestEvent, create_office, serving
 from tests.support.network.lan import lan, unavailable_reason
 from tests.support.office import OfficeBrowser, running_office
 from tests.support.prerequisites import unless_system
 from tests.support.processes.commands import TAPMESH
 from tests.support.team_event import TICKET, TeamEvent
+from tests.support.wording import ClaimStatus
 
 pytestmark = pytest.mark.full
 OPTIONS = ("--ignore-certificate-errors", "--no-proxy-server", "--accept-lang=en")
@@ -24,16 +34,14 @@ class Phone(Visitor):
     def __init__(self, browser):
         super().__init__(browser.open("about:blank", 390, 844))
 
-    def visit(self, address, text):
+    def visit(self, address):
         self.do(f"location.href = {address!r}")
-        self.sees(text)
 
     def pair(self, laptop, name, role):
-        self.visit(laptop.invite(name, role), "Confirmation code")
+        self.visit(laptop.invite(name, role))
+        self.sees_element(PAIRING_CODE)
         laptop.confirm_pairing(self.page.run("document.body.innerText"))
-        self.sees(
-            {"viewer": "Sales, deposits and tips", "help_desk": "Find a wristband", "manager": "Diagnostics"}[role]
-        )
+        self.sees_element(HOME_BY_ROLE[role])
 
     def inspect(self, picture):
         """Return what is wrong with the page, and keep a screenshot. A phone zooms out of a page that is too wide."""
@@ -62,9 +70,10 @@ def test_help_desk_answers_while_a_manager_changes_a_price_and_the_laptop_backs_
         program, laptop = start()
         desk.pair(laptop, "Hana", "help_desk")
         manager.pair(laptop, "Mia", "manager")
-        manager.visit("/lists/product?name=Beer 0.4", "Time-based prices")
+        manager.visit("/lists/product?name=Beer 0.4")
+        manager.sees_element(form_for("/lists/product"))
         manager.submit("/lists/product", price="4.80")
-        manager.sees("Publish the price list?")
+        manager.sees_element(f"{form_for('/confirm')} button")
 
         form = laptop.get("/backup").fields("/backup/full") | {"no_ledger": "on"}
         backup = laptop.http.post("/backup/full", data=form, headers={"origin": laptop.origin}, follow_redirects=False)
@@ -81,7 +90,7 @@ def test_help_desk_answers_while_a_manager_changes_a_price_and_the_laptop_backs_
         desk.sees("EUR 21.00")
         assert re.search(r"Mia Manager The price list .*EUR 4\.80, was EUR 4\.50", laptop.get("/changes").text)
         assert "Hana no longer has access" in laptop.submit(laptop.get("/team"), "/team/remove").text
-        desk.sees("Ask the organiser for a QR code")
+        desk.sees_element(UNPAIRED)
 
 
 @pytest.mark.parametrize("role", ["viewer", "help_desk", "manager"])
@@ -101,14 +110,16 @@ def test_pages_fit_a_phone_and_are_accessible(tmp_path, require_program, role):
             "manager": ["/lists", "/lists/product", "/changes"],
         }
         phone = Phone(browser)
-        phone.visit(laptop.office.sharing.url, "Pair this browser")
+        phone.visit(laptop.office.sharing.url)
+        phone.sees_element(UNPAIRED)
         findings = phone.inspect(tmp_path / "unpaired.png")
         phone.pair(laptop, "Anna", role)
         # A part that is refreshed during the check would be judged without its styles.
         phone.page.call("Page.enable")
         phone.page.call("Page.addScriptToEvaluateOnNewDocument", source="fetch = () => new Promise(() => {})")
         for number, address in enumerate(pages[role]):
-            phone.visit(address, "Anna")
+            phone.visit(address)
+            phone.sees("Anna")
             findings += phone.inspect(tmp_path / f"{role}-{number}.png")
     assert findings == []
 
@@ -122,14 +133,17 @@ def test_no_page_overflows_a_phone_with_everything_unfolded(tmp_path, require_pr
         pages = laptop.walk("/", f"/wristbands?number={event.lost_number}")
         addresses = {page.url.path: address for address, page in pages if page.html}
         phone = Phone(browser)
-        phone.visit(f"{laptop.origin}/#{laptop.token}", "Diagnostics")
-        assert not re.search("Site map|Settings", phone.page.run("document.body.innerText"))
-        phone.page.run("document.querySelector('#menu-button').click()")
-        phone.sees("Settings")
+        phone.visit(f"{laptop.origin}/#{laptop.token}")
+        phone.sees_element(NIGHT_REPORT)
+        assert "Site map" not in phone.page.run("document.body.innerText")
+        assert not phone.can_see(navigation_entry("/overview"))
+        phone.page.run(f"document.querySelector({MENU_BUTTON!r}).click()")
+        phone.sees_element(navigation_entry("/overview"))
         phone.page.picture(tmp_path / "menu.png")
         widths = {}
         for address in addresses.values():
-            phone.visit(address, "Menu")
+            phone.visit(address)
+            phone.sees_element(MENU_BUTTON)
             phone.page.run(
                 "for (const part of document.querySelectorAll('details')) { part.name = ''; part.open = true }"
             )
@@ -145,14 +159,16 @@ def test_guest_page_fits_a_phone_and_is_accessible(tmp_path, require_program):
         Chromium(require_program("chromium"), tmp_path / "profile", *OPTIONS) as browser,
     ):
         phone = Phone(browser)
-        phone.visit(address, "Riverside")
+        phone.visit(address)
+        phone.sees("Riverside")
         findings = phone.inspect(tmp_path / "sign-in.png")
-        phone.visit(access_link(address, event.settings.access_key, event.band.card), "2 × Beer 0.4")
+        phone.visit(access_link(address, event.settings.access_key, event.band.card))
+        phone.sees("2 × Beer 0.4")
         findings += phone.inspect(tmp_path / "balance.png")
         phone.click("#claim button", name="Jörg Müßig", account=IBAN)
         phone.sees("Check your details")
         findings += phone.inspect(tmp_path / "check.png")
         phone.click("[value=confirm]")
-        phone.sees("Claim received")
+        phone.sees(ClaimStatus.RECEIVED)
         findings += phone.inspect(tmp_path / "claimed.png")
     assert findings == []

@@ -3,16 +3,26 @@
 from pathlib import Path
 
 
+def _is_visible(selector):
+    return f"[...document.querySelectorAll({selector!r})].some((element) => element.checkVisibility())"
+
+
 class Visitor:
     def __init__(self, page):
         self.page = page
 
     def sees(self, text):
-        self.page.until(f"!window.isLeaving && document.readyState === 'complete' && {self._shows(text)}")
-        assert self.page.run("document.documentElement.scrollWidth <= innerWidth")
+        self._wait_until(f"document.body.innerText.includes({text!r})")
 
-    def _shows(self, text):
-        return f"document.body.innerText.includes({text!r})"
+    def sees_element(self, selector):
+        self._wait_until(_is_visible(selector))
+
+    def can_see(self, selector):
+        return self.page.run(_is_visible(selector))
+
+    def _wait_until(self, condition):
+        self.page.until(f"!window.isLeaving && document.readyState === 'complete' && {condition}")
+        assert self.page.run("document.documentElement.scrollWidth <= innerWidth")
 
     def do(self, script):
         """Run a script that leaves the page. The delay lets the driver respond first."""

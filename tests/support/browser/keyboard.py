@@ -6,94 +6,119 @@ from contextlib import contextmanager
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.webdriver import Firefox
 
-TABS_MAX = 120
+PRESSES_MAX = 120
 _NAME = """(element => (element.ariaLabel || element.labels?.[0]?.innerText || element.innerText || "").trim())"""
+_FOLDED = "details:not([open]) > :not(summary)"
 _SETTLED = "document.readyState === 'complete' && !window.isLeft && !document.getElementById('working')"
 
 
 @contextmanager
-def open_keyboard(engine, find_program, profile, downloads):
+def open_tab(engine, find_program, profile, downloads):
+    """Yield a tab that takes keys, and saves files in the new directory `downloads`."""
     downloads.mkdir()
     if engine == "chromium":
         with Chromium(find_program("chromium"), profile) as browser:
             browser.call("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(downloads))
             tab = browser.open("about:blank")
             tab.call("Page.bringToFront")
-            yield Keyboard(tab)
+            yield tab
     else:
         preferences = {"browser.download.folderList": 2, "browser.download.dir": str(downloads)}
         preferences["browser.download.alwaysOpenPanel"] = False
         with Firefox() as browser:
             browser.open(find_program, profile, preferences).size(1280, 800)
-            yield Keyboard(browser)
+            yield browser
+
+
+def _test(selector, naming):
+    """Return a JavaScript function that recognises a control. One without a label is of no use to a keyboard's user."""
+    return f"((e) => e.matches({selector!r}) && {_NAME}(e) !== '' && {_NAME}(e).includes({naming!r}))"
 
 
 class Keyboard:
-    """Controls are found by the beginning of their label."""
+    """Controls are found by a CSS selector. `naming` is a part of the label, such as a device's name."""
 
     def __init__(self, tab):
         self.tab = tab
+        self.clicks = 0  # What a mouse would have needed for the links, buttons, choices and folded forms.
 
-    def focus(self, label, controls):
-        is_reached = (
-            f"document.activeElement.matches({controls!r}) && {_NAME}(document.activeElement).startsWith({label!r})"
-        )
-        has_label = f"[...document.querySelectorAll({controls!r})].some(e => {_NAME}(e).startsWith({label!r}))"
-        self.tab.until(has_label)
-        if not self.tab.run(f"[...document.querySelectorAll({controls!r})].some({self._follows(label)})"):
-            self.tab.run("document.querySelector('a, button, input').focus()")  # Tab would leave for the toolbar.
-        for _ in range(TABS_MAX):
-            if self.tab.run(is_reached):
-                return
-            self.tab.press("Tab")
-        raise AssertionError(f"Tab does not reach {label!r}: {self.text()}")
+    def focus(self, selector, naming=""):
+        """Press Tab until a control has the focus, first unfolding whatever hides it."""
+        is_wanted = _test(selector, naming)
+        controls = f"[...document.querySelectorAll({selector!r})].filter({is_wanted})"
+        self.tab.until(f"document.querySelector({selector!r}) !== null")
+        while self.tab.run(f"[...document.querySelectorAll({selector!r})].every((e) => e.closest({_FOLDED!r}))"):
+            self._unfold(selector)
+        self.tab.until(f"{controls}.length > 0")
+        self._tab_to(is_wanted)
 
-    def _follows(self, label):
+    def _unfold(self, selector):
+        is_outermost = f"!e.closest({_FOLDED!r}) && !e.parentElement.open"
+        hides_control = f"e.parentElement.contains(document.querySelector({selector!r}))"
+        self._tab_to(f"((e) => e.matches('summary') && {is_outermost} && {hides_control})")
+        self._click("Enter")
+
+    def _tab_to(self, is_wanted):
         is_later = "document.activeElement.compareDocumentPosition(e) & Node.DOCUMENT_POSITION_FOLLOWING"
-        return f"e => {_NAME}(e).startsWith({label!r}) && {is_later}"
+        if self.tab.run(f"{is_wanted}(document.activeElement)"):
+            return
+        if not self.tab.run(f"[...document.querySelectorAll('*')].some((e) => {is_wanted}(e) && {is_later})"):
+            self.tab.run("document.querySelector('a, button, input').focus()")  # Tab would leave for the toolbar.
+        self._press_until("Tab", is_wanted)
 
-    def type(self, label, text):
-        """Replace a field's text, which Tab selects. A space toggles a checkbox or a radio button."""
-        self.focus(label, "input")
+    def _press_until(self, key, is_wanted):
+        for _ in range(PRESSES_MAX):
+            if self.tab.run(f"{is_wanted}(document.activeElement)"):
+                return
+            self.tab.press(key)
+        raise AssertionError(f"{key} does not reach {is_wanted}: {self.text()}")
+
+    def _click(self, key):
+        self.tab.press(key)
+        self.clicks += 1
+
+    def type(self, selector, text):
+        """Replace a field's text, which Tab selects."""
+        self.focus(selector)
         for key in text:
             self.tab.press(key)
 
-    def pick(self, first, label):
-        """Select a radio button. Tab reaches only the `first` of a group that has no selection."""
-        self.type(first, " ")
-        for _ in range(TABS_MAX):
-            if self.tab.run(f"{_NAME}(document.activeElement).startsWith({label!r})"):
-                return
-            self.tab.press("ArrowDown")
-        raise AssertionError(f"no radio button is labelled {label!r}")
+    def tick(self, selector, naming=""):
+        """Toggle a checkbox, or select a radio button that Tab reaches."""
+        self.focus(selector, naming)
+        self._click(" ")
 
-    def choose_file(self, label, text):
+    def pick(self, group, selector="input", naming=""):
+        """Select a radio button. Tab reaches only one of a group, and the arrow keys the others."""
+        self.tick(group)
+        self._press_until("ArrowDown", _test(selector, naming))
+
+    def choose_file(self, selector, text):
         """Stand in for the system's file dialogue."""
-        self.focus(label, "input")
+        self.focus(selector)
         add = f"chosen.items.add(new File([{json.dumps(text)}], 'list.csv'))"
         self.tab.run(f"(chosen => {{ {add}; document.activeElement.files = chosen.files }})(new DataTransfer())")
 
-    def activate(self, label):
-        self.focus(label, "a, button")
-        self.tab.press("Enter")
+    def activate(self, selector, naming=""):
+        self.focus(selector, naming)
+        self._click("Enter")
 
-    def unfold(self, label):
-        """Show the form behind an action."""
-        self.focus(label, "summary")
-        if not self.tab.run("document.activeElement.parentElement.open"):
-            self.tab.press("Enter")
-
-    def go(self, *labels):
-        """Activate links or buttons, each of which leads to another page."""
-        for label in labels:
-            self.tab.run("window.isLeft = true")
-            self.activate(label)
-            self.tab.until(_SETTLED)
+    def go(self, selector, naming=""):
+        """Activate a link or button that leads to another page."""
+        self.tab.run("window.isLeft = true")
+        self.activate(selector, naming)
+        self.tab.until(_SETTLED)
 
     def see(self, text):
         """Wait until the page shows a text, without reloading it. Return all of its text."""
         self.tab.until(f"{_SETTLED} && document.body.innerText.replace(/\\s+/g, ' ').includes({json.dumps(text)})")
         return self.text()
+
+    def see_element(self, selector):
+        """Wait until the page shows an element, without reloading it. Return the element's text."""
+        element = f"document.querySelector({selector!r})"
+        found = self.tab.until(f"{_SETTLED} && {element}.getClientRects().length > 0 && {{text: {element}.innerText}}")
+        return " ".join(found["text"].split())
 
     def text(self):
         return " ".join(self.tab.run("document.body.innerText").split())

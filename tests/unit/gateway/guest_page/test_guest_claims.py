@@ -16,6 +16,7 @@ from mesh.office.payouts.selection import StoredClaim
 from mesh.payments.entries.bank_payout import ReversalReason
 from mesh.shell.identity.authority import create_authority
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
+from tests.support.wording import ClaimStatus
 
 HOLDS_FROM_THE_LEDGER = {
     "blocked",
@@ -36,7 +37,7 @@ def test_claim_is_confirmed_then_sealed(event, guest):
     review = guest.submit("claim", name=' "Jörg" <b>Müßig ', account="de89-3704 0044 0532 0130 00")
     assert '"Jörg" <b>Müßig' in review.text and "DE89 3704 0044 0532 0130 00" in review.text
     assert event.claims() == []
-    assert "Claim received" in guest.submit("confirm", step="confirm").text
+    assert ClaimStatus.RECEIVED in guest.submit("confirm", step="confirm").text
     (claim,) = event.claims()
     assert (claim.wristband, claim.payee) == (event.band.card, Payee('"Jörg" <b>Müßig', IBAN))
     assert not [text for text in (IBAN, IBAN[-8:], "Müßig") if text.encode() in stored_bytes(event)]
@@ -64,7 +65,7 @@ def test_form_sent_twice_makes_one_claim_even_without_cookies(event, guest):
     guest.sign_in()
     form = guest.submit("claim", name="Ada", account=IBAN).forms["confirm"] | {"step": "confirm"}
     for sender in (guest, guest, Guest(event)):
-        assert "Claim received" in sender.post(form).text
+        assert ClaimStatus.RECEIVED in sender.post(form).text
     assert len(event.claims()) == 1
 
 
@@ -99,25 +100,25 @@ def test_claim_is_paid_returned_and_made_again(event, guest):
     assert "The transfer of EUR 37.00 was released" in guest.sign_in().text
     event.reverse(payout)
     assert "Transfer returned" in guest.sign_in().text and "37.00 EUR" in guest.page.text
-    assert "Claim received" in guest.claim(IBAN).text and "returned" not in guest.page.text
+    assert ClaimStatus.RECEIVED in guest.claim(IBAN).text and "returned" not in guest.page.text
     first, second = event.claims()
     assert second.corrects is None
     assert second.time_ms > event.ledger.reports.card(first.wristband).books.account.payouts[0].time_ms, (
         "despite the clocks"
     )
     event.release(event.pay(second, 3700))
-    assert "Transfer sent" in guest.sign_in().text and "not used" not in guest.page.text
+    assert ClaimStatus.SENT in guest.sign_in().text and "not used" not in guest.page.text
 
 
 def test_cancelled_payout_and_late_credit_need_no_new_claim(event, guest):
     guest.claim()
     (claim,) = event.claims()
     event.reverse(event.pay(claim, 3700), ReversalReason.CANCELLED)
-    assert "Claim received" in guest.sign_in().text and "Being paid" not in guest.page.text
+    assert ClaimStatus.RECEIVED in guest.sign_in().text and "Being paid" not in guest.page.text
     event.release(event.pay(claim, 3700))
     event.band.top_up(event.till, 500)
     event.upload()
-    assert all(words in guest.sign_in().text for words in ("5.00 EUR", "Claim received", "Transfer sent"))
+    assert all(words in guest.sign_in().text for words in ("5.00 EUR", ClaimStatus.RECEIVED, ClaimStatus.SENT))
     for _ in range(CLAIM_VERSIONS_MAX + 1):
         guest.claim(OTHER_IBAN)
     assert claim in event.claims(), "a restored office needs the claim that was paid"

@@ -15,6 +15,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from tests.support.factory import Wristband, seal
 from tests.support.guest_page import BEER, Guest, GuestEvent
 from tests.support.settlement.stores import PostgresLedgers
+from tests.support.wording import ClaimStatus
 
 
 def test_balance_and_purchases_with_bar_time_and_products(event, guest):
@@ -208,9 +209,9 @@ def test_postgresql_with_a_read_only_role_and_a_lost_connection(tmp_path, office
         assert ended.fetchall() == [(True,), (True,)]
         event.order(event.band, (BEER, 1))
         event.upload()
-        assert "32.50 EUR" in guest.claim().text and "Claim received" in guest.page.text
+        assert "32.50 EUR" in guest.claim().text and ClaimStatus.RECEIVED in guest.page.text
         event.release(event.pay(event.claims()[0], 3250))
-        assert "Transfer sent" in guest.sign_in().text
+        assert ClaimStatus.SENT in guest.sign_in().text
 
 
 def test_purchases_from_before_a_replacement_are_shown_as_held_back(event, guest):

@@ -8,7 +8,7 @@ from mesh.core.kinds import Kind
 from mesh.office.manager import append_entries, as_manager
 from mesh.payments.entries.wristband_block import WristbandBlock
 from tests.support.browser.chromium import Chromium
-from tests.support.browser.keyboard import Keyboard
+from tests.support.browser.office import OfficeUser
 from tests.support.office import running_office
 from tests.support.team_event import TeamEvent
 
@@ -41,8 +41,9 @@ def test_open_page_shows_a_block_without_a_reload(tmp_path, require_program):
         Chromium(require_program("chromium"), tmp_path / "profile") as browser,
     ):
         address = f"/wristbands?number={event.number}"
-        Keyboard(browser.open(f"{laptop.origin}/#{laptop.token}")).see("Wristbands")
-        desk = Keyboard(browser.open(laptop.origin + address))
+        desk = OfficeUser(browser.open("about:blank"))
+        desk.sign_in(f"{laptop.origin}/#{laptop.token}")
+        desk.tab.navigate(laptop.origin + address)
         desk.see("Block lost wristband")
         laptop.submit(laptop.get(address), "/wristbands/block")
         desk.see("Blocked as lost since")

@@ -29,6 +29,7 @@ from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
 from tests.support.payout_desk import Desk
 from tests.support.settlement.trader_event import BEER, CASH, CUP, FRIES, TIP, Stall, TraderEvent
+from tests.support.wording import Figure
 
 MARKUP = "=<b>Bar & 'C'"
 
@@ -79,7 +80,7 @@ def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatc
     with office_of(event) as browser:
         for night, sold, owed in (("", "21.70", "17.35"), ("1", "17.35", "13.00"), ("2", "4.35", "4.35")):
             page = browser.get(f"/sales?night={night}")
-            assert f"Sales, deposits and tips EUR {sold}" in page.text and f"Wristband {owed}" in page.text
+            assert f"{Figure.SALES} EUR {sold}" in page.text and f"Wristband {owed}" in page.text
             takings, products, balances = (tmp_path / f"{name}{night}.csv" for name in ("t", "p", "w"))
             options = ["--csv", takings, "--products", products, "--wristbands", balances, "--decimal-comma"]
             tapmesh("settlement", "takings", event.home / "manager", *options, *(["--night", night] if night else []))
@@ -101,7 +102,7 @@ def test_sales_with_deposits_and_tips_have_another_label_than_a_statements_sales
     event.run("assign", "Anna", "Bar A")
     assert re.search(r"Sales less refunds +6\.50", event.verify(event.issue()["Anna"]["evidence"]))
     with office_of(event) as browser:
-        assert "Sales, deposits and tips EUR 9.50" in browser.get("/sales").text
+        assert f"{Figure.SALES} EUR 9.50" in browser.get("/sales").text
         for path in ("/", "/sales", "/sales/cashiers", "/closing"):
             assert "sales less refunds" not in browser.get(path).html.lower()
 
@@ -113,9 +114,9 @@ def test_every_page_has_the_same_amount_owed_while_a_sale_is_missing(event):
     adjust(event.office, Reason.CORRECTION, card=event.guest.card, wristband_minor=-100, sales_minor=100)
     with office_of(event) as browser:
         closing, summary = browser.get("/closing"), browser.get("/summary")
-        assert "/summary" in closing.links and "Owed to guests" not in closing.text
-        assert "Owed to guests EUR 155.30" in browser.get("/payouts").text
-        assert "Owed to guests 155.30" in summary.text and "Cash 204.35" in summary.text
+        assert "/summary" in closing.links and Figure.OWED_TO_GUESTS not in closing.text
+        assert f"{Figure.OWED_TO_GUESTS} EUR 155.30" in browser.get("/payouts").text
+        assert f"{Figure.OWED_TO_GUESTS} 155.30" in summary.text and "Cash 204.35" in summary.text
         assert "Own sales: no VAT stated 1.00" in summary.text and "Taps not synced 22.00" in summary.text
         assert "Some money is not attributed" in summary.text
         assert "Missing sales and corrections 1.00" in browser.get("/sales").text
@@ -392,11 +393,11 @@ def test_wrong_returns_and_cancellations_are_corrected_on_the_page(desk):
         preview = browser.submit(page, "/payouts/returned", list=archive)
         assert f"{desk.number} EUR 37.00 AC04 account closed" in preview.text
         page = browser.confirm(browser.submit(browser.confirm(preview), "/payouts/paid", payments=payment))
-        assert "Owed to guests EUR 0.00" in page.text
+        assert f"{Figure.OWED_TO_GUESTS} EUR 0.00" in page.text
         page = browser.confirm(browser.submit(page, "/payouts/rejected", file=f"payouts-{run[:8]}.xml"))
-        assert "Owed to guests EUR 37.00" in page.text
+        assert f"{Figure.OWED_TO_GUESTS} EUR 37.00" in page.text
         page = browser.confirm(browser.submit(page, "/payouts/paid", file=f"payouts-{run[:8]}.xml"))
-        assert "Owed to guests EUR 0.00" in page.text
+        assert f"{Figure.OWED_TO_GUESTS} EUR 0.00" in page.text
 
 
 @pytest.mark.full
@@ -421,19 +422,19 @@ def test_claims_are_imported_paid_and_returned(desk):
         assert "SEPA transfers 1 37.00" in preview.text
         account = {"ledger": "https://127.0.0.1:1", "holder": "Fest", "iban": IBAN}
         page = browser.submit(browser.confirm(preview), "/payouts/export", **account)
-        assert "Owed to guests EUR 0.00 Bank payouts EUR 37.00" in page.text
+        assert f"{Figure.OWED_TO_GUESTS} EUR 0.00 Bank payouts EUR 37.00" in page.text
         assert b"<CtrlSum>37.00</CtrlSum>" in download(browser, page, ".xml")
         assert steps(page) == ["Done", "Done", "Done", "Done", "Next"]
         payment = desk.claims()["3000"]["payment_ids"][0]
         page = browser.confirm(browser.submit(page, "/payouts/returned", payment=payment))
-        assert "Owed to guests EUR 37.00" in page.text and desk.claims()["3000"]["status"] == "returned"
+        assert f"{Figure.OWED_TO_GUESTS} EUR 37.00" in page.text and desk.claims()["3000"]["status"] == "returned"
         assert steps(page) == ["Done", "Next", "Not yet", "Not yet", "Not yet"]
         assert b"<CtrlSum>37.00</CtrlSum>" in download(browser, page, ".xml")
         desk.import_rows("Ann,NL91ABNA0417164300")
         assert steps(browser.get("/payouts")) == ["Done", "Check", "Next", "Not yet", "Not yet"]
         page = browser.confirm(browser.submit(page, "/payouts/run"))
         assert steps(page) == ["Done", "Done", "Done", "Next", "Not yet"]
-        assert "Owed to guests EUR 0.00" in browser.submit(page, "/payouts/export", **account).text
+        assert f"{Figure.OWED_TO_GUESTS} EUR 0.00" in browser.submit(page, "/payouts/export", **account).text
         credit = {"amount": "12", "to": "wristband", "to_name": desk.number, "note": "Late"}
         browser.confirm(browser.submit(browser.get("/adjustments"), "/adjustments/correct", **credit))
         page = browser.get("/payouts")

@@ -18,6 +18,7 @@ from tests.support.histories.adjustments import fill, settle
 from tests.support.office import running_office
 from tests.support.settlement.refund_event import RefundEvent, name_of
 from tests.support.settlement.trader_event import BEER, CASH, CUP, CUP_BACK, FRIES, TIP
+from tests.support.wording import Figure
 
 
 @pytest.fixture(autouse=True)
@@ -106,11 +107,11 @@ def test_two_offices_and_an_offline_bar_return_the_price_once(event, tmp_path):
         event.home = home
         event.refund(sale, amount)
         event.upload()
-    assert event.journal()["Owed to guests"] == -198_00
+    assert event.journal()[Figure.OWED_TO_GUESTS] == -198_00
     event.guest.void(event.bar.log, sale, 6_50)
-    assert event.journal()["Owed to guests"] == -198_00
+    assert event.journal()[Figure.OWED_TO_GUESTS] == -198_00
     event.guest.void(event.bar.log, sale, 8_50)
-    assert event.journal()["Owed to guests"] == -200_00
+    assert event.journal()[Figure.OWED_TO_GUESTS] == -200_00
 
 
 @pytest.mark.full

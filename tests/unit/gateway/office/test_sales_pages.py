@@ -24,6 +24,7 @@ from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
 from tests.support.register.money_log import by_tap, cash, line
 from tests.support.settlement.trader_event import CARD, TraderEvent
+from tests.support.wording import Figure
 
 PRICES = Catalogue((Product(1, "Beer", "", 595, 1900), Product(2, "Fries", "", 428, 700)))
 BEER, FRIES, CUP = line(595, 1900, product=1), line(428, 700, product=2), line(200, kind=LineKind.CUP_OUT)
@@ -228,7 +229,7 @@ def test_credits_stand_beside_sales(tmp_path):
     (event.home / "manager" / REPLICA_FILE).unlink()
     store_logs(event.home / "manager", *event.logs)
     with running_office(event.home) as browser:
-        browser.wait_for("/sales", "Sales, deposits and tips EUR 44.00 Credits and allowances EUR 30.00")
+        browser.wait_for("/sales", f"{Figure.SALES} EUR 44.00 Credits and allowances EUR 30.00")
         assert "14.00" not in browser.get("/sales").text
         nights = browser.get("/closing").text
         assert "44.00 200.00 30.00" in nights and "-30.00" not in nights

@@ -34,6 +34,7 @@ from tests.support.office import running_office
 from tests.support.register.money_log import RegisterLog
 from tests.support.settlement.hledger import hledger_balances
 from tests.support.settlement.trader_event import BEER, CASH, TraderEvent
+from tests.support.wording import Figure
 
 
 class CashEvent(TraderEvent):
@@ -271,7 +272,7 @@ def test_command_enters_and_page_corrects_the_totals(event, tmp_path):
         "Cash": 120_00,
         "Card payments": 80_00,
         "Drawer differences": 200_00,
-        "Owed to guests": -394_00,
+        Figure.OWED_TO_GUESTS: -394_00,
         "Own sales:no VAT stated": -6_00,
     }
 

@@ -33,6 +33,7 @@ from tests.support.office import running_office
 from tests.support.register.money_log import RegisterLog, by_tap, line
 from tests.support.settlement.hledger import hledger_balances
 from tests.support.settlement.trader_event import BEER, CARD, CASH, CUP, CUP_BACK, FRIES, TIP, VOUCHER, TraderEvent
+from tests.support.wording import Figure
 from tests.support.workbooks import with_rows
 
 TRADER = '=Zoë, "<b>"'
@@ -41,7 +42,7 @@ BOOKS = {
     "Cash": 200_00 + 6_50 - 50_00 - 2_00,
     "Cash taken out of drawers": 50_00,
     "Card payments": 4_35,
-    "Owed to guests": -(200_00 - 9_50 + 30_00 - 7_35),
+    Figure.OWED_TO_GUESTS: -(200_00 - 9_50 + 30_00 - 7_35),
     "Own sales:19 % VAT": -2 * 5_46,
     "Own sales:7 % VAT": -4_07,
     "Deposits kept:19 % VAT": -1_68,
@@ -255,7 +256,7 @@ def test_refund_that_aborts_its_tap_cancels_the_sale_in_its_own_night(tmp_path, 
     nights = (json.loads(tapmesh("settlement", "takings", event.ledger, "--json", "--night", one)) for one in "12")
     assert [one["total"]["owed_minor"] for one in nights] == sold
     if rules == RULES_LATEST:
-        assert balances == {"Cash": 200_00, "Owed to guests": -200_00}
+        assert balances == {"Cash": 200_00, Figure.OWED_TO_GUESTS: -200_00}
 
 
 @pytest.mark.full

@@ -31,6 +31,7 @@ from tests.support.factory import NOON_MS, Wristband
 from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.processes.programs import eventually
 from tests.support.settlement.report_text import section
+from tests.support.wording import Figure
 
 
 @pytest.fixture
@@ -132,7 +133,7 @@ def test_losses_have_reasons_and_sum_to_their_accounts(event):
         ["+ Spent beyond the balance (lost)", "7.50"],
         ["+ In suspense", "4.00"],
         ["- Wristband sales less refunds", "26.50"],
-        ["= Owed to guests", "35.00"],
+        [f"= {Figure.OWED_TO_GUESTS}", "35.00"],
         ["The ledger balances."],
     ]
 

@@ -11,6 +11,7 @@ from mesh.payments.views.night.wristbands import TapReader
 from mesh.payments.views.wristbands.statement import wristband_statement
 from tests.support.night.closing import tapmesh
 from tests.support.settlement.trader_event import Stall, TraderEvent
+from tests.support.wording import Figure
 
 
 def dead_device(event, role):
@@ -29,7 +30,7 @@ def reports(event):
     assert sum(report.money_places().values()) == sum(report.money_sources().values())
     assert (summary["difference_minor"], summary["owed_to_guests_minor"]) == (0, report.owed_to_guests_minor)
     shown = " ".join(tapmesh("settlement", "show", "--dir", event.ledger).split())
-    assert f"= Owed to guests {report.owed_to_guests_minor / 100:.2f}" in shown
+    assert f"= {Figure.OWED_TO_GUESTS} {report.owed_to_guests_minor / 100:.2f}" in shown
     return summary, report, statement.owed_minor
 
 

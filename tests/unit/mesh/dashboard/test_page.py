@@ -22,6 +22,7 @@ from tests.support.night.reports import (
     text_of,
     troubled_night,
 )
+from tests.support.wording import NightVerdict
 
 HOSTILE = "\"'><script>&"
 
@@ -62,16 +63,17 @@ def test_complete_night_is_not_green_while_it_is_stale_or_a_device_has_a_fault(c
 @pytest.mark.parametrize(
     ("code", "severity", "light", "title"),
     [
-        ("reissue_override", Severity.WARNING, "plain", "3 of 3 registers are open"),
+        ("reissue_override", Severity.WARNING, "plain", NightVerdict.OPEN.format(count=3, total=3)),
         ("disk_full", Severity.WARNING, "amber", "1 problem needs action"),
         ("uplink_down", Severity.BLOCKING, "amber", "1 problem needs action"),
     ],
 )
 def test_banner_colour_agrees_with_its_words(code, severity, light, title):
     night, problems = troubled_night(), (Problem(code, severity, "Till", "Text.", "Remedy."),)
-    page = parse(replace(night, verdict="3 of 3 registers are open", devices=night.devices[:3], problems=problems))
+    verdict = NightVerdict.OPEN.format(count=3, total=3)
+    page = parse(replace(night, verdict=verdict, devices=night.devices[:3], problems=problems))
     assert (page[0].get("data-light"), page.find(".//h1").text) == (light, title)
-    assert "3 of 3 registers are open" in text_of(page, "verdict")
+    assert verdict in text_of(page, "verdict")
 
 
 def test_acknowledged_fault_is_neither_amber_nor_green():

@@ -11,6 +11,7 @@ from mesh.payments.formats.wristband_id import KEYED_SERIAL, card_id
 from tests.support.factory import Wristband
 from tests.support.guest_page import IBAN, OTHER_IBAN, Guest, serving
 from tests.support.supplier import supplier_list
+from tests.support.wording import ClaimStatus
 
 CODES = {bytes.fromhex("04A1B2C3D4E580"): "K7M2-XW4Q-9B", bytes.fromhex("04112233445581"): "3TPA-8ZC5-HD"}
 FIRST, SECOND = CODES.values()
@@ -104,4 +105,4 @@ def test_rejection_while_the_page_is_down_reaches_it_with_the_next_fetch(ended):
     ended.run("reject", ended.claims()["3000"]["claim"], "--no-page")
     with serving(ended.event.server) as page:
         ended.run("fetch", "--page", page)
-    assert "Claim received" not in guest.sign_in().text
+    assert ClaimStatus.RECEIVED not in guest.sign_in().text

@@ -24,6 +24,7 @@ from mesh.payments.formats.online_check import CheckVerdict
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.adjustments import adjust, fill, settle
 from tests.support.night.closing import ClosingNight, tapmesh
+from tests.support.wording import Figure
 
 UNCHANGED = {"top_up_cash": 5000, "venue_sales": -1500, "card_liability": -3500}
 CHARGED = {"top_up_cash": 5000, "venue_sales": -3700, "card_liability": -1300}
@@ -134,7 +135,7 @@ def test_an_expired_balance_is_computed_once_and_not_again_after_a_restart(night
     calls, compute = [], posting_rules.compute_postings
     monkeypatch.setattr(posting_rules, "compute_postings", lambda *values: calls.append(1) or compute(*values))
     assert accounts(night) == UNCHANGED | {"top_up_cash": 7000, "expired": -2000}
-    assert "+ Expired 20.00 + Owed to guests 35.00" in printed(night, "summary")
+    assert f"+ Expired 20.00 + {Figure.OWED_TO_GUESTS} 35.00" in printed(night, "summary")
     assert len(calls) == 20
 
 
@@ -174,10 +175,9 @@ def test_guests_are_owed_the_same_in_every_report_before_and_after_a_write_off(n
     truck, sale = lose_sale(night)
     for is_posted in (False, True):
         summary = printed(night, "summary")
-        assert "Owed to guests 13.00" in summary and ("The totals agree" in summary) == is_posted
-        assert "Owed to guests EUR 13.00" in printed(night, "show") and "= Owed to guests 13.00" in printed(
-            night, "show"
-        )
+        assert f"{Figure.OWED_TO_GUESTS} 13.00" in summary and ("The totals agree" in summary) == is_posted
+        shown = printed(night, "show")
+        assert f"{Figure.OWED_TO_GUESTS} EUR 13.00" in shown and f"= {Figure.OWED_TO_GUESTS} 13.00" in shown
         refresh_checkpoint(night.ledger, night.venue.root)
         assert "(on wristbands) EUR 13.00" in " ".join(tapmesh("night", "--dir", night.ledger, code=6).split())
         post_sale(night.office, truck, sale)

@@ -28,6 +28,7 @@ from tests.support.histories.clone_case import VENUE, uploads
 from tests.support.histories.payouts import PayoutScene
 from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.settlement.auditor import AUDITOR
+from tests.support.wording import Figure
 
 
 def test_late_taps_are_posted_after_a_restart(tmp_path):
@@ -195,7 +196,7 @@ def test_the_summary_sets_apart_a_thiefs_top_ups_and_taps_that_are_not_synced(tm
     printed = " ".join(tapmesh("settlement", "summary", "--dir", night.upload(without=[lost])).split())
     assert "- Top-ups after a revoked till's cutoff 90.00 = Paid in 50.00" in printed
     assert "+ In suspense 7.00 = Accounted for 50.00 Some money is not attributed" in printed
-    assert "+ Sales not synced 4.00" in printed and "+ Owed to guests 30.00" in printed
+    assert "+ Sales not synced 4.00" in printed and f"+ {Figure.OWED_TO_GUESTS} 30.00" in printed
 
 
 def test_payouts_reopen_no_night_and_can_be_archived_and_audited(ended, tmp_path, capsys):

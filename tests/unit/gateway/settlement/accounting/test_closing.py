@@ -49,6 +49,7 @@ from reader.payments.refunds import plan_refund
 from tests.support.factory import NOON_MS, LogWriter, Venue, Wristband
 from tests.support.rules import make_config
 from tests.support.settlement.report_text import section
+from tests.support.wording import Figure
 
 NOW_MS: Final = NOON_MS + 7_200_000
 
@@ -102,7 +103,7 @@ def test_cash_by_till_uses_the_venue_currency_and_sums_to_the_account(night):
         ["Till 2", "25.00", "0.00", "0.00", "25.00"],
         ["Total", "45.00", "0.00", "15.00", "30.00"],
     ]
-    assert section(lines, "Summary")[:2] == [["Owed to guests", "EUR 27.00"], ["Owed to bars", "EUR 3.00"]]
+    assert section(lines, "Summary")[:2] == [[Figure.OWED_TO_GUESTS, "EUR 27.00"], ["Owed to bars", "EUR 3.00"]]
     report: dict[str, Any] = ledger_report(night.ledger)
     assert sum(till["box_minor"] for till in report["cash"]) == report["accounts"]["top_up_cash"] == 3000
 

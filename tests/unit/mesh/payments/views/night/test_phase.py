@@ -15,6 +15,7 @@ from tests.support.devices.telemetry import status
 from tests.support.night.closing import ID_KEY, ClosingNight, tapmesh
 from tests.support.night.event import Bar, Event
 from tests.support.night.logs import HeldLogs, acknowledgements
+from tests.support.wording import NightVerdict
 
 
 class Festival(Event):
@@ -84,14 +85,15 @@ def test_replaced_devices_do_not_count_as_bars_that_could_be_open():
     event.sign_off(broken, SignOffType.RETIRED), event.write_off(lost)
     spare = Bar(event, "Spare")
     main.sell(), spare.sell()
-    assert event.report(main, spare).verdict == "2 of 2 registers are open"
+    assert event.report(main, spare).verdict == NightVerdict.OPEN.format(count=2, total=2)
 
 
 def test_truck_that_closes_early_does_not_start_the_close():
     event = Festival("Main", "Lake", "Truck")
     main, lake, truck = event.bars
     main.sell(), lake.sell(), truck.sell(), truck.close(), event.wait(5)
-    assert event.report(main, lake).verdict == "2 of 3 registers are open" and not advice(event.report(main, lake))
+    assert event.report(main, lake).verdict == NightVerdict.OPEN.format(count=2, total=3)
+    assert not advice(event.report(main, lake))
     for report in (event.report(main), event.report()):
         assert set(advice(report)) == {"Check its power. Connect it, or send a courier there."}
     main.close()

@@ -27,6 +27,7 @@ from tests.support.devices.telemetry import (
     status,
 )
 from tests.support.night.closing import ClosingNight
+from tests.support.wording import NightVerdict
 
 UP = UplinkState(None, 0)
 
@@ -140,7 +141,7 @@ def test_report_has_no_problem_until_the_courier_is_overdue(tmp_path):
     with open_holdings(event.replica()) as holdings:
         heard_ms = max(holdings.last_ms.values())
         in_time, overdue = (night_report(holdings, heard_ms + 60_000 * late, status(event.gate)) for late in (20, 40))
-    assert (in_time.verdict, in_time.problems) == ("2 of 2 registers are open", ())
+    assert (in_time.verdict, in_time.problems) == (NightVerdict.OPEN.format(count=2, total=2), ())
     silent = [problem.text for problem in overdue.problems if problem.code == "silent"]
     assert len(silent) == 2 and all("A courier was due by" in text for text in silent)
 
