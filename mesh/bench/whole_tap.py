@@ -118,7 +118,7 @@ async def _run_register(
     timings = _Timings()
     async with processes.open_processes() as group:
         reader = await group.start("the reader", "reader", "run", *options, *local, module=module)
-        address = (await reader.expect("screen")).fields["address"]
+        address = (await reader.expect("screen", to="start")).fields["address"]
         group.nursery.start_soon(browse, browser, address, scratch / "browser", (1280, 800))
         counter = _Counter(reader, line, workload.chip, random.Random(workload.seed))
         await counter.wait_for_page()
@@ -161,19 +161,22 @@ class _Counter:
         board = self._line.board
         gone_at_poll = board.commands[IN_LIST_PASSIVE_TARGET] + MISSES_TO_BE_GONE + 1
         since = await self._reader.send_line(order)
-        await self._reader.expect("amber", notice="armed", since=since)
+        await self._reader.expect("amber", to="accept an order", notice="armed", since=since)
         with trio.move_on_after(processes.WAIT_S_MAX):
             while board.commands[IN_LIST_PASSIVE_TARGET] < gone_at_poll:  # noqa: ASYNC110 - counted in another thread
                 await trio.sleep(0.01)
         await trio.sleep(self._rng.uniform(*GUEST_DELAY_S))
         board.history.clear()
         chip = board.chip = present_chip(self._wristband)
-        result = await self._reader.expect("green", "red", "not_ours", since=since)
+        result = await self._reader.expect("green", "red", "not_ours", to="finish a tap", since=since)
         board.chip, commands = None, _commands_of_tap(list(board.history))
         if result.event != "green":
             reason = result.fields.get("staff", result.fields["reason"])
             raise LocalError(f"the measurement is invalid, a tap was refused: {reason}")
-        if (painted := await self._reader.wait_for(PAINT_S_MAX, event("painted"), since=since)) is None:
+        painted = None
+        with trio.move_on_after(PAINT_S_MAX):
+            painted = await self._reader.wait_for(event("painted"), since=since)
+        if painted is None:
             return None
         line_bytes = sum(command.line_bytes for command in commands)
         stages = {

@@ -14,9 +14,9 @@ import trio
 
 from mesh.core.kinds import Role
 from mesh.demo.event import ANY_PORT, LOOPBACK, NORTH, SOUTH, Device, create_event, format_money
-from mesh.demo.launcher import SEPARATE_ZONES, Launcher, antenna_option
+from mesh.demo.launcher import CANNOT_SAVE, SEPARATE_ZONES, Launcher, antenna_option
 from mesh.demo.phone import PHONE_S_MAX, browse, find_browser
-from mesh.demo.processes import DemoFailed, OutputLine, event, run, run_json
+from mesh.demo.processes import DemoFailed, OutputLine, event, run, run_json, waiting_for
 from mesh.demo.relay import Route, listen
 from mesh.demo.stage import Stage
 from mesh.payments.service.night import read_night
@@ -98,7 +98,7 @@ class CloneDemo:
         for name in READERS:
             for other in _readers_in(DEVICES[name].zone):
                 if other != name:
-                    await self._children[name].expect("met", peer=other)
+                    await self._children[name].expect("met", to=f"connect to {other}", peer=other)
         self.stage.narrate("North: Till, Bar A and Bar B sync with each other. South: Bar C and Bar D.")
         for guest in self._guests:
             chip = ("--chip", "ntag424") if self.keyed else ("--serial", guest.serial)
@@ -142,12 +142,15 @@ class CloneDemo:
         since = await self._children["Courier"].send_line(f"walk {zone}")
         await self.launcher.wait_until_synced("Courier", marks, since)
         # Measure from the courier's first contact with any reader in the zone, which gossips to the rest.
-        met = [await self._children[name].expect("met", peer="Courier", since=mark) for name, mark in marks.items()]
+        met = [
+            await self._children[name].expect("met", to="connect to the courier", peer="Courier", since=mark)
+            for name, mark in marks.items()
+        ]
         self.observed.contact_at[bar] = min(line.at for line in met)
         await self._report_double_spend(bar, marks[bar])
 
     async def _report_double_spend(self, bar: str, since: int) -> None:
-        detection = await self._children[bar].expect("conflict", since=since)
+        detection = await self._children[bar].expect("conflict", to="detect the double spend", since=since)
         self.observed.detected_at[bar] = detection.at
         readers = " and ".join(sorted(tap["reader"] for tap in detection.fields["taps"]))
         self.stage.narrate(f"{bar} detects a DOUBLE SPEND, with signed taps from {readers}.")
@@ -169,10 +172,10 @@ class CloneDemo:
         if self.phone_at == LOOPBACK or not await self._wait_for_phone(address):
             self.stage.narrate("A local browser stands in for the phone.")
             nursery.start_soon(browse, find_browser(), address, self.launcher.site / "browser")
-        await self._children["Bar A"].expect("carried")
+        await self._children["Bar A"].expect("carried", to="sync with the phone")
         self.stage.narrate("The phone copies the north's logs and moves south.")
         await self._carry_to("Bar C")
-        await self._children["Bar C"].expect("carried")
+        await self._children["Bar C"].expect("carried", to="sync with the phone")
         await self._report_backlog("Bar C", NORTH)
         self.stage.narrate("The phone moves back north with the proof.")
         await self._carry_to("Bar A")
@@ -181,12 +184,15 @@ class CloneDemo:
         """Show the courier page's QR code. Return False if no phone syncs in time."""
         self.stage.code(qr_text(address))
         self.stage.narrate(f"Scan this with a phone on this network, and keep the page open: {address}")
-        synced = await self._children["Bar A"].wait_for(PHONE_S_MAX, event("carried"))
+        synced = None
+        with trio.move_on_after(PHONE_S_MAX):
+            synced = await self._children["Bar A"].wait_for(event("carried"))
         self.stage.code("")
         return synced is not None
 
     async def _move_phone_to(self, name: str) -> None:
-        self._phone_route.switch_to((await self._children[name].expect("phones")).fields["port"])
+        listening = await self._children[name].expect("phones", to="listen for phones")
+        self._phone_route.switch_to(listening.fields["port"])
 
     async def _carry_to(self, bar: str) -> None:
         mark = len(self._children[bar].output)
@@ -215,24 +221,23 @@ class CloneDemo:
         await self._wait_until_forwarded()
         ledger = self.observed.ledger_before_resend = await self.read_ledger()
         self.stage.narrate(f"The gateway forwards {ledger['entries']} log entries to the ledger.")
-        line = await self._children["Gateway"].ask("resend", "resent")
+        line = await self._children["Gateway"].ask("resend", "resent", to="resend the logs")
         self.observed.resent, self.observed.changed = line.fields["resent"], line.fields["changed"]
         self.stage.narrate(f"It resends them, and {self.observed.changed} are posted twice: settlement is idempotent.")
         if self.phone_at is not None:
             await self._move_phone_to("Gateway")
-            await self._children["Gateway"].expect("arrived")
+            await self._children["Gateway"].expect("arrived", to="sync with the phone")
             self.stage.narrate("The phone reaches the gateway and learns that its sales are settled.")
 
     async def _power_cut(self, bar: str, wristband: Path, price: int) -> None:
         """Kill a reader during a wristband write, restart it and present the same wristband again."""
         async with self.launcher.present(bar, wristband, "--block-ms", str(SLOW_BLOCK_MS)) as chip:
             await self._children[bar].send_line(f"sale {price / 100:.2f}")
-            await chip.expect("programming")
+            await chip.expect("programming", to="be charged")
             await self._children[bar].kill()
         self.stage.screen(bar, "killed in the middle of a tap", "red")
         await self._start_reader(bar)
-        async with self.launcher.present(bar, wristband):
-            line = await self._children[bar].expect("green", "red")
+        line = await self._tap_open_order(bar, wristband)
         if line.event != "green":
             raise DemoFailed(f"{bar} did not finish the interrupted tap: {line.fields.get('staff')}")
         if line.fields["already"]:
@@ -240,9 +245,9 @@ class CloneDemo:
         self.stage.narrate(f"{bar} is killed during a tap, restarts, and charges {format_money(price)} once.")
 
     async def _wait_until_forwarded(self) -> None:
-        with trio.fail_after(60):
+        async with waiting_for("the gateway to forward the logs to the ledger"):
             while True:
-                status = await self._children["Gateway"].ask("status", "status")
+                status = await self._children["Gateway"].ask("status", "status", to="report its status")
                 if status.fields["remaining"] == 0 and status.fields["reached"]:
                     return
                 await trio.sleep(0.2)
@@ -260,7 +265,19 @@ class CloneDemo:
     async def try_tap(self, bar: str, wristband: Path, order: str, minor: int, *options: str) -> OutputLine:
         """Enter an order, pay it with a wristband and return the verdict. `options` are for `wristband run`."""
         async with self.launcher.present(bar, wristband, *options):
-            return await self._children[bar].ask(f"{order} {minor / 100:.2f}", "green", "red")
+            line = await self._children[bar].ask(f"{order} {minor / 100:.2f}", "green", "red", to="finish a tap")
+        return await self._tap_open_order(bar, wristband, *options) if CANNOT_SAVE(line) else line
+
+    async def _tap_open_order(self, bar: str, wristband: Path, *options: str) -> OutputLine:
+        """Present a wristband until the reader can save the payment, and return the verdict."""
+        reader = self._children[bar]
+        async with waiting_for(f"{bar} to save a payment", reader.complaints):
+            while True:
+                mark = len(reader.output)
+                async with self.launcher.present(bar, wristband, *options):
+                    line = await reader.expect("green", "red", to="finish a tap", since=mark)
+                if not CANNOT_SAVE(line):
+                    return line
 
 
 def _readers_in(zone: str) -> list[str]:

@@ -20,6 +20,7 @@ from mesh.demo.festival.server import FestivalServer
 from mesh.demo.festival.site import LEDGER, ZONES
 from mesh.demo.fiscal_play import PANELS as FISCAL_PANELS
 from mesh.demo.fiscal_play import play_day
+from mesh.demo.patience import show_delay
 from mesh.demo.phone import local_address
 from mesh.demo.play import PANELS, play_demo
 from mesh.demo.processes import DemoFailed
@@ -80,6 +81,7 @@ def demo(  # noqa: PLR0913 - one parameter per option
     _require_one_mode(play=play, keyed=keyed, watch=watch, fiscal=fiscal, phone=phone, no_courier=no_courier)
     panels = FISCAL_PANELS if fiscal else (*ZONES, LEDGER) if play or watch else PANELS
     stage = Stage() if as_json else PanelStage(panels) if verbose and sys.stdout.isatty() else LineStage(verbose)
+    show_delay.set(stage.delay)
     if play or watch:
         profile = RIVERSIDE if rehearse is None else trio.run(read_profile, rehearse, bar)
         server = FestivalServer(seed, stage, is_scripted=watch, profile=profile)

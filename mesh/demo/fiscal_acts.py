@@ -1,4 +1,4 @@
-"""The script of `tapmesh demo --fiscal`. Each act waits for its expected events, or raises :class:`DemoFailed`."""
+"""The script of `tapmesh demo --fiscal`. Each act waits for its expected events, or raises `DemoFailed`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from mesh.demo.fiscal_event import (
 )
 from mesh.demo.fiscal_printer import DemoPrinter
 from mesh.demo.launcher import SEPARATE_ZONES, Launcher
-from mesh.demo.processes import WAIT_S_MAX, ChildProcess, DemoFailed, event, run, run_json
+from mesh.demo.processes import ChildProcess, run, run_json, waiting_for
 from mesh.demo.shifted_clock import set_clock_offset
 from mesh.demo.stage import Stage
 from mesh.office.lists import make_vouchers
@@ -36,8 +36,6 @@ CALL_MS: Final = 200
 """Reported latency of the real API. It slows the replay enough to kill the agent partway through."""
 _SOLD_ONLINE: Final = 1
 """Sales per register before the outage."""
-_REPLICATION_S_MAX: Final = 30.0
-_DECLARATION_S_MAX: Final = 90.0
 
 
 @dataclass(slots=True)
@@ -150,7 +148,7 @@ class FiscalDemo:
         await self._advance_clocks(23)
         self.stage.act("4. A courier arrives after 23 hours, just within the API's 24-hour deadline")
         for name in SURVIVORS:
-            await self._children[name].expect("fiscal", level="warning", since=marks[name])
+            await self._children[name].expect("fiscal", to="warn of the deadline", level="warning", since=marks[name])
             self.warned.add(name)
             await self._sell(name)
         self.stage.narrate("The registers have warned their staff of the deadline, and are still selling.")
@@ -168,8 +166,8 @@ class FiscalDemo:
         agent, api = self._children["Agent"], self._children[API]
         # This register has two later receipts, so the replay is unfinished whatever the other registers do.
         middle = self.sold(BURNT_BAR)[2][0]
-        await agent.expect("declared", register=BURNT_BAR, receipt=middle)
-        await api.expect("waits", since=len(api.output))
+        await agent.expect("declared", to="declare the offline sales", register=BURNT_BAR, receipt=middle)
+        await api.expect("waits", to="receive the next request", since=len(api.output))
         await agent.kill()
         shutil.rmtree(self.launcher.directory("Settlement") / "fiscal")
         self.pending_at_kill = self._count_pending(await self.journal())
@@ -188,7 +186,7 @@ class FiscalDemo:
         marks = {name: len(self._children[name].output) for name in SURVIVORS}
         await self._start_gateway("Gateway")
         for name in SURVIVORS:
-            await self._children[name].expect("fiscal", level="info", since=marks[name])
+            await self._children[name].expect("fiscal", to="clear its warning", level="info", since=marks[name])
             self.reopened.add(name)
             await self._sell(name)
         await self._wait_until_declared()
@@ -198,7 +196,8 @@ class FiscalDemo:
 
     async def journal(self) -> list[dict[str, Any]]:
         """Fetch each register's journal from the mock API, which also verifies the signature chains."""
-        systems: list[dict[str, Any]] = (await self._children[API].ask("journal", "journal")).fields["systems"]
+        journal = await self._children[API].ask("journal", "journal", to="show its journal")
+        systems: list[dict[str, Any]] = journal.fields["systems"]
         return systems
 
     async def systems(self) -> dict[str, str]:
@@ -210,7 +209,7 @@ class FiscalDemo:
         await self.launcher.start("Agent", "fiscal", "run", "--dir", self.launcher.directory("Settlement"), *options)
 
     async def _set_up_agent(self) -> None:
-        api = (await self._children[API].expect("listening")).fields
+        api = (await self._children[API].expect("listening", to="start")).fields
         address = f"http://{LOOPBACK}:{api['port']}"
         await set_up_company(self.launcher.site, address, api["group"]["key"], api["group"]["secret"])
 
@@ -224,8 +223,8 @@ class FiscalDemo:
 
     async def _check_out(self, name: str, *commands: str) -> int:
         """Type an order and its payments, and return the receipt number."""
-        receipt: int = (await self._children[name].ask("\n".join(commands), "paid")).fields["receipt"]
-        return receipt
+        paid = await self._children[name].ask("\n".join(commands), "paid", to="take a payment")
+        return int(paid.fields["receipt"])
 
     async def _sell(self, name: str) -> None:
         await self._check_out(name, random_order(self.rng), "cash")
@@ -250,17 +249,15 @@ class FiscalDemo:
         self._hours = hours
 
     async def _control_api(self, command: str) -> None:
-        await self._children[API].ask(command, "does", "clock")
+        await self._children[API].ask(command, "does", "clock", to=f"carry out {command!r}")
 
     async def _wait_until_replicated(self) -> None:
         """Wait until the neighbour's store has every sale of the bar that is about to burn."""
         sold = self.sold(BURNT_BAR)
-        with trio.move_on_after(_REPLICATION_S_MAX):
+        async with waiting_for(f"{NEIGHBOUR} to back up the sales of {BURNT_BAR}"):
             while self.replicated != len(sold):
                 report = await run("report", self.launcher.directory(NEIGHBOUR), "--of", BURNT_BAR, "--json")
                 self.replicated = sum(json.loads(day)["receipts"] for day in report.splitlines())
-            return
-        raise DemoFailed(f"{NEIGHBOUR} has {self.replicated} of the {len(sold)} sales of {BURNT_BAR}")
 
     def _count_pending(self, journal: list[dict[str, Any]]) -> int:
         declared: int = sum(system["sales"] + system["corrections"] + system["copies"] for system in journal)
@@ -269,16 +266,16 @@ class FiscalDemo:
     async def _wait_until_declared(self) -> None:
         """Wait until the API has as many receipts and copies as the registers made, and no unfinished record."""
         api = self._children[API]
-        with trio.move_on_after(_DECLARATION_S_MAX):
+        async with waiting_for("the agent to declare every sale", self._agent_errors):
             while True:
                 mark = len(api.output)
                 journal = await self.journal()
                 if self._count_pending(journal) <= 0 and not any(map(is_unfinished, journal)):
                     return
-                if await api.wait_for(WAIT_S_MAX, event("answered"), since=mark) is None:
-                    break
-        errors = [line.fields["text"] for line in self._children["Agent"].output if line.event == "trouble"]
-        raise DemoFailed("; ".join(["the agent did not declare every sale", *errors[-1:]]))
+                await api.expect("answered", to="hear from the agent", since=mark)
+
+    def _agent_errors(self) -> list[str]:
+        return [line.fields["text"] for line in self._children["Agent"].output if line.event == "trouble"][-1:]
 
 
 def is_unfinished(system: dict[str, Any]) -> bool:

@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from mesh.demo.event import LOOPBACK
-from mesh.demo.processes import WAIT_S_MAX, DemoFailed
+from mesh.demo.processes import waiting_for
 from mesh.demo.relay import listen
 
 _STATUS_REQUEST: Final = re.compile(rb"\x10\x04[\x01-\x04]")
@@ -28,11 +28,9 @@ class DemoPrinter:
         self.address = f"{LOOPBACK}:{await listen(nursery, self._serve)}"
 
     async def take_receipt(self) -> None:
-        """Wait for the next receipt, or raise :class:`DemoFailed`."""
-        with trio.move_on_after(WAIT_S_MAX):
+        """Wait for the next receipt, or raise `DemoFailed`."""
+        async with waiting_for("the printer to receive a receipt"):
             await self._cuts.acquire()
-            return
-        raise DemoFailed("the printer received no receipt")
 
     async def _serve(self, stream: trio.SocketStream) -> None:
         job = b""

@@ -14,10 +14,12 @@ import trio
 
 from mesh.core.kinds import Role
 from mesh.demo.event import ANY_PORT, LOOPBACK, Device, directory_of, free_udp_ports
-from mesh.demo.processes import ChildProcess, Listener, ProcessGroup, open_processes
+from mesh.demo.processes import ChildProcess, Listener, ProcessGroup, event, open_processes
 
 SEPARATE_ZONES: Final = "--separate-zones"
 """For programs that discover each other. They share one network, on which zones would sync without a courier."""
+CANNOT_SAVE: Final = event("red", reason="cannot_save")
+"""Load can make a reader's storage seem too slow. It then charges nothing, and keeps the order for another tap."""
 
 
 @dataclass(slots=True)
@@ -38,7 +40,7 @@ class Launcher:
         """Start a tapmesh command, and return its `ready` event."""
         module, clock = ("mesh.demo.shifted_clock", [self.clock_file]) if self.clock_file else ("mesh", [])
         self.children[name] = await self.group.start(name, *clock, *arguments, "--json", module=module)
-        return (await self.children[name].expect("ready")).fields
+        return (await self.children[name].expect("ready", to="start")).fields
 
     async def start_device(self, name: str, *options: str) -> dict[str, Any]:
         """Start the program for a device's role, and return its `ready` event."""
@@ -49,15 +51,15 @@ class Launcher:
 
     async def wait_until_synced(self, name: str, peers: Iterable[str], since: int = 0) -> None:
         for peer in peers:
-            await self.children[name].expect("in_step", peer=peer, since=since)
+            await self.children[name].expect("in_step", to=f"sync with {peer}", peer=peer, since=since)
 
     @asynccontextmanager
     async def present(self, register: str, image: Path, *options: str) -> AsyncIterator[ChildProcess]:
         """Present a wristband to a register for the duration of the block. A missing image is created blank."""
         arguments = ("--port", str(_antenna_port(register)), "--image", str(image), "--json", *options)
-        chip = await self.group.start(image.stem, "wristband", "run", *arguments)
+        chip = await self.group.start(f"the wristband at {register}", "wristband", "run", *arguments)
         try:
-            await chip.expect("ready")
+            await chip.expect("ready", to="start")
             yield chip
         finally:
             with trio.CancelScope(shield=True):

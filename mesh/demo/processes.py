@@ -9,11 +9,13 @@ import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import trio
 
+from mesh.demo.patience import move_on_patiently
 from mesh.errors import TapmeshError
 from mesh.payments.service.settings import (
     DIRECTORY_VARIABLE,
@@ -24,13 +26,22 @@ from mesh.payments.service.settings import (
 )
 
 WAIT_S_MAX: Final = 120.0
-"""Timeout for any expected event, generous enough for a busy machine."""
+"""Timeout for every step of a demo on an idle computer. Load stretches it."""
 STOP_S_MAX: Final = 10.0
 _LINE_BYTES_MAX: Final = 1024 * 1024
 
 
 class DemoFailed(TapmeshError):
     """A step or a final check of the demo failed."""
+
+
+@asynccontextmanager
+async def waiting_for(description: str, clues: Callable[[], list[str]] = list) -> AsyncIterator[None]:
+    """Raise :class:`DemoFailed` if the block hangs, with the `description` of what it awaits, and any `clues`."""
+    async with move_on_patiently(WAIT_S_MAX, description):
+        yield
+        return
+    raise DemoFailed("; ".join([f"gave up waiting for {description}", *clues()]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,28 +109,34 @@ class ChildProcess:
     def stderr(self) -> str:
         return self.errors.decode("utf-8", "replace").strip()
 
-    async def expect(self, *names: str, since: int = 0, **fields: object) -> OutputLine:
-        """Wait for the first such :func:`event` at or after index `since`, or raise :class:`DemoFailed`."""
-        if (found := await self.wait_for(WAIT_S_MAX, event(*names, **fields), since=since)) is not None:
-            return found
-        wanted = " or ".join(map(repr, names)) + "".join(f", {key}={value!r}" for key, value in fields.items())
+    def complaints(self, since: int = 0) -> list[str]:
+        """Return its latest refusal at or after index `since`, and its error output."""
         refusals = [f"refused: {line.fields.get('reason')}" for line in self.output[since:] if line.event == "refused"]
         stderr = [f"stderr: {self.stderr}"] if self.stderr else []
-        raise DemoFailed("; ".join([f"{self.name} never reported {wanted}", *refusals[-1:], *stderr]))
+        return refusals[-1:] + stderr
 
-    async def ask(self, command: str, *names: str) -> OutputLine:
+    async def expect(self, *names: str, to: str, since: int = 0, **fields: object) -> OutputLine:
+        """Wait for the first such :func:`event` at or after index `since`, or raise :class:`DemoFailed`.
+
+        `to` says in plain words what the program is expected to do, such as "start".
+        """
+        async with waiting_for(f"{self.name} to {to}", partial(self.complaints, since)):
+            found = await self.wait_for(event(*names, **fields), since=since)
+        if found is None:
+            raise DemoFailed("; ".join([f"{self.name} stopped before it could {to}", *self.complaints(since)]))
+        return found
+
+    async def ask(self, command: str, *names: str, to: str) -> OutputLine:
         """Type a command, and wait for the next event with one of these names."""
-        return await self.expect(*names, since=await self.send_line(command))
+        return await self.expect(*names, to=to, since=await self.send_line(command))
 
-    async def wait_for(self, seconds: float, matches: LineMatcher, *, since: int = 0) -> OutputLine | None:
-        """Wait for the first matching line at or after index `since`. Return None on timeout or process exit."""
-        with trio.move_on_after(seconds):
-            while True:
-                found = next((line for line in self.output[since:] if matches(line)), None)
-                if found is not None or self._ended:
-                    return found
-                await self._changed.park()
-        return None
+    async def wait_for(self, matches: LineMatcher, *, since: int = 0) -> OutputLine | None:
+        """Wait for the first matching line at or after index `since`. Return None if the process exits first."""
+        while True:
+            found = next((line for line in self.output[since:] if matches(line)), None)
+            if found is not None or self._ended:
+                return found
+            await self._changed.park()
 
     async def send_line(self, line: str) -> int:
         """Write a line to standard input. Returns the current output index, for use as `since`."""
@@ -213,12 +230,13 @@ def command_line(*arguments: str | Path, module: str = "mesh") -> list[str]:
 
 async def run(*arguments: str | Path, exit_code: int = 0) -> str:
     """Run a tapmesh command and return its output. Raises :class:`DemoFailed` unless it ends with `exit_code`."""
-    result = await trio.run_process(
-        command_line(*arguments), capture_stdout=True, capture_stderr=True, check=False, env=_environment()
-    )
+    command = " ".join(map(str, arguments[:2]))
+    async with waiting_for(f"'tapmesh {command}' to finish"):
+        result = await trio.run_process(
+            command_line(*arguments), capture_stdout=True, capture_stderr=True, check=False, env=_environment()
+        )
     if result.returncode != exit_code:
         stderr = result.stderr.decode("utf-8", "replace").strip()
-        command = " ".join(map(str, arguments[:2]))
         raise DemoFailed(f"'tapmesh {command}' exited with {result.returncode}, not {exit_code}. {stderr}".strip())
     return result.stdout.decode("utf-8", "replace")
 

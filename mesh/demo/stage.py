@@ -50,6 +50,9 @@ class Stage:
 
     def code(self, qr_code: str) -> None: ...
 
+    def delay(self, text: str) -> None:
+        self.narrate(text)
+
     def showing(self) -> AbstractContextManager[object]:
         return nullcontext()
 
@@ -70,6 +73,9 @@ class LineStage(Stage):
 
     def narrate(self, text: str) -> None:
         click.echo(f"   {text}")
+
+    def delay(self, text: str) -> None:
+        click.echo(f"   {text}", err=True)  # The story on standard output does not depend on the computer.
 
     def screen(self, device: str, text: str, colour: str) -> None:
         if self.verbose:

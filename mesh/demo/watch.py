@@ -13,7 +13,8 @@ from mesh.demo.festival.counters import Wristband
 from mesh.demo.festival.festival import Festival
 from mesh.demo.festival.programs import DASHBOARD
 from mesh.demo.festival.site import BEACH_BAR, COURIER, GATEWAY, MAIN_BAR, TILL, ZONES
-from mesh.demo.processes import DemoFailed, run, run_json
+from mesh.demo.launcher import CANNOT_SAVE
+from mesh.demo.processes import DemoFailed, run, run_json, waiting_for
 from mesh.demo.stage import Stage
 from mesh.shell.system.output import Output
 
@@ -127,6 +128,9 @@ class _Round:
             raise DemoFailed(f"{register} did not accept '{order}'")
         await trio.sleep(STEP_S / 3)
         await self.festival.tray.tap(wristband, counter)
+        async with waiting_for(f"{register} to save a payment"):
+            while wristband.verdict is not None and CANNOT_SAVE(wristband.verdict):
+                await self.festival.tray.tap(wristband, counter)
         if wristband.verdict is None:
             raise DemoFailed(f"{register} did not respond to a wristband")
         return wristband.verdict.fields

@@ -65,7 +65,9 @@ class Program:
 
     async def until(self, matches: LineMatcher, description: str, *, since: int = 0) -> dict[str, Any]:
         """Wait for the first matching event at or after the output line `since`."""
-        line = await self.child.wait_for(TIMEOUT_S, matches, since=since)
+        line = None
+        with trio.move_on_after(TIMEOUT_S):
+            line = await self.child.wait_for(matches, since=since)
         if line is None:
             raise InvalidMeasurement(f"{self.child.name} never reported {description}. {self.child.stderr}".strip())
         return line.fields

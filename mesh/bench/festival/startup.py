@@ -65,7 +65,7 @@ async def measure_upgrade(directory: FestivalDirectory) -> Figures:
     compileall.compile_dir(package, quiet=2)  # An installer does this too.
     async with open_programs(directory, source) as programs:
         version = await programs.group.start("version", "--version")
-        if _UPGRADED_VERSION not in (await version.expect("text")).fields["text"]:
+        if _UPGRADED_VERSION not in (await version.expect("text", to="print its version")).fields["text"]:
             raise InvalidMeasurement("the programs do not run the upgraded source")
         reader = await programs.reader(DeviceName.BAR)
         await reader.require_decline(directory.wristband(Sample.DOUBLE_SPENT, 0), DeclineReason.HELD.value)

@@ -15,7 +15,8 @@ from urllib.parse import urlsplit
 import trio
 
 from mesh.demo.festival.programs import Power, Programs
-from mesh.demo.processes import LineMatcher, OutputLine, event
+from mesh.demo.patience import move_on_patiently
+from mesh.demo.processes import ChildProcess, LineMatcher, OutputLine, event
 
 ATTENDED_S: Final = 20.0
 """How long the crowd stays away from a register after the visitor has used it."""
@@ -121,7 +122,7 @@ class Counter:
         options += [f"--tear-after={_TORN_AFTER_BYTES}"] if pull_away else []
         self.presented = wristband
         async with self.programs.launcher.present(self.name, wristband.image, *options):
-            line = await reader.wait_for(_RESPONSE_S_MAX, _is_verdict, since=mark)
+            line = await _await_response(reader, _is_verdict, mark)
         await trio.sleep(_REMOVAL_S)
         self.presented = None
         for verdict in filter(_is_verdict, reader.output[mark:]):
@@ -133,8 +134,14 @@ class Counter:
         if self.has_power:
             reader = self.programs.children[self.name]
             with suppress(trio.BrokenResourceError):
-                return await reader.wait_for(_RESPONSE_S_MAX, is_response, since=await reader.send_line(command))
+                return await _await_response(reader, is_response, await reader.send_line(command))
         return None
+
+
+async def _await_response(reader: ChildProcess, is_response: LineMatcher, since: int) -> OutputLine | None:
+    async with move_on_patiently(_RESPONSE_S_MAX, f"{reader.name} to respond"):
+        return await reader.wait_for(is_response, since=since)
+    return None
 
 
 def _fetch_menu(page: str) -> list[int]:

@@ -22,7 +22,7 @@ from mesh.demo.festival.site import BARS, COURIER, GATEWAY, LEDGER, LINKS, MOBIL
 from mesh.demo.festival.tray import NotPossible, Tray
 from mesh.demo.launcher import open_launcher
 from mesh.demo.play import show_line
-from mesh.demo.processes import WAIT_S_MAX, ChildProcess, DemoFailed, OutputLine, event
+from mesh.demo.processes import ChildProcess, DemoFailed, OutputLine, event, waiting_for
 from mesh.demo.stage import Stage
 
 OBSERVE_S: Final = 0.3
@@ -79,7 +79,8 @@ class Festival:
         for _ in range(_FIRST_WRISTBANDS):
             self.tray.add()
         for counter in self.counters.values():
-            await self.programs.children[counter.name].ask(f"float {self.profile.worth(150)}", "drawer")
+            register = self.programs.children[counter.name]
+            await register.ask(f"float {self.profile.worth(150)}", "drawer", to="open its cash drawer")
             self.tasks.start_soon(self.crowd.queue_at, counter)
         self.tasks.start_soon(self._observe, Observer(self.programs.site, COURIER if self.is_scripted else SERVER))
         for link in LINKS:
@@ -94,13 +95,12 @@ class Festival:
 
     async def until(self, condition: Callable[[], bool], description: str) -> None:
         """Wait for an observation, begun after this call, for which `condition` holds. Raises `DemoFailed`."""
-        with trio.move_on_after(WAIT_S_MAX):
+        async with waiting_for(description):
             await self._has_observed.wait()
             while True:
                 await self._has_observed.wait()
                 if condition():
                     return
-        raise DemoFailed(f"timed out waiting for {description}")
 
     async def set_power(self, register: str, has_power: bool) -> None:
         if not has_power:
@@ -154,7 +154,7 @@ class Festival:
             return any(map(event("resent"), gateway.output[mark:]))
 
         await self.until(has_finished, "the gateway to resend")
-        line = await gateway.expect("resent", since=mark)
+        line = await gateway.expect("resent", to="resend the logs", since=mark)
         return line.fields["resent"], line.fields["changed"]
 
     def _require_uplink(self) -> None:

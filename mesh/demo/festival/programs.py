@@ -115,7 +115,7 @@ class Programs:
         self.pages[OFFICE] = ready["address"]
 
     async def _expect(self, name: str, announcement: str) -> dict[str, Any]:
-        return (await self.children[name].expect(announcement)).fields
+        return (await self.children[name].expect(announcement, to="start")).fields
 
     @property
     def _uplink(self) -> str:
