@@ -102,14 +102,15 @@ requirements: environment ## List the tests that prove each line of tests/requir
 package: environment ## Build the offline installation archives in dist/; ARGS='--arch aarch64' builds only one
 	@$(BIN)/python -m tools.package $(ARGS)
 
-lock: ## Choose the newest allowed versions again and write the locks (needs a package index)
+lock: ## Write the locks with the newest allowed versions, and check that the lowest work (needs a package index)
 	@python=$$(tools/find-python) && "$$python" -m venv .venv-lock
 	@.venv-lock/bin/python -m pip --disable-pip-version-check --quiet install --require-hashes -r requirements-uv.lock
 	$(COMPILE) --group uv --output-file requirements-uv.lock
 	$(COMPILE) --group pip --output-file requirements-pip.lock
 	$(COMPILE) --group build --output-file requirements-build.lock
 	$(COMPILE) pyproject.toml --extra pkcs11 --extra postgres --group dev --output-file requirements.lock
+	.venv-lock/bin/python -m tools.lowest_versions
 
 clean: ## Remove the environments and caches; stores and keys are never touched
-	rm -rf .venv .venv.busy .venv-lock .mypy_cache .pytest_cache .ruff_cache .hypothesis build dist *.egg-info tools/javascript/node_modules
+	rm -rf .venv .venv.busy .venv-lock .venv-lowest .mypy_cache .pytest_cache .ruff_cache .hypothesis build dist *.egg-info tools/javascript/node_modules
 	find mesh reader gateway tests tools experiments -name __pycache__ -prune -exec rm -rf {} + 2>/dev/null || true
