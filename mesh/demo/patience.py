@@ -61,4 +61,5 @@ async def move_on_patiently(seconds: float, description: str) -> AsyncIterator[N
             yield
             nursery.cancel_scope.cancel()
     except ExceptionGroup as group:
-        raise first_error(group) from None  # The nursery is no concern of the caller's `except` clauses.
+        error = first_error(group)  # The caller's `except` clauses do not expect a nursery.
+        raise error from error.__cause__

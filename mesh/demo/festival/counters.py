@@ -139,9 +139,10 @@ class Counter:
 
 
 async def _await_response(reader: ChildProcess, is_response: LineMatcher, since: int) -> OutputLine | None:
+    response = None
     async with move_on_patiently(_RESPONSE_S_MAX, f"{reader.name} to respond"):
-        return await reader.wait_for(is_response, since=since)
-    return None
+        response = await reader.wait_for(is_response, since=since)
+    return response
 
 
 def _fetch_menu(page: str) -> list[int]:
