@@ -15,6 +15,7 @@ import click
 import trio
 
 from mesh.cli import main as tapmesh
+from mesh.demo.acts import DEVICES
 from mesh.demo.event import LOOPBACK, OFFICE, create_event, directory_of
 from mesh.demo.processes import WAIT_S_MAX, open_processes, run
 from tools.environment import TREE
@@ -44,7 +45,7 @@ def render_help(command: click.Command, parent: click.Context | None = None) -> 
 
 
 async def open_office(site: Path) -> None:
-    await create_event(site, {})
+    await create_event(site, DEVICES)
     network = ("--interface", LOOPBACK, "--no-mdns", "--port=0", "--join-port=0")
     async with open_processes() as group:
         office = await group.start(OFFICE, "office", "--venue", directory_of(site, OFFICE), *network, "--json")

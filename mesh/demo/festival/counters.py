@@ -142,7 +142,7 @@ async def _await_response(reader: ChildProcess, is_response: LineMatcher, since:
     response = None
     async with move_on_patiently(_RESPONSE_S_MAX, f"{reader.name} to respond"):
         response = await reader.wait_for(is_response, since=since)
-    return response
+    return response  # noqa: RET504 - a timeout skips the assignment
 
 
 def _fetch_menu(page: str) -> list[int]:
