@@ -237,7 +237,10 @@ class CloneDemo:
             await self._children[bar].kill()
         self.stage.screen(bar, "killed in the middle of a tap", "red")
         await self._start_reader(bar)
-        line = await self._tap_open_order(bar, wristband)
+        async with self.launcher.present(bar, wristband):
+            line = await self._children[bar].expect("green", "red", to="finish the interrupted tap")
+        if CANNOT_SAVE(line):
+            line = await self.try_tap(bar, wristband, "sale", price)
         if line.event != "green":
             raise DemoFailed(f"{bar} did not finish the interrupted tap: {line.fields.get('staff')}")
         if line.fields["already"]:
@@ -264,18 +267,11 @@ class CloneDemo:
 
     async def try_tap(self, bar: str, wristband: Path, order: str, minor: int, *options: str) -> OutputLine:
         """Enter an order, pay it with a wristband and return the verdict. `options` are for `wristband run`."""
-        async with self.launcher.present(bar, wristband, *options):
-            line = await self._children[bar].ask(f"{order} {minor / 100:.2f}", "green", "red", to="finish a tap")
-        return await self._tap_open_order(bar, wristband, *options) if CANNOT_SAVE(line) else line
-
-    async def _tap_open_order(self, bar: str, wristband: Path, *options: str) -> OutputLine:
-        """Present a wristband until the reader can save the payment, and return the verdict."""
         reader = self._children[bar]
-        async with waiting_for(f"{bar} to save a payment", reader.complaints):
+        async with waiting_for(f"{bar} to take a payment", reader.complaints):
             while True:
-                mark = len(reader.output)
                 async with self.launcher.present(bar, wristband, *options):
-                    line = await reader.expect("green", "red", to="finish a tap", since=mark)
+                    line = await reader.ask(f"{order} {minor / 100:.2f}", "green", "red", to="finish a tap")
                 if not CANNOT_SAVE(line):
                     return line
 

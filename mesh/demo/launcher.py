@@ -19,7 +19,7 @@ from mesh.demo.processes import ChildProcess, Listener, ProcessGroup, event, ope
 SEPARATE_ZONES: Final = "--separate-zones"
 """For programs that discover each other. They share one network, on which zones would sync without a courier."""
 CANNOT_SAVE: Final = event("red", reason="cannot_save")
-"""Load can make a reader's storage seem too slow. It then charges nothing, and keeps the order for another tap."""
+"""Load can make a reader's storage seem too slow. It then charges nothing, and the order must be entered again."""
 
 
 @dataclass(slots=True)

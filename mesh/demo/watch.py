@@ -124,16 +124,16 @@ class _Round:
 
     async def _tap(self, register: str, order: str, wristband: Wristband) -> dict[str, Any]:
         counter = self.festival.counters[register]
-        if not await counter.order(order):
-            raise DemoFailed(f"{register} did not accept '{order}'")
-        await trio.sleep(STEP_S / 3)
-        await self.festival.tray.tap(wristband, counter)
-        async with waiting_for(f"{register} to save a payment"):
-            while wristband.verdict is not None and CANNOT_SAVE(wristband.verdict):
+        async with waiting_for(f"{register} to take a payment"):
+            while True:
+                if not await counter.order(order):
+                    raise DemoFailed(f"{register} did not accept '{order}'")
+                await trio.sleep(STEP_S / 3)
                 await self.festival.tray.tap(wristband, counter)
-        if wristband.verdict is None:
-            raise DemoFailed(f"{register} did not respond to a wristband")
-        return wristband.verdict.fields
+                if wristband.verdict is None:
+                    raise DemoFailed(f"{register} did not respond to a wristband")
+                if not CANNOT_SAVE(wristband.verdict):
+                    return wristband.verdict.fields
 
     def _begin(self, step: str, title: str) -> None:
         self.output.emit("step", None, round=self.number, step=step)

@@ -51,10 +51,10 @@ async def sell(verdicts, nursery):
 
 
 @pytest.mark.parametrize("verdict", [APPROVED, BLOCKED])
-async def test_guest_taps_again_for_the_same_order_until_the_reader_decides(verdict, nursery, autojump_clock):
-    assert await sell([TOO_SLOW, TOO_SLOW, verdict], nursery) == (verdict, [b"sale 6.50\n"])
+async def test_order_is_entered_again_until_the_reader_decides(verdict, nursery, autojump_clock):
+    assert await sell([TOO_SLOW, TOO_SLOW, verdict], nursery) == (verdict, 3 * [b"sale 6.50\n"])
 
 
 async def test_storage_that_never_recovers_ends_the_demo(nursery, autojump_clock):
-    with pytest.raises(DemoFailed, match="Bar A to save a payment"):
+    with pytest.raises(DemoFailed, match="Bar A to take a payment"):
         await sell(itertools.repeat(TOO_SLOW), nursery)
