@@ -19,6 +19,7 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.releases import unpack
+from tests.support.wording import NightVerdict
 
 OFFLINE = ("--no-mdns", "--interface", HOST)
 
@@ -43,7 +44,7 @@ def test_two_nights_with_a_restart_a_dead_reader_and_a_write_off(tmp_path, stack
     eventually(lambda: states(night(b.directory)) == {"Bar A": "active", "Bar B": "active", "Spare": "silent"})
     count_and_close(b, "105")
     count_and_close(a, "107")
-    eventually(lambda: night(gate)["verdict"] == "2 of 3 registers are accounted for")
+    eventually(lambda: night(gate)["verdict"] == NightVerdict.ACCOUNTED_FOR.format(count=2, total=3))
     assert "night write-off Spare --night 1" in run(TAPMESH, "night", gate).stdout
     assert "for night 1" in run_ok(
         TAPMESH, "night", "write-off", "Spare", "--tonight", "--venue", office, *OFFLINE, peer
@@ -61,7 +62,7 @@ def test_two_nights_with_a_restart_a_dead_reader_and_a_write_off(tmp_path, stack
         run_ok(TAPMESH, "night", "close", "--dir", gate, "--out", tmp_path / f"night-{number}", *flags)
     b.start(peer, nfc=False).until("closed")
     for directory in (gate, b.directory, ledger):
-        assert night(directory, "--night", "2", "--wait", "40")["verdict"] == "Night 2 is complete"
+        assert night(directory, "--night", "2", "--wait", "40")["verdict"] == NightVerdict.COMPLETE.format(night=2)
     gateway.quit()
     assert night(gate)["is_complete"]
 

@@ -26,6 +26,7 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.programs import Program, eventually, run, run_ok
 from tests.support.processes.readers import clone
+from tests.support.wording import NightVerdict
 
 SERVE_PHONES = f"--phones={HOST}:0"
 SHOWN_PROBLEMS = """[...document.querySelectorAll('#problems > ol > li')].map(
@@ -127,14 +128,14 @@ def test_dashboard_shows_each_problem_and_the_night_completes_when_the_dead_read
     count_and_close(f, "105")
     for bar in (a, b, d, e):
         bar.request("close", "closed")
-    festival.carry_until(lambda report: report["verdict"] == "5 of 6 registers are accounted for")
+    festival.carry_until(lambda report: report["verdict"] == NightVerdict.ACCOUNTED_FOR.format(count=5, total=6))
     close = ("night", "close", "--dir", festival.gate, "--out")
     refused = run(TAPMESH, *close, tmp_path / "early")
     assert refused.returncode and "Bar C" in refused.stdout + refused.stderr and not (tmp_path / "early").exists()
     assert "Bar C" in run_ok(TAPMESH, *close, tmp_path / "early", "--incomplete")
 
     festival.start_online(c).first("closed")
-    wait_for_headline(page, "Night 1 is complete")
+    wait_for_headline(page, NightVerdict.COMPLETE.format(night=1))
     assert night(festival.gate)["is_complete"]
     run_ok(TAPMESH, *close, tmp_path / "final")
     run_ok(TAPMESH, "night", "verify", tmp_path / "final", "--root", festival.gate / "root.pem")
