@@ -83,6 +83,15 @@ class ClaimStatus(_Words):
     SENT = "Transfer sent"
 
 
+class Courier(_Words):
+    """The headline of the courier's page."""
+
+    GO_TO = "GO TO"
+    GO_TO_ANY_GATEWAY = "GO TO A GATEWAY"
+    ARRIVED = "ARRIVED"
+    NOTHING_TO_CARRY = "Nothing to carry"
+
+
 class NightVerdict(_Words):
     """Templates for the verdict of the night report, which also heads the dashboard."""
 

@@ -6,12 +6,13 @@ from itertools import count
 import pytest
 
 from mesh.payments.service.program import ACCESS_POINT
-from tests.support.couriers.phones import LEDGER, TO_A_GATEWAY, phone, present, until_headline
+from tests.support.couriers.phones import GATEWAY_HEADLINES, LEDGER, TO_A_GATEWAY, phone, present, until_headline
 from tests.support.network.lan import INTERFACE
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH
 from tests.support.processes.deployment import enrol, load_bootstrap_bundle
 from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.processes.readers import clone, enrol_bar, make_venue
+from tests.support.wording import Courier
 
 __all__ = ["phone"]
 pytestmark = pytest.mark.full
@@ -66,14 +67,14 @@ class Site:
         """Walk wherever the page says, until it asks for nothing more. Return each zone with the amount shown."""
         route = []
         while len(route) < 5:
-            page.until("visit.isSynced && /^(GO TO |ARRIVED|Nothing to carry)/.test(element('#word').textContent)")
+            page.until(f"visit.isSynced && /^({'|'.join(Courier)})/.test(element('#word').textContent)")
             word, amount = page.run("[element('#word').textContent, element('#sum').textContent]")
             page.picture(self.directory / f"route-{next(self.pictures)}.png")
-            if word.startswith("GO TO "):
-                zone = MAIN if word in {"GO TO gateway", "GO TO A GATEWAY"} else word.removeprefix("GO TO ")
+            if word.startswith(f"{Courier.GO_TO} "):
+                zone = MAIN if word in GATEWAY_HEADLINES else word.removeprefix(f"{Courier.GO_TO} ")
                 route.append((zone, amount))
                 self.walk(page, zone)
-            elif word in {"ARRIVED", "Nothing to carry"}:
+            elif word in {Courier.ARRIVED, Courier.NOTHING_TO_CARRY}:
                 break
         return route
 
@@ -100,7 +101,7 @@ def text(page, selector):
 
 def until_carrying(page, amount):
     """Until the forest has heard of the gateway, the page names the zone that it has had no contact with."""
-    to_main = f"({TO_A_GATEWAY} || element('#word').textContent === 'GO TO {MAIN}')"
+    to_main = f"({TO_A_GATEWAY} || element('#word').textContent === '{Courier.GO_TO} {MAIN}')"
     page.until(f"{to_main} && element('#sum').textContent === {amount!r}")
 
 
@@ -120,7 +121,7 @@ def test_courier_who_follows_the_page_gets_a_clone_declined_in_both_zones(site, 
     assert site.sell(site.main, "original", "sale 6.50") == "green"
 
     site.walk(page, MAIN)
-    until_headline(page, f"GO TO {FOREST}")
+    until_headline(page, f"{Courier.GO_TO} {FOREST}")
     assert "1 blocked wristband" in text(page, "#say")
     eventually(lambda: site.backlogs() == [(FOREST, "block")])
     assert site.sell(site.forest, "clone", "sale 11.00") == "green", "the forest does not know yet"
@@ -130,7 +131,7 @@ def test_courier_who_follows_the_page_gets_a_clone_declined_in_both_zones(site, 
     for bar in (site.main, site.forest, site.truck):
         assert [site.sell(bar, copy, "sale 1.00") for copy in ("original", "clone")] == ["held", "held"], bar.name
     assert "may not have reached" not in text(page, "#remark")
-    assert (text(page, "#word"), text(page, "#sum")) == ("ARRIVED", "")
+    assert (text(page, "#word"), text(page, "#sum")) == (Courier.ARRIVED, "")
     eventually(lambda: site.backlogs() == [])
 
 
@@ -155,11 +156,11 @@ def test_errands_survive_a_restart_and_end_when_another_phone_was_faster(site, p
     assert site.follow(page) == [(MAIN, "40.00"), (FOREST, "")]
     site.walk(page, MAIN)
     site.revoke("stolen 1")
-    until_headline(page, f"GO TO {FOREST}")
+    until_headline(page, f"{Courier.GO_TO} {FOREST}")
     page.until("visit.isSynced")
     phone.walk()
     page.until("!here")
-    assert text(page, "#word") == f"GO TO {FOREST}"
+    assert text(page, "#word") == f"{Courier.GO_TO} {FOREST}"
     page.picture(tmp_path / "on-the-way.png")
 
     phone.kill()
@@ -173,7 +174,7 @@ def test_errands_survive_a_restart_and_end_when_another_phone_was_faster(site, p
     site.walk(page, MAIN)
 
     site.revoke("stolen 2")
-    until_headline(page, f"GO TO {FOREST}")
+    until_headline(page, f"{Courier.GO_TO} {FOREST}")
     phone.kill()
     site.forest.running.request("put in 5", "drawer")
     phone.profile, first_profile = tmp_path / "second phone", phone.profile

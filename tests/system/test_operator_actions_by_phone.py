@@ -13,6 +13,7 @@ from tests.support.processes.deployment import enrol, ledger_report, load_bootst
 from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.processes.readers import clone, enrol_bar, make_venue, open_all
 from tests.support.settlement.postgres import postgres
+from tests.support.wording import Courier
 
 __all__ = ["phone"]
 
@@ -87,17 +88,17 @@ class Festival:
         assert (declined["event"], declined.get("reason")) == ("red", "older_state"), step
 
         self.sell(self.far, original)
-        until_headline(self.page, "GO TO gateway")
+        until_headline(self.page, f"{Courier.GO_TO} gateway")
         self.finish_exchange()
         self.page.picture(self.directory / f"{step}-carrying.png")
         assert not is_acknowledged(self.far)
         self.visit("main")
         self.page.until(IS_SETTLED)
-        until_headline(self.page, "GO TO far bar")
+        until_headline(self.page, f"{Courier.GO_TO} far bar")
         self.finish_exchange()
         self.visit("far")
         assert is_acknowledged(self.far), step
-        until_headline(self.page, "ARRIVED")
+        until_headline(self.page, Courier.ARRIVED)
         self.page.picture(self.directory / f"{step}-arrived.png")
 
         books = ledger_report(self.directory / "settlement")

@@ -7,6 +7,7 @@ import pytest
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.courier_page import LOG, SALES, STATES, errand, open_courier_page, show_state, stop
 from tests.support.browser.layout import wrong
+from tests.support.wording import Courier
 
 pytestmark = pytest.mark.full
 HAS_UPDATE, LACKS_UPDATE = (f"{LOG}.0.{last}.{'0' * 16}\n" for last in (7, 6))
@@ -51,7 +52,7 @@ def test_page_names_every_stop_and_keeps_the_money_in_view(page, tmp_path):
     page.run(f"setErrands({json.dumps([errand(*stops), errand(stops[0], name='b', kind='decision')])})")
     page.run(f"carried.set('sales', {json.dumps(SALES)})")
     word, amount, say = shown(page, tmp_path / "three-stops.png")
-    assert (word, amount) == (f"GO TO {LONG_NAME}", "29.50")
+    assert (word, amount) == (f"{Courier.GO_TO} {LONG_NAME}", "29.50")
     assert say.endswith("Urgent: 2 updates.")
     assert later_stops(page) == ["<b>lake</b>", "Food Truck", "a gateway"]
 
@@ -66,7 +67,7 @@ def test_page_keeps_the_devices_order_between_zones_and_after_a_reload(page, tmp
     page.run(f"adoptDirections({json.dumps({'errands': [], 'stops': stops})}, 'Server')")
     page.run("route = null; openVenue(venue)")
     page.run(f"carried.set('sales', {json.dumps(SALES)})")
-    assert shown(page, picture)[:2] == ["GO TO Main Bar", "29.50"]
+    assert shown(page, picture)[:2] == [f"{Courier.GO_TO} Main Bar", "29.50"]
     assert later_stops(page) == ["forest", "lake"]
 
     page.run("carried.get('sales').gate = true")
@@ -77,12 +78,12 @@ def test_page_keeps_the_devices_order_between_zones_and_after_a_reload(page, tmp
     assert shown(page, picture)[0] == "Delivered"
     assert page.run("recentVisits().map(({ zone, outcome }) => [zone, outcome])") == [["forest", "skipped"]]
     page.run("route.plannedAt -= 600000")
-    assert shown(page, picture)[0] == "GO TO lake"
+    assert shown(page, picture)[0] == f"{Courier.GO_TO} lake"
     page.run("route.visits[0].at -= SKIP_MS")
-    assert shown(page, picture)[0] == "GO TO forest"
+    assert shown(page, picture)[0] == f"{Courier.GO_TO} forest"
 
 
-@pytest.mark.parametrize(("language", "headline"), [("en", "ARRIVED"), ("de", "ANGEKOMMEN"), ("fr", "ARRIVÉ")])
+@pytest.mark.parametrize(("language", "headline"), [("en", Courier.ARRIVED), ("de", "ANGEKOMMEN"), ("fr", "ARRIVÉ")])
 def test_no_state_is_clipped_in_any_language(browser, tmp_path, language, headline):
     page, found = open_courier_page(browser, tmp_path, language), []
     show_state(page, "arrived")
@@ -100,13 +101,13 @@ def test_stop_is_crossed_off_only_by_a_bar_that_has_the_update(page, tmp_path):
     arrive(page, "Forest Gateway", "forest", HAS_UPDATE, sells=False, waited_ms=0)
     assert shown(page, tmp_path / "waiting.png")[0] == "Syncing: stay here"
     arrive(page, "Forest Gateway", "forest", HAS_UPDATE, sells=False)
-    assert shown(page, tmp_path / "to-a-bar.png")[0] == "GO TO forest"
+    assert shown(page, tmp_path / "to-a-bar.png")[0] == f"{Courier.GO_TO} forest"
     arrive(page, "Forest Bar", "forest", LACKS_UPDATE, sells=True)
     word, _, say = shown(page, tmp_path / "go-back.png")
     assert word == "GO BACK" and "back to Main Gate" in say
     arrive(page, "Bar of an older release", "forest", HAS_UPDATE)
     page.run("visit.unconfirmed = [{ bar: 'Spare 1' }]")
-    assert shown(page, tmp_path / "unconfirmed.png")[0] == "Nothing to carry"
+    assert shown(page, tmp_path / "unconfirmed.png")[0] == Courier.NOTHING_TO_CARRY
     assert "Spare 1" in page.run("element('#remark').textContent")
 
 
@@ -135,7 +136,7 @@ def test_page_names_the_gateways_and_remembers_them(page, tmp_path):
     ):
         page.run(f"onPlan({json.dumps({'gateways': gateways, 'safe': [], 'want': [], 'drop': []})})")
         word, _, say = shown(page, tmp_path / "gateways.png")
-        assert word == f"GO TO {headline}" and say.startswith(f"Take this phone to {places},")
+        assert word == f"{Courier.GO_TO} {headline}" and say.startswith(f"Take this phone to {places},")
         assert page.run("get('about', 'event')")["gateways"] == gateways
 
 
@@ -148,10 +149,10 @@ def test_lists_go_after_blocks_and_sales_and_not_for_ever(page, tmp_path):
 
     arrive(page, "Main Bar", "main", HAS_UPDATE)
     page.run(f"carried.set('sales', {json.dumps(SALES)})")
-    assert adopt([errand({"zone": "lake"})], [prices]) == "GO TO lake"
-    assert adopt([], [prices]) == "GO TO A GATEWAY"
+    assert adopt([errand({"zone": "lake"})], [prices]) == f"{Courier.GO_TO} lake"
+    assert adopt([], [prices]) == Courier.GO_TO_ANY_GATEWAY
     page.run("carried.get('sales').gate = true")
-    assert adopt([], None) == "GO TO forest", "an older release does not cancel it"
+    assert adopt([], None) == f"{Courier.GO_TO} forest", "an older release does not cancel it"
     assert shown(page, picture)[2].endswith("To deliver: new prices.")
     page.run("errands[0].expires -= LIST_ERRAND_MS")
     assert adopt([], [prices]) == "Delivered"
@@ -161,15 +162,15 @@ def test_lists_go_after_blocks_and_sales_and_not_for_ever(page, tmp_path):
 def test_sales_go_over_mobile_data_before_any_stop_that_is_not_urgent(page, tmp_path):
     show_state(page, "to the gateway")
     page.run(f"route.stops = {json.dumps([stop('lake', 'no_contact')])}")
-    assert shown(page, tmp_path / "walk.png")[0] == "GO TO lake"
+    assert shown(page, tmp_path / "walk.png")[0] == f"{Courier.GO_TO} lake"
     assert page.run("uplinkTask = { error: {} }; currentStatus().word") == "LEAVE THIS WI-FI"
 
 
 def test_phone_takes_the_confirmation_of_a_list_to_the_gateway(page, tmp_path):
     show_state(page, "lists delivered")
     page.run("about.gateways = [{ name: 'Main Gate' }]")
-    assert shown(page, tmp_path / "back.png")[0] == "GO TO Main Gate"
-    assert page.run("uplinkTask = { hasConnected: true }; currentStatus().word") == "Nothing to carry"
+    assert shown(page, tmp_path / "back.png")[0] == f"{Courier.GO_TO} Main Gate"
+    assert page.run("uplinkTask = { hasConnected: true }; currentStatus().word") == Courier.NOTHING_TO_CARRY
 
 
 def test_mobile_data_replaces_only_the_walks_that_it_saves(page):
@@ -177,12 +178,12 @@ def test_mobile_data_replaces_only_the_walks_that_it_saves(page):
         "mobile data question": "ANSWER BELOW",
         "relay lost": "No connection",
         "relaying": "CONNECTED",
-        "relaying with a stop": "GO TO lake",
+        "relaying with a stop": f"{Courier.GO_TO} lake",
         "sending": "Sending",
         "one network at a time": "LEAVE THIS WI-FI",
-        "no signal": "GO TO A GATEWAY",
-        "pass refused": "GO TO A GATEWAY",
-        "ledger down": "GO TO A GATEWAY",
+        "no signal": Courier.GO_TO_ANY_GATEWAY,
+        "pass refused": Courier.GO_TO_ANY_GATEWAY,
+        "ledger down": Courier.GO_TO_ANY_GATEWAY,
     }
     for state, headline in headlines.items():
         show_state(page, state)

@@ -34,6 +34,7 @@ from tests.support.processes.deployment import enrol, ledger_report, load_bootst
 from tests.support.processes.nodes import NO_HEARTBEATS, status
 from tests.support.processes.programs import eventually, run, run_ok
 from tests.support.processes.readers import Bar, clone, stop, stored_logs, stored_tap_ids
+from tests.support.wording import Courier
 
 __all__ = ["bars", "phone"]  # Fixtures.
 
@@ -203,7 +204,7 @@ def test_offline_sales_settle_despite_phone_faults(
         phone.walk(zone)
         done_at(page, zone)
         assert page.run(IS_SETTLED)
-    until_headline(page, "ARRIVED")
+    until_headline(page, Courier.ARRIVED)
 
 
 @pytest.mark.full
@@ -243,6 +244,6 @@ def test_bundle_file_brings_keys_and_a_refused_parcel_is_fetched_again(bars, pho
     phone.walk()
     page.until(f"!here && {TO_A_GATEWAY}")
     page.run(f"mark({name!r}, {{ open: false, safe: true, gate: true }})")
-    until_headline(page, "ARRIVED")
+    until_headline(page, Courier.ARRIVED)
     phone.walk("south")
     page.until(TO_A_GATEWAY)

@@ -34,6 +34,7 @@ from tests.support.network.lan import INTERFACE, lan
 from tests.support.processes.commands import GATEWAY, SETTLEMENT, TAPMESH
 from tests.support.processes.programs import eventually, run_ok
 from tests.support.processes.readers import Bar, clone
+from tests.support.wording import Courier
 
 PRICE_MINOR = 250
 IS_VISIT_OVER = "(state === here?.state && !transfers.length)"
@@ -132,11 +133,11 @@ class Evening:
         """Walk an empty phone from the far zone to the gate and back."""
         self.phone.walk(FAR_ZONE)
         page = self.phone.open()
-        self.finish_visit(page, DeviceName.FAR_BAR, f"GO TO {MAIN_ZONE}")
+        self.finish_visit(page, DeviceName.FAR_BAR, f"{Courier.GO_TO} {MAIN_ZONE}")
         self.phone.walk(MAIN_ZONE)
-        self.finish_visit(page, DeviceName.GATEWAY, f"GO TO {FAR_ZONE}")
+        self.finish_visit(page, DeviceName.GATEWAY, f"{Courier.GO_TO} {FAR_ZONE}")
         self.phone.walk(FAR_ZONE)
-        self.finish_visit(page, DeviceName.FAR_BAR, "ARRIVED")
+        self.finish_visit(page, DeviceName.FAR_BAR, Courier.ARRIVED)
         self.phone.walk()
 
     def finish_visit(self, page, device, headline):

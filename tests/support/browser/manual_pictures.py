@@ -7,6 +7,7 @@ from PIL import Image
 
 from tests.support.browser.festival_pictures import visit
 from tests.support.office import running_office
+from tests.support.wording import Courier
 
 BYTES_MAX = 60_000
 OFFICE_SIZE = 1024, 640
@@ -45,7 +46,7 @@ def picture_checklist(browser, directory, output):
 def picture_tasks(browser, output):
     def picture_phone(scene):
         if scene == "before walk Main Bar":
-            visitor.phone.reads("GO TO")
+            visitor.phone.reads(Courier.GO_TO)
             picture_element(page, ":has(> iframe[title*=courier])", 520, output / "courier.png")
 
     def picture_office(name):

@@ -15,6 +15,7 @@ from tests.support.browser.chromium import Chromium, Page
 from tests.support.hardware.wristbands import until_gone
 from tests.support.network.lan import INTERFACE, Host, Lan
 from tests.support.processes.readers import Bar, enrol_bar, make_venue
+from tests.support.wording import Courier
 
 PAGE: Final = f"http://{ACCESS_POINT[0]}/"
 PHONE: Final = (390, 844)
@@ -72,8 +73,9 @@ def start_reader(bar: Bar, *options: str) -> None:
 
 
 IS_SETTLED: Final = "visit.isSynced && moneyChunks().length > 0 && moneyChunks().every((chunk) => !chunk.open)"
-TO_A_GATEWAY: Final = "/^GO TO (gateway|A GATEWAY)$/.test(document.querySelector('#word').textContent)"
+GATEWAY_HEADLINES: Final = [f"{Courier.GO_TO} gateway", Courier.GO_TO_ANY_GATEWAY]
 """A bar that was enrolled before the gateway does not know its name until a phone has been there."""
+TO_A_GATEWAY: Final = f"{GATEWAY_HEADLINES!r}.includes(document.querySelector('#word').textContent)"
 
 
 def until_headline(page: Page, word: str) -> None:

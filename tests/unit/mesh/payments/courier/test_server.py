@@ -23,7 +23,7 @@ from mesh.payments.service.program import Program
 from tests.support.factory import LogWriter, Wristband
 from tests.support.network.http_clients import ask
 from tests.support.processes.nodes import Enrolled, own_venue
-from tests.support.wording import Headline
+from tests.support.wording import Courier, Headline
 
 PHONE = "00112233aabbccdd"
 TOO_MANY = [f"{0:032}.0.{last}.{0:016}" for last in range(3 * PARCELS_PER_PHONE_MAX)]
@@ -81,11 +81,11 @@ async def test_page_gets_only_its_own_messages_in_the_browsers_language(server, 
     status, body = await server.request("GET", "/phone_catalogue.js", **{"accept-language": accepted})
     assert status == 200 and body.startswith(f'const LANGUAGE = "{language}",'.encode())
     translations = dict(json.loads(body[body.index(b"[") : body.rindex(b")")]))
-    assert translations.get("ARRIVED") == arrived and Headline.PAID not in translations and len(body) < 12_000
+    assert translations.get(Courier.ARRIVED) == arrived and Headline.PAID not in translations and len(body) < 12_000
 
 
 async def test_venues_own_file_serves_phones_whose_language_is_not_shipped():
-    page = PageServer(load_payment_page(), {"ARRIVED": "AANGEKOMEN"})
+    page = PageServer(load_payment_page(), {Courier.ARRIVED: "AANGEKOMEN"})
     assert b"AANGEKOMEN" in (await page.respond("/", "nl-NL,nl;q=0.9,en;q=0.8")).body
     assert b"AANGEKOMEN" not in (await page.respond("/", "en-GB")).body
 
