@@ -15,7 +15,7 @@ from reader.wristbands.terms import VenueTerms
 from tests.support.register.checkout import CAP_MINOR, EUR, Chip, Counter, greens, notices, reds
 from tests.support.register.tap_scenarios import balance, declined, scenario
 from tests.support.rules import make_wristbands_view
-from tests.support.wording import Prompt
+from tests.support.wording import Effect, Prompt
 
 # --- The plain tap ----------------------------------------------------------------------------------------------
 
@@ -84,7 +84,7 @@ def test_confirmation_without_a_question_shows_a_notice(world, bar):
 @scenario
 def test_an_order_that_cannot_be_saved_is_declined_and_the_next_one_is_taken(world, bar):
     chip = world.chip(2000)
-    bar.cannot_save = "The storage is full. Nothing was charged."
+    bar.cannot_save = f"The storage is full. {Effect.NOTHING_CHARGED}."
     assert declined(bar, chip, 650) is DeclineReason.CANNOT_SAVE
     bar.cannot_save = ""
     bar.sale(650)

@@ -31,8 +31,9 @@ def advance(bar: Counter, seconds: float) -> None:
 def test_any_command_ends_and_reports_the_armed_order(world, bar):
     for action in (Counter.mistype, Counter.void_last, Counter.cancel, Counter.served, Counter.not_served):
         bar.sale(900)
-        output = action(bar)
-        assert "EUR 9.00" in render(output) and "not charged" in render(output).replace("Nothing was", "not")
+        text = render(action(bar))
+        assert "EUR 9.00" in text
+        assert "not charged" in text or Effect.NOTHING_CHARGED in text
         assert isinstance(bar.machine.phase, Idle)
         assert not greens(bar.hold(world.chip(2000)))
 
