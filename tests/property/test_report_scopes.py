@@ -19,6 +19,7 @@ from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.night.event import head
 from tests.support.night.totals import amounts_in
 from tests.support.register.money_log import RegisterLog, by_tap, cash, line
+from tests.support.wording import Figure
 
 NIGHTS = ("1", "2", "corrections")
 
@@ -185,7 +186,7 @@ def test_a_complete_night_is_final_while_the_next_one_runs(tmp_path):
         options = (("--night", "1"), ("--night", "2"), ())
         assert [documents(*command, *option)[0]["provisional"] for option in options] == [False, True, True]
     text = words(tapmesh("night", event.ledger, "--night", "1"))
-    assert "Total EUR 21.00" in text and "Whole event so far Owed to guests EUR 44.00" in text
+    assert "Total EUR 21.00" in text and f"Whole event so far {Figure.OWED_TO_GUESTS} EUR 44.00" in text
 
 
 def test_bad_requests_name_their_cause(tmp_path):

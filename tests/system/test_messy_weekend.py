@@ -33,6 +33,7 @@ from tests.support.processes.payouts import DEBTOR, PageVisitor, audit, execute,
 from tests.support.processes.programs import Program, eventually, free_tcp_ports, run, run_ok, unwrap
 from tests.support.processes.readers import clone
 from tests.support.settlement.hledger import hledger_balances
+from tests.support.wording import Figure
 
 ACCOUNTS = {
     "ann": "DE89370400440532013000",
@@ -279,8 +280,8 @@ def check_figures(event, balances):
     assert not summary["has_unattributed"]
     assert summary["owed_to_guests_minor"] == night(event.gate)["money"]["on_wristbands_minor"] == owed
     with running_office(event.office) as browser, start_guest_page(event):
-        assert f"Owed to guests {euros(owed)}" in browser.get("/summary").text
-        assert f"Owed to guests EUR {euros(owed)}" in browser.get("/payouts").text
+        assert f"{Figure.OWED_TO_GUESTS} {euros(owed)}" in browser.get("/summary").text
+        assert f"{Figure.OWED_TO_GUESTS} EUR {euros(owed)}" in browser.get("/payouts").text
         assert "Settle open items Done" in browser.get("/closing").text
         for guest, cents in balances.items():
             assert f"Balance EUR {euros(cents)}" in browser.get(f"/wristbands?number={event.numbers[guest]}").text
@@ -320,7 +321,7 @@ def check_journal(event, lost):
         **{f"Due to traders:{name}": -event.bars[bar] for name, bar in event.traders.items()},
     }
     for name, bar in event.traders.items():
-        assert hledger_balances(file, f"payee:{name}")["Owed to guests"] == event.sales[bar]
+        assert hledger_balances(file, f"payee:{name}")[Figure.OWED_TO_GUESTS] == event.sales[bar]
 
 
 def is_settled_anew(event):
