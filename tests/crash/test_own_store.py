@@ -10,7 +10,14 @@ import pytest
 from mesh.shell.identity.keys import Identity
 from mesh.testing.disk import DiskVfs, Error, Fate
 from tests.crash.own_lives import OwnLives
-from tests.crash.sweep import DiskDefect, assert_no_violations, failures, power_cuts, power_cuts_in_recovery
+from tests.crash.sweep import (
+    DiskDefect,
+    assert_no_violations,
+    die_and_recover,
+    failures,
+    power_cuts,
+    power_cuts_in_recovery,
+)
 
 FATES = list(Fate)
 Device = Callable[..., OwnLives]
@@ -19,6 +26,10 @@ Device = Callable[..., OwnLives]
 @pytest.fixture
 def device(vfs: DiskVfs, tmp_path: Path, identity: Identity) -> Device:
     return lambda *pragmas: OwnLives(vfs, tmp_path / "own.db", identity, pragmas=pragmas)
+
+
+def test_power_cut_after_the_last_commit_loses_nothing_acknowledged(device: Device) -> None:
+    die_and_recover(device(), Fate.DROPPED, seed=1, cuts=[])
 
 
 @pytest.mark.proves("S1.17")

@@ -127,6 +127,16 @@ def test_disk_that_fails_at_any_operation_of_a_tap_and_after_a_restart_loses_not
     play_scripted(bar, evening, [CrashState.WRITTEN, CrashState.COMMITTED], troubles=[error])
 
 
+def test_wristband_is_not_charged_before_its_intent_is_durable(doors):
+    """The disk is slower than the wristband, and the power fails after each command in turn."""
+    bar, evening = doors(Chip.NTAG213)
+    bar.machine.beside_finishes_last = True
+    whole = Tap(bar, evening, Case(0, NEVER, Fate.DROPPED, FollowUp.NEVER_BACK, command=NEVER)).play()
+    commands = range(1, whole.commands + 1)
+    cases = (Case(IN_LAST_PAGE, None, Fate.DROPPED, FollowUp.SAME_ORDER, command=command) for command in commands)
+    assert CrashState.NOTHING in played(bar, evening, cases)
+
+
 def interruptions(bar, evening, endings):
     """Yield a power cut and a removal after each command of a sale, and a power cut at each disk operation."""
     whole = Tap(bar, evening, Case(0, NEVER, Fate.DROPPED, FollowUp.NEVER_BACK, command=NEVER)).play()

@@ -91,6 +91,19 @@ async def test_concurrent_writes_are_listed_until_one_replaces_them(mesh):
         assert values(here, "k") == ["resolved"]
 
 
+async def test_write_that_arrives_after_its_replacement_is_no_conflict(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b, mesh.open("c") as c:
+        first, second, late = await a.map("m"), await b.map("m"), await c.map("m")
+        await first.set("k", "old")
+        await carry(a, b)
+        await second.set("k", "new")
+        (replacement,) = [entry.log_id async for entry in b.read() if entry.author == "b"]
+        await carry(b, c, lambda batches: [batch for batch in batches if batch.run.log_id == replacement])
+        assert values(late, "k") == ["new"]
+        await carry(a, c)
+        assert values(late, "k") == ["new"]
+
+
 async def test_tasks_of_one_node_do_not_conflict(mesh):
     async with mesh.open("a") as a:
         board = await a.map("m")
