@@ -2,7 +2,7 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment office play demo test test-full test-slow test-wine coverage durations check check-js javascript-tools docs reference bench pictures soak mutants requirements package lock clean
+.PHONY: help environment office play demo test presubmit test-slow test-full test-wine coverage durations check check-js javascript-tools docs reference bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -11,7 +11,7 @@ BIN := .venv/bin
 ARGS ?=
 WORKERS = $(shell nproc)
 # More workers than cores: many slow tests wait for programs, or until a network notices something.
-test-full test-slow: WORKERS = $(shell expr $$(nproc) \* 5 / 2)
+presubmit test-full: WORKERS = $(shell expr $$(nproc) \* 5 / 2)
 REPORTS := build/reports
 PYTEST = -m pytest -n $(WORKERS) --dist worksteal --durations=10 --durations-log=$(REPORTS)/$@.jsonl --junitxml=$(REPORTS)/$@.xml
 QUICK_TESTS := --tier=quick --hypothesis-profile=quick
@@ -39,15 +39,21 @@ play: environment ## A small festival to play in a browser, until Ctrl-C
 demo: environment ## Four bars, a cloned wristband, a courier and idempotent settlement, in about a minute
 	@$(BIN)/tapmesh demo $(ARGS)
 
-test: environment ## Test every subsystem, in two to four minutes, depending on the machine; ARGS='-n0 --pdb' runs serially
+test: environment ## Test the path of a payment, and every fault in tests/mutants; ARGS='-n0 --pdb' runs serially
 	$(BIN)/python $(PYTEST) $(QUICK_TESTS) $(ARGS)
 
-test-full: environment ## The slower tests: a few seeds per sweep, whole evenings, and properties with more examples
-	$(BIN)/python $(PYTEST) --tier=full $(ARGS)
+# The checks and the tests both run to their end, so that one run reports every failure.
+presubmit: environment ## All that a change needs before it is submitted: the checks, the cheap tests and a journey through each program
+	@status=0; \
+	$(MAKE) --no-print-directory --keep-going --jobs=2 --output-sync check check-js docs || status=1; \
+	$(MAKE) requirements >/dev/null || status=1; \
+	$(BIN)/python $(PYTEST) --tier=presubmit --hypothesis-profile=quick $(ARGS) || exit; \
+	test $$status = 0 || { echo 'The tests passed, but a check failed before them.' >&2; exit 1; }
 
-# Workers take one test at a time, so that they keep to the order and have little to finish after a failure.
-test-slow: environment ## The tests of `make test-full`, the last failed and the cheapest first, up to the first failure
-	$(BIN)/python $(PYTEST) --tier=full --dist load --maxschedchunk=1 --cheapest-first --failed-first --exitfirst $(ARGS)
+test-slow: presubmit ## Another name for presubmit
+
+test-full: environment ## CI's tests beyond `make test`: a few seeds per sweep, whole evenings, and properties with more examples
+	$(BIN)/python $(PYTEST) --tier=full $(ARGS)
 
 test-wine: environment ## Run the library and the demos with Windows' Python; needs idle cores, wine, binutils and micromamba
 	@$(BIN)/python -m tools.wine
@@ -59,7 +65,7 @@ coverage: environment ## Run the tests of `make test`, and report the source tha
 	@$(BIN)/python -m coverage combine --quiet
 	@$(BIN)/python -m coverage html --directory=build/coverage
 
-durations: environment ## After .ci/run, record which tests are too slow for `make test`, and which start first
+durations: environment ## After .ci/run, record the long tests, so that they start first
 	@$(BIN)/python -m tests.support.suite.durations $(REPORTS)/test.jsonl $(REPORTS)/test-full.jsonl
 
 check: environment ## Lint, formatting, types for Linux, Windows and macOS, import rules, rules versions, and the names and flags of every release
@@ -90,7 +96,7 @@ pictures: environment ## Take the screenshots in docs/pictures again; needs Chro
 	@$(BIN)/python -m tests.pictures $(ARGS)
 
 soak: environment ## The long sweeps: every test, and each property with many more examples
-	$(BIN)/python -m pytest --hypothesis-profile=soak --scheduler-seed=random $(ARGS)
+	$(BIN)/python -m pytest --tier=soak --hypothesis-profile=soak --scheduler-seed=random $(ARGS)
 
 mutants: environment ## Check that tests and the simulator detect each fault in tests/mutants, which can take an hour
 	@$(BIN)/python -m tools.mutants $(ARGS)

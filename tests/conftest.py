@@ -23,13 +23,13 @@ from tests.support.settlement.postgres import Server, postgres  # noqa: E402
 
 pytest_plugins = [
     f"tests.support.suite.{name}"
-    for name in ("durations", "selection", "balancing", "scheduling", "scratch", "skips", "timeouts")
+    for name in ("durations", "selection", "balancing", "examples", "scheduling", "scratch", "skips", "timeouts")
 ]
 
 # `make test` (quick) and `make test-full` (default) are derandomised, so their failures repeat; `make soak` searches.
 settings.register_profile("default", deadline=None, derandomize=True, print_blob=True)
 settings.register_profile("quick", settings.get_profile("default"), max_examples=20)
-settings.register_profile("mutants", settings.get_profile("default"), phases=[Phase.explicit, Phase.generate])
+settings.register_profile("mutants", settings.get_profile("quick"), phases=[Phase.explicit, Phase.generate])
 settings.register_profile("soak", deadline=None, max_examples=2_000, print_blob=True)
 settings.load_profile("default")
 

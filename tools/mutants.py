@@ -18,6 +18,9 @@ why none can, the seed to try first (tools/simulated_mutants.py), and a patch::
     +++ b/mesh/replication/frontier.py
     @@ ...
 
+Only the tests that `make test` selects count, with its examples. It selects every test that a mutant names by its exact
+node id, so name a cheap one, and one case of a sweep.
+
 All named tests must first pass on an unpatched copy of the tree. Each mutant is then tested in its own copy, up to the
 first failure, so name the likeliest test first. The run fails if a mutant does not apply, survives, hangs, or fails
 inconclusively (tools/mutant_verdict.py). Patches are applied without external tools: line numbers are ignored, and each
@@ -188,7 +191,7 @@ def run_in_copy(snapshot: Path, mutant: Mutant | None, arguments: Sequence[str])
 
 def _pytest(tests: Sequence[str]) -> list[str]:
     plugins = ("-p", "no:cacheprovider", "-p", "tools.mutant_verdict", "--hypothesis-profile=mutants")
-    return ["-m", "pytest", "-q", "--tb=line", *plugins, *tests]
+    return ["-m", "pytest", "-q", "--tb=line", "--tier=quick", *plugins, *tests]
 
 
 def run_mutant(snapshot: Path, mutant: Mutant) -> MutantResult:

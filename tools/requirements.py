@@ -127,8 +127,10 @@ def collect(tree: Path) -> Proofs:
     """Collect the markers without running the tests. Raise :class:`TraceabilityError` if collection fails."""
     collector = MarkerCollector()
     output = StringIO()
+    with_soaks = ("-m", "soak or not soak")
+    arguments = ["--collect-only", "-q", *with_soaks, "--rootdir", str(tree), str(tree / "tests")]
     with redirect_stdout(output):
-        code = pytest.main(["--collect-only", "-q", "--rootdir", str(tree), str(tree / "tests")], plugins=[collector])
+        code = pytest.main(arguments, plugins=[collector])
     if code not in {pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED}:
         raise TraceabilityError(f"pytest could not collect the tests:\n{output.getvalue()}")
     return collector.proofs

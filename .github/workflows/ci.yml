@@ -51,7 +51,7 @@ jobs:
       - run: python -m pip install --no-deps -e .
       # `make test-wine` runs this last command too.
       - run: >-
-          python -m pytest -m "not soak" tests/unit/mesh/node tests/unit/mesh/shell/system/test_lock.py
+          python -m pytest tests/unit/mesh/node tests/unit/mesh/shell/system/test_lock.py
           tests/unit/mesh/shell/system/test_durable_writes.py tests/unit/mesh/shell/identity/test_restore_detection.py
 
   full:

@@ -30,7 +30,6 @@ EXEMPT = (
 )
 
 
-@pytest.mark.quick
 def test_no_format_follows_the_fields_of_a_class():
     paths = sorted(path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("*.py"))
     found = [path.relative_to(TREE).as_posix() for path in paths if REFLECTION.search(path.read_text("utf-8"))]

@@ -63,7 +63,13 @@ def test_stale_patch_or_timeout_is_inconclusive_even_beside_a_failed_assertion(e
     assert not judge(ExceptionGroup("", [AssertionError(), ExceptionGroup("", [error])])).is_conclusive
 
 
-SAMPLE_CONFTEST = "import hypothesis; hypothesis.settings.register_profile('mutants')"
+SAMPLE_CONFTEST = """
+import hypothesis
+hypothesis.settings.register_profile("mutants")
+
+def pytest_addoption(parser):
+    parser.addoption("--tier")
+"""
 SAMPLE_TESTS = """
 import pytest, product
 

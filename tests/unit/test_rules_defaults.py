@@ -58,7 +58,6 @@ def calls_without_rules(tree):
     ]
 
 
-@pytest.mark.quick
 def test_our_code_names_the_rules_version():
     calls = calls_without_rules(TREE)
     assert not calls, "Pass `rules=`, or use tests/support/rules.py:\n" + "\n".join(calls)

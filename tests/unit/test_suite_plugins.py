@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.paths import TREE
 from tests.support.suite.balancing import deal
-from tests.support.suite.durations import LONG_S, SLOW_TESTS, long_tests, module_means, slow_tests
+from tests.support.suite.durations import LONG_S, long_tests
 
 USE_RECORD = "import pathlib, tests.support.suite.balancing as plugin; plugin.RECORD = pathlib.Path('record')"
 LOGGED = """
@@ -45,6 +45,20 @@ async def test_second(shared):
 async def test_property(example):
     with open("orders", "a") as orders:
         orders.write(f";{await race()}")
+"""
+PROFILES = """
+from hypothesis import settings
+for name in ("quick", "search"):
+    settings.register_profile(name, derandomize=True, max_examples=300, deadline=None)
+"""
+PROPERTY = """
+import hypothesis, os
+if os.environ["IMPORTS"]:
+    import unrelated
+@hypothesis.given(hypothesis.strategies.integers())
+def test(number):
+    with open("examples", "a") as examples:
+        examples.write(f"{number} ")
 """
 
 
@@ -81,23 +95,6 @@ def test_each_worker_begins_with_its_share_of_the_long_tests(tmp_path):
 
 
 @pytest.mark.full
-def test_last_failure_runs_first_and_then_the_cheapest_tests(tmp_path):
-    durations = {"test_it.py": 1, "test_it.py::test[a]": 90, "test_it.py::test[b]": 20, "test_dear.py": 5}
-    (tmp_path / "record").write_text(json.dumps(durations))
-    (tmp_path / "test_dear.py").write_text(LOGGED.replace("abcdefg", "X"))
-    source = f"{USE_RECORD}{LOGGED}    assert name != os.environ['BROKEN']"
-    options = ("-n1", "--cheapest-first", "--failed-first", "--exitfirst", "-k", "not skipped")
-    assert "1 failed, 6 passed" in run_suite(tmp_path, source, "balancing", *options, BROKEN="b")
-    assert "8 passed" in run_suite(tmp_path, source, "balancing", *options, BROKEN="")
-    assert (tmp_path / "gw0").read_text() == "cdefgXb" + "bcdefgXa"
-
-
-def test_module_is_recorded_with_the_mean_of_its_slow_tests():
-    seconds = {"a::quick": 0, "a::x": 2, "a::y": 6, "a::long": LONG_S, "b::x": 0.2}
-    assert module_means({"test": test, "wall_s": wall_s} for test, wall_s in seconds.items()) == {"a": 4}
-
-
-@pytest.mark.full
 def test_hung_test_fails_after_the_scaled_timeout(tmp_path):
     source = "import signal\ndef test(): signal.pause()"
     output = run_suite(tmp_path, source, "timeouts", TAPMESH_TEST_DEADLINE_SCALE="0.01")
@@ -113,65 +110,6 @@ def test_logged_cpu_time_includes_forked_programs(tmp_path):
     assert row["cpu_s"] > 0.5
     rows = [row | {"wall_s": LONG_S}, {"test": "short", "wall_s": LONG_S - 1}]
     assert long_tests(rows) == {"test_it.py::test": LONG_S}
-
-
-def logged(test, cpu_s, *marks, **fixtures):
-    return {"test": test, "cpu_s": cpu_s, "fixtures": fixtures, "marks": marks}
-
-
-def test_slow_tests_are_recorded_unless_their_marker_decides():
-    rows = [logged("a::cheap", 0), logged("a::slow", 1), logged("a::pinned", 9, "quick"), logged("a::long", 9, "full")]
-    assert slow_tests([*rows, logged("a::cheap", 5)]) == ["a::slow"]
-
-
-def test_module_keeps_its_cheapest_test_or_is_recorded_whole():
-    rows = [logged("a::x", 0.3), logged("a::y", 0.4), logged("b::x", 5), logged("c::x", 0, "full")]
-    assert slow_tests(rows) == ["a::y", "b", "c"]
-
-
-def test_every_user_of_a_slow_fixture_is_slow():
-    rows = [logged("a::first", 2, event=2), logged("a::second", 0, event=0), logged("a::other", 0)]
-    assert slow_tests(rows) == ["a::first", "a::second"]
-
-
-def test_record_of_slow_tests_names_existing_modules():
-    modules = {line.partition("::")[0] for line in (TREE / SLOW_TESTS).read_text("utf-8").splitlines()}
-    assert [module for module in modules if not (TREE / module).exists()] == []
-
-
-@pytest.mark.full
-def test_tiers_and_shards_run_every_test_once_and_import_only_what_they_run(tmp_path):
-    (tmp_path / "tests").mkdir()
-    (tmp_path / SLOW_TESTS).write_text("test_it.py::test_slow\ntest_long.py\n")
-    (tmp_path / "test_long.py").write_text("open('imported', 'w').close()\ndef test_new(): pass")
-
-    def passed(*options):
-        output = run_suite(tmp_path, "def test_quick(): pass\ndef test_slow(): pass", "selection", "-rp", *options)
-        return [line.partition("::")[2] for line in output.splitlines() if line.startswith("PASSED")]
-
-    assert passed("--tier=quick") == ["test_quick"] and not (tmp_path / "imported").exists()
-    shards = [passed("--tier=full", f"--shard={number}/2") for number in (1, 2)]
-    assert sorted(shards) == [["test_new"], ["test_slow"]]
-
-
-@pytest.mark.full
-@pytest.mark.parametrize(
-    ("recorded", "options", "code", "text"),
-    [
-        ("", ["--tier=full", "test_it.py"], 0, "Try `make test`"),
-        ("", ["--tier=quick", "-k", "mistyped"], 5, "Try `make test-full`"),
-        ("test_it.py::test_one", ["--tier=quick"], 0, "1 passed"),
-        ("test_it.py", ["--tier=full"], 4, "remove the line 'test_it.py'"),
-    ],
-)
-def test_empty_tier_passes_and_the_quick_marker_is_never_ignored(tmp_path, recorded, options, code, text):
-    (tmp_path / SLOW_TESTS).parent.mkdir()
-    (tmp_path / SLOW_TESTS).write_text(recorded)
-    (tmp_path / "test_it.py").write_text("import pytest\n@pytest.mark.quick\ndef test_one(): pass")
-    command = [sys.executable, "-m", "pytest", "-p", "tests.support.suite.selection", *options]
-    environment = os.environ | {"PYTHONPATH": str(TREE)}
-    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
-    assert done.returncode == code and text in done.stdout + done.stderr
 
 
 @pytest.mark.full
@@ -204,3 +142,18 @@ def test_printed_seed_repeats_the_order_of_a_worker(tmp_path):
     output, drawn = run_races(tmp_path, "-q", "-n1", "--scheduler-seed=random")
     _, repeated = run_races(tmp_path, re.search(r"--scheduler-seed=\d+", output)[0])
     assert repeated == drawn
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("profile", "is_repeatable"), [("quick", True), ("search", False)])
+def test_quick_examples_do_not_depend_on_the_imported_modules(tmp_path, profile, is_repeatable):
+    (tmp_path / "unrelated.py").write_text("AMOUNTS = [123_456, 654_321]")
+    (tmp_path / "conftest.py").write_text(PROFILES)
+    drawn = []
+    for imports in ("", "yes"):
+        assert "1 passed" in run_suite(
+            tmp_path, PROPERTY, "examples", f"--hypothesis-profile={profile}", IMPORTS=imports
+        )
+        drawn.append((tmp_path / "examples").read_text())
+        (tmp_path / "examples").unlink()
+    assert (drawn[0] == drawn[1]) == is_repeatable

@@ -1,8 +1,4 @@
-"""A pytest plugin that orders the tests by their recorded durations.
-
-By default it deals them to the workers, so that no core is idle and no long test is left to the end. That finishes
-soonest, whereas `--cheapest-first` finds a failure soonest.
-"""
+"""A pytest plugin that deals the tests to the workers, so that no core is idle and no long test is left to the end."""
 
 import json
 import os
@@ -47,21 +43,8 @@ def _is_system_test(item):
     return item.nodeid.startswith("tests/system/")
 
 
-def _expected_seconds(item, durations):
-    """A module's short tests have one estimate, so they stay together and share its fixtures."""
-    module = item.nodeid.partition("::")[0]
-    return durations.get(item.nodeid, durations.get(module, 0))
-
-
-def pytest_addoption(parser):
-    parser.addoption("--cheapest-first", action="store_true", help="begin with the tests that take the least time")
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config, items):
-    yield  # The shares depend on what `-m` and `-k` leave.
-    durations = json.loads(RECORD.read_bytes())
-    if config.option.cheapest_first:
-        items.sort(key=lambda item: _expected_seconds(item, durations))
-    elif hasattr(config, "workerinput"):
-        items[:] = deal(items, durations, config.workerinput["workercount"], CORES)
+    yield  # The shares depend on what the tier, `-m` and `-k` leave.
+    if hasattr(config, "workerinput"):
+        items[:] = deal(items, json.loads(RECORD.read_bytes()), config.workerinput["workercount"], CORES)

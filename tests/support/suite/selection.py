@@ -1,13 +1,85 @@
-"""A pytest plugin that selects a tier or a shard, and does not import the modules that it leaves out."""
+"""A pytest plugin that selects a tier or a shard, and does not import the modules that it leaves out.
+
+`find_tier` has the rules, and docs/adr/0003-tests.md their reasons.
+"""
 
 import zlib
+from enum import StrEnum
+from functools import cache
 
 import pytest
 
-from tests.support.suite.durations import SLOW_TESTS
+from tools.mutants import read_mutants
 
-TIERS = {"quick": "not full and not soak", "full": "(full or hypothesis) and not soak"}
-_SLOW = pytest.StashKey[frozenset]()
+
+class Tier(StrEnum):
+    """The first target that runs a test."""
+
+    QUICK = "quick"
+    PRESUBMIT = "presubmit"
+    FULL = "full"
+    SOAK = "soak"
+
+
+SELECTED_TIERS = {
+    Tier.QUICK: {Tier.QUICK},
+    Tier.PRESUBMIT: {Tier.QUICK, Tier.PRESUBMIT},
+    Tier.FULL: {Tier.PRESUBMIT, Tier.FULL},  # CI runs it after the quick tier.
+    Tier.SOAK: set(Tier),
+    None: set(Tier) - {Tier.SOAK},
+}
+"""What each value of `--tier` runs."""
+CORE_FOLDERS = (
+    "tests/unit/mesh/",
+    "tests/unit/reader/",
+    "tests/unit/gateway/forwarding/",
+    "tests/unit/gateway/phone_uplink/",
+    "tests/unit/gateway/settlement/",
+    "tests/property/",
+    "tests/vectors/",
+)
+"""The path of a payment: from the tap, through replication and the ledger, to the payout."""
+
+
+@cache
+def mutant_tests():
+    """Return the node ids that the mutants name."""
+    return frozenset(test for mutant in read_mutants() for test in mutant.tests)
+
+
+@cache
+def mutant_modules():
+    return frozenset(test.partition("::")[0] for test in mutant_tests())
+
+
+def find_tier(item):
+    markers = {marker.name for marker in item.iter_markers()}
+    if "soak" in markers:
+        return Tier.SOAK
+    # Only an exact id counts, so that a mutant brings in one case and not its whole sweep.
+    if "quick" in markers or item.nodeid in mutant_tests():
+        return Tier.QUICK
+    if "journey" in markers:
+        return Tier.PRESUBMIT
+    if "full" in markers:
+        return Tier.FULL
+    return Tier.QUICK if item.nodeid.startswith(CORE_FOLDERS) else Tier.PRESUBMIT
+
+
+def may_have_quick_test(module, path):
+    """Decide without importing the module, which costs more than most of its tests."""
+    return module.startswith(CORE_FOLDERS) or module in mutant_modules() or b"mark.quick" in path.read_bytes()
+
+
+def is_selected(item):
+    option = item.config.option
+    tier = find_tier(item)
+    if tier in SELECTED_TIERS[option.tier]:
+        return True
+    if option.tier is Tier.FULL:  # It repeats the quick properties with more examples.
+        return tier is Tier.QUICK and item.get_closest_marker("hypothesis") is not None
+    # A soak can take hours, so it must be asked for: with `-m soak`, or by its exact id.
+    return option.tier is None and ("soak" in option.markexpr or item.nodeid in item.config.args)
 
 
 def parse_shard(text):
@@ -19,13 +91,14 @@ def parse_shard(text):
 
 
 def pytest_addoption(parser):
-    parser.addoption("--tier", choices=TIERS, help="run the tests of `make test` (quick) or `make test-full`")
+    parser.addoption(
+        "--tier",
+        type=Tier,
+        choices=list(Tier),
+        help="run the tests of `make test` (quick), `make presubmit`, `make test-full` or `make soak`; "
+        "by default, all but the soaks",
+    )
     parser.addoption("--shard", type=parse_shard, default=(1, 1), metavar="K/N", help="run one of N shares of modules")
-
-
-def pytest_configure(config):
-    config.option.markexpr = config.option.markexpr or TIERS.get(config.option.tier, "")
-    config.stash[_SLOW] = frozenset((config.rootpath / SLOW_TESTS).read_text("utf-8").splitlines())
 
 
 def pytest_ignore_collect(collection_path, config):
@@ -33,26 +106,26 @@ def pytest_ignore_collect(collection_path, config):
         return None
     module = collection_path.relative_to(config.rootpath).as_posix()
     number, count = config.option.shard
-    is_too_slow = config.option.markexpr == TIERS["quick"] and module in config.stash[_SLOW]
-    return is_too_slow or zlib.crc32(module.encode()) % count != number - 1 or None
+    if zlib.crc32(module.encode()) % count != number - 1:
+        return True
+    if config.option.tier is Tier.QUICK and not may_have_quick_test(module, collection_path):
+        return True
+    return None
 
 
-def pytest_itemcollected(item):
-    """Mark the recorded tests `full`. That includes any new test in a recorded module, so that none is in no tier."""
-    recorded, module = item.config.stash[_SLOW], item.nodeid.partition("::")[0]
-    if item.get_closest_marker("quick"):
-        if module in recorded:
-            raise pytest.UsageError(f"{item.nodeid} is marked `quick`: remove the line '{module}' from {SLOW_TESTS}")
-    elif not recorded.isdisjoint((item.nodeid, module)):
-        item.add_marker(pytest.mark.full(recorded=True))
+@pytest.hookimpl(trylast=True)  # After Hypothesis has marked the properties.
+def pytest_collection_modifyitems(config, items):
+    config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
+    items[:] = filter(is_selected, items)
 
 
 def pytest_sessionfinish(session, exitstatus):
     """A folder or a shard may have all of its tests in other tiers. That is no failure, unlike a mistyped selection."""
     config = session.config
-    if exitstatus != pytest.ExitCode.NO_TESTS_COLLECTED or not config.option.tier:
+    if exitstatus != pytest.ExitCode.NO_TESTS_COLLECTED:
         return
-    other = "make test-full" if config.option.tier == "quick" else "make test"
-    config.get_terminal_writer().line(f"\nNo {config.option.tier} test is selected. Try `{other}`, or `make soak`.")
-    if not config.option.keyword and all((config.invocation_params.dir / path).exists() for path in config.args):
+    advice = "Without --tier, pytest runs all tests but the soaks; with --tier=soak, it runs those too."
+    config.get_terminal_writer().line(f"\nNo test is selected. {advice}")
+    paths_exist = all((config.invocation_params.dir / path).exists() for path in config.args)
+    if config.option.tier and not config.option.keyword and paths_exist:
         session.exitstatus = pytest.ExitCode.OK

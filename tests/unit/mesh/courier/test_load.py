@@ -35,7 +35,6 @@ async def site(tmp_path):
         yield Site(office, (near, far, third))
 
 
-@pytest.mark.quick
 async def test_empty_phone_gets_the_newest_of_each_tier_in_priority_order(site):
     gateway = site.log("gateway", 300, role=Role.GATEWAY, lane=Lane.CONTROL)
     gateway.append(Kind.DOUBLE_SPEND, b"proof")

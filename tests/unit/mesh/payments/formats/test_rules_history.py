@@ -97,7 +97,6 @@ def test_comparisons_of_versions_are_recognised(source, lines):
     assert lines_comparing_versions(source) == lines
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("package", ["mesh", "reader", "gateway"])
 def test_no_other_module_compares_versions(package):
     found = []

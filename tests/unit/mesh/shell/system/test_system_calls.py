@@ -23,7 +23,6 @@ def sources():
     return {path.relative_to(TREE).as_posix(): path.read_text("utf-8") for path in paths}
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(("call", "home"), HOMES.items())
 def test_call_is_made_only_in_its_module(sources, call, home):
     users = {name for name, text in sources.items() if re.search(call, text, re.MULTILINE)}
