@@ -150,7 +150,7 @@ def pay_the_guests(event, user):
     user.open("/closing")
 
 
-@pytest.mark.full
+@pytest.mark.journey
 def test_ordinary_event_is_finished_with_two_decisions(tmp_path, stack, require_program):
     event = Event(tmp_path, stack)
     run_the_night(event)

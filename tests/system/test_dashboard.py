@@ -112,7 +112,7 @@ def device(tmp_path):
     return directory
 
 
-@pytest.mark.full
+@pytest.mark.journey
 def test_the_command_follows_a_device_that_starts_and_closes(browser, device):
     with Program(COMMAND, device, "--listen", "127.0.0.1:0", "--json") as dashboard:
         page = open_page(browser, dashboard.until("ready")["address"])

@@ -37,6 +37,7 @@ def play(forked_modules, tmp_path, monkeypatch):
 
 
 @pytest.mark.proves("M4", "M5", "M6", "S1.1", "S1.14", "S1.15", "S1.16", "S1.18", "B1")
+@pytest.mark.journey
 def test_clone_is_caught_offline_at_both_bars_and_every_green_is_settled_once(tmp_path: Path) -> None:
     """Without the fork server, as users run it."""
     command = [sys.executable, "-m", "mesh", "demo"]

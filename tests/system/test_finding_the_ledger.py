@@ -55,6 +55,7 @@ def sales_minor(directory):
     return -ledger_report(directory)["accounts"]["venue_sales"]
 
 
+@pytest.mark.journey
 def test_one_device_is_gateway_and_ledger_through_a_power_cut_and_a_restore(tmp_path, stack):
     """The bar runs 73e99c44, which must accept the new configuration fields and this signer."""
     office = create_office(tmp_path / "event")

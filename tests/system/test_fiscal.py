@@ -21,6 +21,7 @@ from tests.support.processes.programs import run
 __all__ = ["world"]  # Fixtures.
 
 
+@pytest.mark.journey
 def test_sales_of_23_hours_are_declared_and_so_is_the_outage(world: World) -> None:
     world.set_up()
     with world.agent() as agent:

@@ -28,7 +28,7 @@ def request(port, method, path, body=None, **headers):
         return connection.getresponse().status
 
 
-@pytest.mark.full
+@pytest.mark.journey
 def test_guest_scans_claims_and_corrects_and_the_office_fetches(tmp_path, require_program, monkeypatch):
     with ExitStack() as stack:
         event = stack.enter_context(GuestEvent(tmp_path, create_office(tmp_path / "event")))

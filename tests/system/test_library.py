@@ -57,6 +57,7 @@ async def fork_at(directory, port, ticket, gate):
 
 
 @pytest.mark.proves("C25")
+@pytest.mark.journey
 def test_gates_converge_through_a_partition_a_restart_a_fork_and_a_revocation(tmp_path):
     save_programs("docs/library/cursors.md", tmp_path)
     with run_script(tmp_path, "enrol.py") as enrol:

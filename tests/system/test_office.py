@@ -188,7 +188,7 @@ def check_figures(event):
 
 
 @pytest.mark.parametrize(
-    "engine", [pytest.param("chromium", marks=pytest.mark.full), pytest.param("firefox", marks=pytest.mark.soak)]
+    "engine", [pytest.param("chromium", marks=pytest.mark.journey), pytest.param("firefox", marks=pytest.mark.soak)]
 )
 def test_event_is_run_from_the_browser(tmp_path, require_program, engine):
     with ExitStack() as stack:

@@ -56,7 +56,7 @@ def until_carrying(page, amount, word="GO TO A GATEWAY"):
     page.until(f"{text('word')} === {word!r} && {text('sum')} === {amount!r}")
 
 
-@pytest.mark.parametrize("engine", ["chromium", "firefox", "webkit"])
+@pytest.mark.parametrize("engine", [pytest.param("chromium", marks=pytest.mark.journey), "firefox", "webkit"])
 def test_page_carries_sales_both_ways_and_keeps_its_messages(engine, open_page, bars, phone, tmp_path):
     north, south = bars
     top_up(north)

@@ -75,6 +75,7 @@ def read_ledger(site):
     return ledger
 
 
+@pytest.mark.journey
 def test_guide_is_played_by_clicks_and_the_ledger_has_what_was_spent(browser, tmp_path):
     def look(step):
         for size in ((1920, 1080), (1366, 650), (1280, 800)):

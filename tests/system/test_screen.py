@@ -173,7 +173,7 @@ def close_and_open(staff: Fingers, selling: Program) -> None:
 
 
 @pytest.mark.proves("S2.17", "S3.1")
-@pytest.mark.full
+@pytest.mark.journey
 def test_a_register_sells_a_whole_evening_with_its_page_alone(
     register: Path, field: NfcField, browser: Chromium
 ) -> None:

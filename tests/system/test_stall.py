@@ -140,7 +140,7 @@ def machine(tmp_path: Path) -> Iterator[StallMachine]:
 
 
 @pytest.mark.proves("S3.1", "S3.3", "S3.12")
-@pytest.mark.full
+@pytest.mark.journey
 def test_a_stall_sells_as_the_page_says(machine: StallMachine) -> None:
     for match in _FENCE.finditer(PAGE.read_text(encoding="utf-8")):
         machine.execute(match["words"], match["text"])

@@ -130,6 +130,7 @@ def takings(ledger):
     return json.loads(run_ok(SETTLEMENT, "takings", "--dir", ledger, "--json"))
 
 
+@pytest.mark.journey
 def test_shift_at_a_till(tmp_path, stack, require_program):
     office = create_office(tmp_path / "event")
     publish_list(office, CATALOGUE, PRICES)
