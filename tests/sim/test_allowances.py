@@ -15,7 +15,6 @@ from tests.simulators.people.money.scenes import after
 from tests.simulators.people.truth import Flow
 from tests.support.register.orders import BEER, CASH, CUP, TIP, WRISTBAND, sale_of
 
-pytestmark = pytest.mark.full
 CREW = "top_up=10 give_allowance=30"
 
 

@@ -19,7 +19,6 @@ from reader.wristbands.authorisation import DeclineReason
 from tests.simulators.people.money.scenes import after, play
 from tests.simulators.people.station import complete
 
-pytestmark = pytest.mark.full
 BLOCKED = "top_up=50 lose_wristband report_loss"
 REPLACED_WITHOUT_PIN = "top_up=50 partition@B lose_wristband report_loss ask_at_till@B"
 

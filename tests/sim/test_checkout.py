@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from mesh.core.kinds import Operation
 from mesh.testing.run import play
 from mesh.testing.scenario import parse_scenario
@@ -31,7 +29,6 @@ def test_restarted_bar_knows_what_it_sold_last() -> None:
     assert play(parse_scenario(SHORT), 1, after=restart).holds
 
 
-@pytest.mark.full
 def test_abandoned_order_times_out() -> None:
     def forget(world: World) -> None:
         bar = next(device for device in world.honest if device.checkout is not None)

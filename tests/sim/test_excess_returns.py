@@ -1,7 +1,5 @@
 """Payout runs, for a guest who has returned cups at a reader that is above its cap."""
 
-import pytest
-
 from mesh.office.payouts.planning import plan_run
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 from mesh.payments.views.config.automerge_document import ConfigEdit
@@ -9,7 +7,6 @@ from mesh.payments.views.payable import Hold
 from tests.simulators.people.money.scenes import after, play
 from tests.simulators.people.truth import Flow
 
-pytestmark = pytest.mark.full
 CLAIMED = "top_up=50 return_cups@C end_event claim"
 
 

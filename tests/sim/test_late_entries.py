@@ -29,8 +29,6 @@ from mesh.payments.views.wristbands.gap_split import CountAs
 from tests.simulators.people.money import adjustments, closing
 from tests.simulators.people.money.scenes import TICKET, after, play
 
-pytestmark = pytest.mark.full
-
 
 def held(festival):
     return {

@@ -102,7 +102,6 @@ def test_shrinking_removes_irrelevant_actions():
 # -- The check fires ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.full
 def test_missing_acknowledgement_is_reported(monkeypatch):
     monkeypatch.setattr(AcknowledgementsView, "fold_succession", lambda view, body: None)
     outcome = play_small(restore_ledger=1)
@@ -115,7 +114,6 @@ def test_offline_limits_that_do_not_renew_are_reported(monkeypatch):
     assert "bar forest 1 has not renewed the offline limits" in reported(play_small())
 
 
-@pytest.mark.full
 def test_sale_posted_twice_is_reported(monkeypatch):
     read_card = LedgerReports.card
 
@@ -128,7 +126,6 @@ def test_sale_posted_twice_is_reported(monkeypatch):
     assert "has not posted the new sale of bar forest 1 exactly once" in reported(play_small())
 
 
-@pytest.mark.full
 def test_zone_that_phones_no_longer_serve_is_reported(monkeypatch):
     monkeypatch.setattr(SimChunkServer, "download", lambda place, name: None)
     problems = reported(play_small(replace_service=1, rename_zone=1))

@@ -222,7 +222,6 @@ def play(name):
     return assert_no_violation(parse_history(EPISODES[name]))
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("name", EPISODES)
 def test_episode(name):
     play(name)
@@ -259,19 +258,16 @@ def test_a_seed_tells_the_same_story_every_time():
     assert run_history(draw_history(4)) == run_history(draw_history(4))
 
 
-@pytest.mark.full
 def test_cancelled_sales_in_a_row_need_no_decision():
     for name in ("cancelled_sales_in_a_row", "three_cancelled_sales_in_a_row"):
         assert "accept" not in str(play(name))
 
 
-@pytest.mark.full
 def test_withdrawal_is_refunded_during_the_event_once_every_till_has_confirmed_it():
     story = str(assert_no_violation(parse_history(f"{TICKET} cancel_credit import_list refund_safe load")))
     assert story.index("refunds EUR 30.00") < story.index("cancelled in the ticket shop")
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("after_calls", range(7))
 def test_a_crash_at_each_step_of_an_export_is_made_up_for_by_a_restored_office(after_calls, monkeypatch):
     monkeypatch.setattr("mesh.payments.entries.bank_payout.RELEASED_PER_ENTRY_MAX", 1)
@@ -288,7 +284,6 @@ def test_a_loss_above_the_printed_exposure_is_reported_and_shrunk(monkeypatch):
     assert "the venue lost EUR 100.00 on Ann's money" in str(run_history(shrunk))
 
 
-@pytest.mark.full
 def test_a_purchase_after_cancelled_split_orders_requires_a_case(monkeypatch):
     history = parse_history("top_up=30 copy partition@C thief.pay_out split_order@C!c split_order@C!c buy@C")
     assert_no_violation(history)
@@ -296,7 +291,6 @@ def test_a_purchase_after_cancelled_split_orders_requires_a_case(monkeypatch):
     assert run_history(history).broken == {Assertion.CASE_OPENED}
 
 
-@pytest.mark.full
 def test_a_framed_guest_is_blocked_only_until_the_stolen_device_is_revoked(monkeypatch):
     history = parse_history("top_up=100 steal@B forge=5")
     assert_no_violation(history)

@@ -94,7 +94,6 @@ STORIES = {
 }
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("name", STORIES)
 def test_story(name):
     outcome = run_history(parse_history(f"{STORIES[name]} hurried"))

@@ -50,7 +50,6 @@ def test_episode(name):
     assert_no_violation(two_bars(EPISODES[name]))
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("release", ["73e99c44", "68aeeda"])
 def test_two_nights_with_an_earlier_release_and_a_spare(release):
     assert_no_violation(replace(two_bars(TWO_NIGHTS), releases=("current", release), has_spare=True))
@@ -65,7 +64,6 @@ def test_a_seed_tells_the_same_story_every_time():
     assert run_history(draw_history(4)) == run_history(draw_history(4))
 
 
-@pytest.mark.full
 def test_a_stop_that_closes_is_reported_and_shrunk(monkeypatch):
     essential = "close start@B stop@B"
     history = two_bars(f"set_clock {essential}")

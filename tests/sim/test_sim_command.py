@@ -67,7 +67,6 @@ def outcome() -> SimulationResult:
     return play(parse_scenario(QUICK), 4)
 
 
-@pytest.mark.full
 def test_passing_run_prints_its_statistics(quick: str, outcome: SimulationResult) -> None:
     done = run(quick)
     assert (done.exit_code, done.stderr) == (0, "")
@@ -77,7 +76,6 @@ def test_passing_run_prints_its_statistics(quick: str, outcome: SimulationResult
     assert f"rules       version {RULES_LATEST}\n" in done.stdout
 
 
-@pytest.mark.full
 def test_report_names_the_rules_before_and_after_an_upgrade(tmp_path):
     path = tmp_path / "upgrade.toml"
     path.write_text(f"rules = 2\n{QUICK}\n[actions]\nupgrade_rules = 1\n", encoding="utf-8")
@@ -86,7 +84,6 @@ def test_report_names_the_rules_before_and_after_an_upgrade(tmp_path):
     assert "rules       version 2, raised from 1 during the run" in done.stdout
 
 
-@pytest.mark.full
 def test_seed_option_overrides_the_file(quick: str, outcome: SimulationResult) -> None:
     assert figures(quick)["runs"][0]["trace_hash"] == outcome.trace_hash
     assert figures(quick, "--seed", "4")["runs"][0]["trace_hash"] == outcome.trace_hash

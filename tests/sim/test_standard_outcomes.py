@@ -20,7 +20,6 @@ from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats_min
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.scenes import TICKET, after, play
 
-pytestmark = pytest.mark.full
 DEAD_READER = "top_up=50 partition@C buy@C lose@C buy write_off"
 STOLEN_READER = "top_up=50 partition@C buy@C lose@C buy revoke"
 STOLEN_TILL = "top_up=10 partition@B top_up@B=50 lose@B buy=30 revoke"

@@ -7,8 +7,6 @@ import tarfile
 from contextlib import closing
 from pathlib import Path
 
-import pytest
-
 from gateway.office.pages.exports import export_directory
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.office import backup
@@ -20,7 +18,6 @@ from tests.support.processes.programs import unwrap
 from tests.support.settlement.stores import PostgresLedgers
 
 
-@pytest.mark.full
 def test_backup_restores_the_sales_the_claims_and_the_ledger(tmp_path):
     file, new = tmp_path / "all.tar.gz", tmp_path / "new"
     with GuestEvent(tmp_path, create_office(tmp_path / "event")) as event:
@@ -50,7 +47,6 @@ def test_backup_restores_the_sales_the_claims_and_the_ledger(tmp_path):
         assert ledger.reports.wristband_balances() == {event.band.card: 37_00} and ledger.epoch != epoch
 
 
-@pytest.mark.full
 def test_backup_restores_a_postgresql_ledger(tmp_path, database_address):
     file, new, device = tmp_path / "all.tar.gz", tmp_path / "new", tmp_path / "laptop"
     with GuestEvent(tmp_path, create_office(tmp_path / "event"), PostgresLedgers(database_address)) as event:
@@ -79,7 +75,6 @@ def test_first_backup_from_windows_has_modes_that_linux_accepts(tmp_path, monkey
         assert [member.name for member in archive if member.mode & 0o077] == []
 
 
-@pytest.mark.full
 def test_previous_backup_that_windows_cannot_delete_does_not_prevent_the_next(tmp_path, monkeypatch):
     create_office(venue := tmp_path / "event")
     (previous := export_directory(venue, "full-backup") / "full-backup-old.tar.gz").touch()

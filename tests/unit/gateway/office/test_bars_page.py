@@ -14,8 +14,6 @@ from mesh.shell.identity.authority import open_authority
 from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
 
-pytestmark = pytest.mark.full
-
 BARS, PRODUCT = "/devices/bars", "/lists/product"
 
 
@@ -37,6 +35,7 @@ def enrol(venue, name, directory, *options, code=0):
     )
 
 
+@pytest.mark.full
 def test_adding_a_device_asks_what_it_is_and_for_its_bar(venue, browser):
     def add(name, **values):
         return browser.submit(browser.get("/devices"), "/devices/add", name=name, **values).text
@@ -57,6 +56,7 @@ def test_adding_a_device_asks_what_it_is_and_for_its_bar(venue, browser):
     assert "still has registers: One" in browser.submit(browser.get(BARS), BARS, name="Main", remove="on").text
 
 
+@pytest.mark.full
 def test_a_replacement_keeps_the_bar_and_follows_it_to_another_trader(venue):
     offline = ("--venue", venue, "--no-mdns", "--interface", "127.0.0.1")
     for bar in ("Main", "Truck"):

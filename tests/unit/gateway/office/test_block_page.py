@@ -13,7 +13,6 @@ from tests.support.office import running_office
 from tests.support.team_event import TeamEvent
 
 
-@pytest.mark.full
 def test_page_shows_later_use_and_a_claim_stays_held_after_unblocking(tmp_path):
     with TeamEvent(tmp_path) as event:
         block = WristbandBlock(event.band.card, blocked_ms=1)

@@ -95,7 +95,6 @@ def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatc
         assert "has not begun" in browser.get("/sales?night=9").text
 
 
-@pytest.mark.full
 def test_sales_with_deposits_and_tips_have_another_label_than_a_statements_sales(tmp_path):
     event = TraderEvent(tmp_path, "A")
     event.bars[0].order(event.guest, BEER, CUP, TIP)
@@ -157,7 +156,6 @@ def test_wristband_is_found_by_its_top_up_and_a_clone_is_resolved_as_previewed(e
         assert command_json(event, "cases", "history", number)["balance_minor"] == 17_615
 
 
-@pytest.mark.full
 def test_purchases_of_a_finder_are_reimbursed_from_the_history(event):
     number = wristband_number(event.guest.card)
     with office_of(event) as browser:
@@ -195,7 +193,6 @@ def test_night_is_written_off_archived_and_ended(event, tmp_path):
         assert "End the event with night" in browser.confirm(browser.submit(page, "/closing/resume")).text
 
 
-@pytest.mark.full
 def test_late_sale_marks_the_archive_as_outdated(event):
     def archive(browser):
         return browser.confirm(browser.submit(browser.get("/closing?night=1"), "/closing/archive")).text
@@ -215,7 +212,6 @@ def test_late_sale_marks_the_archive_as_outdated(event):
     assert "Start the office, or" in tapmesh("night", "show", event.home, code=6)
 
 
-@pytest.mark.full
 def test_archive_made_by_the_command_is_checked_and_one_without_a_record_is_not(event, tmp_path):
     manager = event.home / "manager"
     with office_of(event) as browser:
@@ -256,7 +252,6 @@ def buttons(page):
     return re.findall(r'remedy-button" href="([^"]+)"', page.html)
 
 
-@pytest.mark.full
 def test_refusals_about_traders_name_controls_and_have_buttons(event):
     Stall(event, "Bar A").order(CASH, FRIES)
     with office_of(event) as browser:
@@ -288,7 +283,6 @@ def desk(tmp_path, monkeypatch):
         yield desk
 
 
-@pytest.mark.full
 def test_obstacles_to_a_run_have_buttons(desk):
     store_logs(desk.venue / "manager", *desk.event.logs)
     desk.import_rows(f"Ann,{IBAN}")
@@ -320,7 +314,6 @@ def test_refused_and_left_out_payouts_name_controls_and_have_buttons(desk):
         assert buttons(browser.submit(page, "/payouts/run")) == ["/payouts#claims"]
 
 
-@pytest.mark.full
 def test_run_of_a_revoked_manager_is_cancelled_from_the_page(desk):
     desk.event.pay(SimpleNamespace(id=bytes(16), wristband=desk.event.band.card, payee=IBAN), 37_00)
     desk.receive_logs()
@@ -356,7 +349,6 @@ def test_short_debit_stays_as_a_warning_until_it_is_explained(desk):
         assert warnings(browser) == 3, "a transfer that came back was not dropped"
 
 
-@pytest.mark.full
 def test_pages_read_the_runs_once_per_snapshot(desk, monkeypatch):
     scanned = []
 

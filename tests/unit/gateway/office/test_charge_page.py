@@ -5,8 +5,6 @@ import json
 import re
 from copy import copy
 
-import pytest
-
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE
 from tests.support.devices.replicas import store_logs
@@ -20,7 +18,6 @@ def command_json(event, *words):
     return json.loads(tapmesh(*words, event.home / "manager", "--json"))
 
 
-@pytest.mark.full
 def test_purchases_from_before_a_replacement_are_charged(tmp_path):
     event = TraderEvent(tmp_path)
     number, new, bar = wristband_number(event.guest.card), Wristband(event.venue, 77), event.bars[0]
@@ -57,7 +54,6 @@ def test_purchases_from_before_a_replacement_are_charged(tmp_path):
         assert share in browser.confirm(browser.submit(page, "/cases/resolve")).text
 
 
-@pytest.mark.full
 def test_previews_and_the_csv_include_missing_taps(tmp_path):
     event = TraderEvent(tmp_path)
     (bar, dead), new, cloned = event.bars, Wristband(event.venue, 77), Wristband(event.venue, 78)

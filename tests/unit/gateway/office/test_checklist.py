@@ -1,12 +1,8 @@
 """The checklist of a new event. tests/system follows its test sale to the ledger."""
 
-import pytest
-
 from tests.support.guest_page import create_office
 from tests.support.office import running_office
 from tests.support.team_event import TeamEvent
-
-pytestmark = pytest.mark.full
 
 UNFOLDED = 'id="setup" class="page" open'
 

@@ -27,8 +27,6 @@ from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
 from tests.support.settlement.mishap import Mishap
 
-pytestmark = pytest.mark.full
-
 
 @pytest.fixture
 def event(tmp_path, monkeypatch):
@@ -95,6 +93,7 @@ def test_a_snapshot_of_an_ended_event_includes_its_journal_and_reads_the_payouts
     assert (build_journal.call_count, read_payouts.call_count) == (1, 1)
 
 
+@pytest.mark.full
 def test_every_action_that_finalises_money_begins_with_the_preview(ended):
     routes = "payouts/run payouts/export adjustments/paid adjustments/expire traders/pay traders/statements"
     with running_office(ended.home) as browser:
@@ -109,6 +108,7 @@ def test_every_action_that_finalises_money_begins_with_the_preview(ended):
     assert ended.balance() == 0
 
 
+@pytest.mark.full
 def test_row_that_is_left_open_stays_so_and_holds_up_no_other_payment(ended):
     def pay(amount):
         number = wristband_number(ended.bystander.card)
@@ -122,6 +122,7 @@ def test_row_that_is_left_open_stays_so_and_holds_up_no_other_payment(ended):
     assert [row["reason"] for row in ended.listed()] == ["paid_by_hand"] * 2
 
 
+@pytest.mark.full
 def test_preview_with_more_rows_than_a_form_has_fields_is_changed_and_confirmed(ended, monkeypatch):
     def many_rows(holdings, answers):
         for row in plan.interrupted_tap_outcomes(holdings, answers):

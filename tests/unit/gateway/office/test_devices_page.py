@@ -44,7 +44,6 @@ def browser(venue):
         yield signed_in
 
 
-@pytest.mark.full
 def test_uploaded_devices_are_searched_and_filtered(browser):
     def names(query):
         return re.findall("<b>(.*?)</b>", browser.get(f"/devices?{query}").html.partition("<thead>")[2])
@@ -80,7 +79,6 @@ def test_replacement_by_command_keeps_the_zone_and_each_nights_trader(browser, v
     assert re.search("10 ?%", browser.get("/traders").text)
 
 
-@pytest.mark.full
 def test_key_rotation_after_an_interrupted_enrolment_keeps_the_trader(venue):
     with running_office(venue) as browser:
         browser.submit(browser.get("/traders"), "/traders/assign", trader="Anna", bar="Bar 1", rate="10")

@@ -14,7 +14,6 @@ from tests.support.office import OfficeBrowser, running_office
 from tests.support.paths import TREE
 from tests.support.team_event import TICKET, UNUSED_TICKET, TeamEvent
 
-pytestmark = pytest.mark.full
 TRANSLATED = pytest.mark.parametrize("language", ["de", "fr"])
 NAMES = re.compile(
     r"\bEUR|English Deutsch Français|tapmesh|Hana|Riverside|Forest|Entrance|Beer|Fish & chips|\b[0-9a-f]{4,}\b"
@@ -60,6 +59,7 @@ def assert_translated(pages, language):
 
 
 @TRANSLATED
+@pytest.mark.full
 def test_no_english_is_left_in_the_help_desks_task(event, laptop, desk, language):
     desk.http.headers["accept-language"] = f"nl, {language}-CH;q=0.8, en;q=0.5"
     numbers = (event.number, event.cloned_number, event.lost_number, event.replacement_number, "00000000", "1")
@@ -111,6 +111,7 @@ def test_values_in_a_translation_stay_text():
     assert language_context("de")["_"]("Case {id}", id="<b>{x}") == "Fall &lt;b&gt;{x}"
 
 
+@pytest.mark.full
 def test_each_sheet_prints_on_one_page(tmp_path, require_program):
     with Chromium(require_program("chromium"), tmp_path) as browser:
         for name in STAFF_SHEETS.values():

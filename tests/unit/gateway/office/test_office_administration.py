@@ -171,7 +171,6 @@ def test_devices_are_retired_and_revoked_after_a_preview(browser, venue):
     assert re.search(r"Bar A reader .* REVOKED .* Bar B reader .* retired", tapmesh(venue, "venue", "show"))
 
 
-@pytest.mark.full
 def test_revoked_device_is_marked_as_found_and_missing_again(browser, venue):
     enrol(venue, "Bar A")
     address = "/devices/remove?device=Bar+A"
@@ -210,7 +209,6 @@ def test_page_retires_a_device_that_only_the_logs_know(browser, venue):
     assert "Bar A is retired" in browser.confirm(preview).text
 
 
-@pytest.mark.full
 def test_buttons_lead_from_a_taken_name_to_a_permanent_write_off(browser, venue):
     enrol(venue, "Bar A")
     refused = browser.submit(browser.get("/devices"), "/devices/add", name="bar a", role="reader")
@@ -222,7 +220,6 @@ def test_buttons_lead_from_a_taken_name_to_a_permanent_write_off(browser, venue)
     assert "Written off permanently: Bar A" in browser.confirm(preview).text
 
 
-@pytest.mark.full
 def test_running_office_does_not_ask_to_be_started(browser, venue):
     with browser.office.sync.paused():
         enrol(venue, "Bar A")

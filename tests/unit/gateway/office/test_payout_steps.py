@@ -1,7 +1,5 @@
 from types import SimpleNamespace
 
-import pytest
-
 from gateway.office.payout_steps import Status, payout_steps
 from mesh.office.payouts.directory import DirectoryOffice
 from mesh.payments.views.wristbands.number import wristband_number
@@ -26,7 +24,6 @@ def test_return_of_an_earlier_transfer_needs_a_claim_but_does_not_hold_up_an_exp
     assert steps["export"].status is Status.NEXT and steps["submit"].text.endswith("three.")
 
 
-@pytest.mark.full
 def test_claim_with_nothing_due_leaves_no_step_open_but_one_that_is_held_back_does(tmp_path, monkeypatch):
     def claim(*claims):
         rows = "".join(f"\n{wristband_number(band.card)},Ann,{account}" for band, account in claims)

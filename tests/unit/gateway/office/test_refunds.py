@@ -100,7 +100,6 @@ def test_organisers_refund_reverses_its_sales_and_vat(event):
     assert event.journal() == before
 
 
-@pytest.mark.full
 def test_two_offices_and_an_offline_bar_return_the_price_once(event, tmp_path):
     (sale,) = event.buy(BEER, BEER, CUP)
     for home, amount in (shutil.copytree(event.home, tmp_path / "copy"), "9"), (event.home, "8"):
@@ -114,7 +113,6 @@ def test_two_offices_and_an_offline_bar_return_the_price_once(event, tmp_path):
     assert event.journal()[Figure.OWED_TO_GUESTS] == -200_00
 
 
-@pytest.mark.full
 def test_command_refuses_what_does_not_fit_and_can_be_cancelled(event):
     (sale,) = event.buy(BEER)
     event.guest.void(event.bar.log, sale, 1_00)

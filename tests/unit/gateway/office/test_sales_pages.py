@@ -181,7 +181,6 @@ def test_z_report_says_what_is_wrong_or_left_out(event, browser):
     assert "register is unknown" in browser.get("/sales/z-report").text
 
 
-@pytest.mark.full
 def test_z_report_leaves_out_invalid_entries_also_after_the_index_has_grown(tmp_path):
     bar = (event := TraderEvent(tmp_path)).bars[0]
     sell(bar, ANNA, (BEER,), cash(1))  # Its lines and tenders differ.

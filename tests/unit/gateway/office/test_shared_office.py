@@ -24,8 +24,6 @@ from tests.support.guest_page import IBAN, OTHER_IBAN, create_office
 from tests.support.office import JARGON, OfficeBrowser, running_office
 from tests.support.team_event import HOLDER, TICKET, UNUSED_TICKET, TeamEvent
 
-pytestmark = pytest.mark.full
-
 
 def routes(method, paths):
     return {(method, path) for path in paths.split()}
@@ -90,10 +88,12 @@ def admitted_routes(browser, form, **headers):
 
 
 @pytest.mark.parametrize("role", ALLOWED)
+@pytest.mark.full
 def test_role_has_exactly_its_routes(laptop, team, role):
     assert admitted_routes(team[role], form_of(laptop, role)) == ALLOWED[role]
 
 
+@pytest.mark.full
 def test_browser_without_a_confirmed_pairing_has_no_route(laptop):
     with laptop.paired("Removed", "manager") as removed:
         form = form_of(laptop, "Removed")
@@ -206,6 +206,7 @@ def test_list_of_changes_keeps_no_pin_or_bank_details(event, laptop):
     assert pin not in stored and HOLDER not in stored
 
 
+@pytest.mark.full
 def test_pages_say_who_gets_what_without_jargon(tmp_path):
     with TeamEvent(tmp_path) as event, running_office(event.office) as laptop:
         lost = f"/wristbands?number={event.lost_number}"
@@ -222,6 +223,7 @@ def test_pages_say_who_gets_what_without_jargon(tmp_path):
     assert [address for address, text in pages.items() if JARGON.search(text)] == []
 
 
+@pytest.mark.full
 def test_manager_is_told_that_another_has_decided_the_case_meanwhile(tmp_path):
     with (
         TeamEvent(tmp_path) as event,

@@ -10,8 +10,6 @@ import pytest
 from tests.support.guest_page import create_office
 from tests.support.office import running_office
 
-pytestmark = pytest.mark.full
-
 
 @pytest.fixture
 def venue(tmp_path, monkeypatch):

@@ -41,7 +41,6 @@ def test_equal_evidence_has_equal_bytes_wherever_it_is_made():
     assert prove_fork(GENESIS, OTHER, ONE, VENUE.root) == PROOF
 
 
-@pytest.mark.full
 @pytest.mark.proves("B2")
 def test_no_byte_of_a_proof_can_be_changed():
     for at in range(len(BODY)):

@@ -115,7 +115,6 @@ async def test_browser_with_little_room_uploads_oldest_first_and_returns_for_the
         assert await visit(browser, b) == ["Delivered"]
 
 
-@pytest.mark.full
 async def test_full_phone_drops_nothing_undelivered_and_leaves_no_hole(authority, serving, monkeypatch):
     written, _ = [await write_runs(serving, directory, 8) for directory in "ab"]
     limit_chunks(monkeypatch, 6)
@@ -183,7 +182,6 @@ def test_page_is_served_under_asyncio_until_the_node_closes(serving):
     asyncio.run(main())
 
 
-@pytest.mark.full
 async def test_refused_untrusted_entries_are_not_awaited_until_a_revocation_keeps_them(authority, serving, browser):
     async with serving("a") as a, serving("b") as b, serving("c") as c:
         entries = await c.append_many(KIND, [bytes(30_000)] * 60)

@@ -102,7 +102,6 @@ async def test_confirmations_survive_restarts_until_they_are_in_doubt(start, aut
         assert a.status().unconfirmed == 3
 
 
-@pytest.mark.full
 async def test_unreachable_peer_is_an_error_until_it_connects_by_any_route(start, port):
     async with start("a", port) as a:
         for returned in (start("b", port=port), start("b", a.port)):

@@ -49,7 +49,6 @@ def test_write_off_pays_the_trader_once_even_if_the_reader_is_found(event, mac_k
     assert event.books() == (219_00, 0, 30_00)
 
 
-@pytest.mark.full
 def test_taps_that_could_be_either_traders_wait_for_a_night(event):
     event.run("assign", "Crepes", "Bar A", "--from-night", 2)
     event.sell_unseen(7_00)
@@ -126,7 +125,6 @@ def test_dead_readers_void_is_no_top_up_at_a_dead_till(event):
     assert event.books() == (195_00, 0, 0)
 
 
-@pytest.mark.full
 def test_manager_tells_a_small_top_up_from_a_void(event):
     reader = Stall(event, "Cart", event.venue.device("Cart", Role.READER))
     event.run("assign", "Crepes", "Cart")
@@ -157,7 +155,6 @@ def test_manager_tells_a_small_top_up_from_a_void(event):
     assert event.due() == {"Tacos": 0, "Kiosk": -20_00, "Crepes": 28_00}
 
 
-@pytest.mark.full
 def test_a_top_up_of_either_of_two_lost_tills_counts_for_the_organiser(event):
     reader = Stall(event, "Cart", event.venue.device("Cart", Role.READER))
     event.guest.top_up(event.dead.log, 20_00)
@@ -168,7 +165,6 @@ def test_a_top_up_of_either_of_two_lost_tills_counts_for_the_organiser(event):
     assert "count for the organiser" in event.command("adjust", "missing-taps", "--decide=accept", "--count-as=cash")
 
 
-@pytest.mark.full
 def test_an_earlier_choice_stays_with_its_own_gap_until_it_is_replaced(event):
     def accept(*options):
         event.command("adjust", "missing-taps", "--decide=accept", "--wristband", event.number, *options)
@@ -184,7 +180,6 @@ def test_an_earlier_choice_stays_with_its_own_gap_until_it_is_replaced(event):
     assert accept("--count-as=cash") == accept() == {(0, -200_00), (0, -5_00)}
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("choice", "amounts"), [("sales", (200_00, 0)), ("cash", (0, -200_00))])
 def test_manager_tells_a_last_sale_from_a_cash_payout(event, choice, amounts):
     event.guest.sell(event.dead.log, 200_00)
@@ -228,7 +223,6 @@ def test_manager_decides_on_a_stolen_tills_taps(event, has_arrived, verdict, bal
     assert event.books()[:2] == (balance, 0)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("rules", [RULES_ADJUSTMENTS, RULES_LATEST])
 def test_cancelled_sale_after_an_accepted_untrusted_one_holds_back_no_payout(tmp_path, rules):
     event = Mishap(tmp_path, rules)
@@ -400,7 +394,6 @@ def test_only_unclaimed_balances_expire(event):
     assert event.books() == (208_00, 0, 0)
 
 
-@pytest.mark.full
 def test_disputed_and_twice_replaced_wristbands_expire_only_once_nobody_waits(event):
     cloned, first, second = (Wristband(event.venue, number) for number in (2, 3, 4))
     cloned.issue(event.till.log, 50_00)

@@ -129,7 +129,6 @@ def test_verify_needs_only_the_venues_certificate(scene, tmp_path):
         assert "does not prove a double spend" in run("verify", proof, "--root", root, exit_code=3)
 
 
-@pytest.mark.full
 def test_resolve_signs_once_and_explains_refusals(scene, tmp_path, monkeypatch):
     monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
     office, number = office_with(scene, tmp_path / "office"), wristband_number(scene.band.card)
@@ -149,7 +148,6 @@ def test_resolve_signs_once_and_explains_refusals(scene, tmp_path, monkeypatch):
     assert "--newest-rules" in run("resolve", number, "write-off", "--venue", old, *OFFLINE, exit_code=2)
 
 
-@pytest.mark.full
 def test_history_names_the_taps_that_resolve_disputes(scene, tmp_path, monkeypatch):
     monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
     band = Wristband(VENUE, 2)
@@ -204,7 +202,6 @@ def test_wristband_is_found_by_number_or_top_up_on_a_device_a_ledger_and_at_the_
         assert problem in run("find", *arguments, *device, exit_code=2)
 
 
-@pytest.mark.full
 def test_missing_top_up_is_credited_once_and_only_for_a_former_till(scene, tmp_path, monkeypatch):
     monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
     office, number = office_with(scene, tmp_path / "office"), wristband_number(scene.band.card)

@@ -136,7 +136,6 @@ def test_commands_that_retire_and_revoke_print_run(office):
     assert printed_commands(run_as_printed(revoke)) == [publish]
 
 
-@pytest.mark.full
 def test_write_off_takes_several_names_and_signs_again_only_when_more_has_arrived(office):
     a, _, _ = office.bars("Bar A", "Spare 1", "Spare 2")
     text = office.run("write-off", "Spare 1", "Spare 2", "Spare 1", "Bar A", "--night", "1")
@@ -162,7 +161,6 @@ def test_tonight_is_the_first_night_that_waits_even_for_a_closed_bar(office):
     assert office.report(1).is_complete
 
 
-@pytest.mark.full
 def test_refusals_sign_nothing(office):
     office.bars("Bar A")
     for words, cause in (
@@ -178,7 +176,6 @@ def test_refusals_sign_nothing(office):
     assert office.signed() == []
 
 
-@pytest.mark.full
 def test_event_ends_moves_its_end_and_resumes(office):
     a, b = office.bars("Bar A", "Bar B")
     a.sell(), a.close(), b.close(), a.open(), a.sell()
@@ -207,7 +204,6 @@ def test_undo_withdraws_the_marks_of_two_offices(office):
         assert holdings.views.closes.last_night() is None
 
 
-@pytest.mark.full
 def test_archive_warns_when_it_is_not_of_the_night_shown(office):
     (a,) = office.bars("Bar A")
     a.sell(), a.close(), a.open(), a.sell()

@@ -72,7 +72,6 @@ def test_limits_leave_the_rest_for_the_next_run(desk, bands):
     assert "no signed run awaits" in export(desk, "--all", code=2)
 
 
-@pytest.mark.full
 def test_interrupted_export_of_all_runs_is_finished_by_repeating_it(desk, bands, monkeypatch):
     claim(desk, bands, *[f"Ann;{IBAN}"] * 4)
     assert len(desk.json("run", "--sign", "--max-transfers=1", "--all")["runs"]) == 4
@@ -121,7 +120,6 @@ def test_missing_address_is_asked_for_and_a_later_payer_changes_no_released_file
     assert OTHER_IBAN.encode() not in (desk.venue / "claims.db").read_bytes()
 
 
-@pytest.mark.full
 def test_run_with_the_first_terms_is_exported_again_after_a_restore(desk, bands, monkeypatch):
     rows = f"Νίκος;{BRITISH};NWBKGB2L", f"Deb;{AMERICAN};CHASUS33;1 Main St"
     with monkeypatch.context() as earlier_version:
@@ -169,7 +167,6 @@ def test_returns_are_read_from_a_list_and_their_guests_are_to_be_contacted(desk,
     ]
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("order", [1, -1])
 def test_bic_that_is_added_later_changes_no_file_in_any_order_of_the_lists(desk, bands, order):
     lists = [
@@ -218,7 +215,6 @@ def import_again(desk, path):
     return output
 
 
-@pytest.mark.full
 def test_a_statement_records_its_returns_once(desk, bands, sent, tmp_path):
     entries = single(sent[10], "10.00", "AC04"), single(sent[20], "17.00", "AC01"), single("ab" * 16, "30.00")
     debit = single(sent[30], "30.00", direction="DBIT")
@@ -240,7 +236,6 @@ def test_a_statement_records_its_returns_once(desk, bands, sent, tmp_path):
     assert "is recorded as returned" in desk.run("returned", sent[10]) and states(desk)[0] == "returned"
 
 
-@pytest.mark.full
 def test_debits_are_compared_with_the_run_and_change_nothing(desk, sent, tmp_path):
     run = desk.json("list")["runs"][0]["run"]
 
@@ -291,7 +286,6 @@ def test_credits_that_are_no_returns_restore_nothing(desk, sent, tmp_path):
     assert "another amount: 2" in import_again(desk, path)
 
 
-@pytest.mark.full
 def test_pending_return_and_later_reversal_are_reported_and_their_advice_works(desk, sent, tmp_path):
     (path := tmp_path / "camt.xml").write_bytes(statement(single(sent[10], "10.00", "AC04", status="PDNG")))
     assert "they are pending: 1" in import_again(desk, path)
@@ -303,7 +297,6 @@ def test_pending_return_and_later_reversal_are_reported_and_their_advice_works(d
     assert "corrected them to paid" in import_again(desk, path) and states(desk)[0] == "released"
 
 
-@pytest.mark.full
 def test_id_in_free_text_counts_only_in_a_marked_return(desk, sent, tmp_path):
     def quoting(euros, reason):
         text = f"</Refs><RmtInf><Ustrd>EREF+{sent[euros]}</Ustrd></RmtInf>".encode()
@@ -314,7 +307,6 @@ def test_id_in_free_text_counts_only_in_a_marked_return(desk, sent, tmp_path):
     assert states(desk) == ["returned", "released", "released"]
 
 
-@pytest.mark.full
 def test_unclear_list_needs_the_option_or_an_answer(desk, sent, tmp_path, monkeypatch):
     (path := tmp_path / "list.csv").write_text(f"EREF;Amount\n{sent[10]};10.00 €", "utf-8")
     assert "add --all-returned" in desk.run("returned", "--from", path, code=2)
@@ -327,7 +319,6 @@ def test_unclear_list_needs_the_option_or_an_answer(desk, sent, tmp_path, monkey
     assert states(desk) == ["returned", "returned", "released"]
 
 
-@pytest.mark.full
 def test_a_wrong_cancellation_is_corrected_before_the_next_run_is_exported(desk, sent):
     run = desk.json("list")["runs"][0]["run"]
     assert "neither a returned transfer nor a cancelled" in desk.run("paid", run, code=2)
@@ -341,7 +332,6 @@ def test_a_wrong_cancellation_is_corrected_before_the_next_run_is_exported(desk,
     assert "neither" in desk.run("paid", run, code=2), "a run's returns may be genuine"
 
 
-@pytest.mark.full
 def test_a_wrong_return_that_was_paid_again_becomes_a_loss_in_the_summary(desk, bands, sent):
     desk.run("returned", sent[10])
     claim(desk, bands, f"Ann;{OTHER_IBAN}")
@@ -354,7 +344,6 @@ def test_a_wrong_return_that_was_paid_again_becomes_a_loss_in_the_summary(desk, 
     assert desk.json("run")["payments"] == desk.json("run")["held_back"] == []
 
 
-@pytest.mark.full
 def test_a_wrong_return_has_not_left_while_a_replacement_has_it(desk, sent):
     desk.run("returned", sent[30])
     old, new = Wristband(desk.event.venue, 13), Wristband(desk.event.venue, 20)
@@ -366,7 +355,6 @@ def test_a_wrong_return_has_not_left_while_a_replacement_has_it(desk, sent):
     assert "EUR 10.00 has left these wristbands" in desk.run("paid", sent[30])
 
 
-@pytest.mark.full
 def test_nothing_is_recorded_in_a_dry_run_or_if_declined(desk, sent, monkeypatch):
     run = desk.json("list")["runs"][0]["run"]
 

@@ -99,7 +99,6 @@ def test_a_released_run_has_one_file_and_a_returned_claim_is_not_paid_again(ende
     assert ended.json("run")["total_minor"] == 37_00
 
 
-@pytest.mark.full
 def test_cancelling_keeps_the_claim_and_a_claim_rejected_after_signing_is_left_out(ended):
     ended.import_rows(f"Ann,{IBAN}")
     first = ended.json("run", "--sign")["run"]
@@ -162,7 +161,6 @@ def test_a_run_and_the_night_report_name_a_charge_for_a_voided_purchase(desk):
     assert (plan["total_minor"], plan["held_back"]) == (57_00, [])
 
 
-@pytest.mark.full
 def test_a_credit_after_a_charge_is_held_back_once_and_explained(desk):
     event, old = desk.event, desk.event.issue(2, 33_50)
     event.till.time_ms = event.bar.time_ms + 60_000
@@ -215,7 +213,6 @@ def unanswered_and_expiring(desk):
     return journal.unanswered_claims, -sum(expiry.wristband_minor for expiry in expiries)
 
 
-@pytest.mark.full
 def test_a_claim_with_a_replaced_number_stops_the_expiry_and_is_paid_once_if_chosen(desk, request):
     event = desk.event
     between = Wristband(event.venue, 2)
@@ -264,7 +261,6 @@ def test_a_returned_transfer_is_paid_again_once_or_rejected(ended):
     assert ended.json("run")["total_minor"] == 37_00
 
 
-@pytest.mark.full
 def test_a_restored_office_learns_from_the_page_which_claims_were_rejected(ended):
     event, store = ended.event.open_page(), ended.venue / "claims.db"
     Guest(event).claim(OTHER_IBAN, "A Thief")
@@ -279,7 +275,6 @@ def test_a_restored_office_learns_from_the_page_which_claims_were_rejected(ended
         assert ended.json("run", "--page", page)["total_minor"] == 37_00, "a rejection can still be undone"
 
 
-@pytest.mark.full
 def test_claims_that_the_page_has_merely_lost_are_still_paid(ended):
     event = ended.event.open_page()
     Guest(event).claim()
@@ -318,7 +313,6 @@ def test_more_entries_than_fit_one_batch_are_appended(desk):
     assert max(head.seq for heads in desk.ledger_heads().values() for head in heads) == len(entries)
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("is_signed_before_copy", [False, True])
 def test_run_that_was_lost_with_office_and_ledger_is_not_paid_again(ended, tmp_path, is_signed_before_copy):
     confirm_moved(ended.venue)
@@ -347,7 +341,6 @@ def test_run_that_was_lost_with_office_and_ledger_is_not_paid_again(ended, tmp_p
     assert len({path.read_bytes() for path in tmp_path.rglob("*.xml")}) == 1
 
 
-@pytest.mark.full
 def test_original_office_asks_for_earlier_runs_if_another_ledger_acknowledged_the_sales(ended):
     ended.import_rows(f"Ann,{IBAN}")
     ended.run("run", "--sign")
@@ -361,7 +354,6 @@ def test_original_office_asks_for_earlier_runs_if_another_ledger_acknowledged_th
     assert not answer.exists(), "repeating an old run says nothing about later ones"
 
 
-@pytest.mark.full
 def test_office_that_cannot_tell_a_copy_asks_for_earlier_runs_despite_an_earlier_answer(ended, monkeypatch):
     monkeypatch.setattr("mesh.shell.system.file_identity._read_birth_ns", lambda path: 0)
     confirm_moved(ended.venue)

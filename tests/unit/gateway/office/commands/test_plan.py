@@ -90,7 +90,6 @@ def test_same_venue_by_options_gives_the_same_figures(example):
         ("--blackout", "gate=5m/30m"),
     ],
 )
-@pytest.mark.full
 def test_option_overrides_the_file(example, options):
     assert figures(str(example), *options) != figures(str(example))
 

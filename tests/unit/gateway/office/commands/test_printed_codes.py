@@ -66,7 +66,6 @@ def test_sample_reveals_a_wrong_list_and_a_corrected_one_replaces_it(desk, numbe
     assert "11.00" in Guest(desk.event).post({"code": FIRST}).text
 
 
-@pytest.mark.full
 def test_older_copy_of_the_office_leaves_the_pages_codes_and_an_empty_page_gets_them_again(desk, numbers):
     (first, second), store = ({uid: code} for uid, code in CODES.items()), desk.venue / "claims.db"
     with serving(desk.event.server) as page:
@@ -82,7 +81,6 @@ def test_older_copy_of_the_office_leaves_the_pages_codes_and_an_empty_page_gets_
         assert "Sent it 1 printed code" in desk.run("fetch", "--page", page)
 
 
-@pytest.mark.full
 def test_page_shows_a_competing_claim_that_only_the_office_knows(ended):
     guest = Guest(ended.event.open_page())
     assert "will be transferred" in guest.claim(IBAN).text
@@ -96,7 +94,6 @@ def test_page_shows_a_competing_claim_that_only_the_office_knows(ended):
     assert "will be transferred" in guest.sign_in().text and "held back" not in guest.page.text
 
 
-@pytest.mark.full
 def test_rejection_while_the_page_is_down_reaches_it_with_the_next_fetch(ended):
     guest = Guest(ended.event.open_page())
     guest.claim(IBAN)

@@ -83,7 +83,6 @@ def document(issued, suffix):
     return Path(issued["evidence"]).with_suffix(suffix).read_text("utf-8-sig")
 
 
-@pytest.mark.full
 def test_dead_bars_taps_are_paid_once_even_if_it_returns(event):
     early = event.issue()["Anna"]
     assert early["provisional"] and "at least EUR 8.50 in taps that are not posted" in document(early, ".html")
@@ -111,7 +110,6 @@ def journal_due(event):
         return -read_journal(holdings).balances()[due_to("Anna")]
 
 
-@pytest.mark.full
 def test_lost_tills_credits_are_withheld_until_the_treasurer_records_what_it_took(event):
     assert "no reconstructed credits" in event.run("taken", "Bar A", "0", code=2)
     fill_gaps(event)

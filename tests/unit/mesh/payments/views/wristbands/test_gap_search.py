@@ -141,7 +141,6 @@ def test_money_paid_by_hand_is_not_paid_again_after_an_offline_reissue(scene):
     assert scene.owed(new) == 5000
 
 
-@pytest.mark.full
 def test_totals_include_more_than_a_thousand_wristbands(scene):
     bands = [Wristband(VENUE, number) for number in range(10, 1011)]
     for band in bands:
