@@ -11,7 +11,8 @@ BIN := .venv/bin
 ARGS ?=
 WORKERS = $(shell nproc)
 # More workers than cores: many slow tests wait for programs, or until a network notices something.
-presubmit test-full: WORKERS = $(shell expr $$(nproc) \* 5 / 2)
+presubmit: WORKERS = $(shell expr $$(nproc) \* 3 / 2)
+test-full: WORKERS = $(shell expr $$(nproc) \* 5 / 2)
 REPORTS := build/reports
 PYTEST = -m pytest -n $(WORKERS) --dist worksteal --durations=10 --durations-log=$(REPORTS)/$@.jsonl --junitxml=$(REPORTS)/$@.xml
 QUICK_TESTS := --tier=quick --hypothesis-profile=quick

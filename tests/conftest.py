@@ -26,7 +26,7 @@ pytest_plugins = [
     for name in ("durations", "selection", "balancing", "examples", "scheduling", "scratch", "skips", "timeouts")
 ]
 
-# `make test` (quick) and `make test-full` (default) are derandomised, so their failures repeat; `make soak` searches.
+# Only `make soak` searches. The other profiles are derandomised, so their failures repeat.
 settings.register_profile("default", deadline=None, derandomize=True, print_blob=True)
 settings.register_profile("quick", settings.get_profile("default"), max_examples=20)
 settings.register_profile("mutants", settings.get_profile("quick"), phases=[Phase.explicit, Phase.generate])

@@ -1,4 +1,4 @@
-# The quick tests on the oldest and newest supported Python, the library's on Windows and macOS, and `.ci/run` in shards.
+# `make presubmit` on the oldest and newest supported Python, the library's tests on Windows and macOS, and `.ci/run` in shards.
 # This has not run on GitHub yet.
 name: CI
 
@@ -30,8 +30,7 @@ jobs:
           python-version: ${{ matrix.python }}
       - name: Let Chromium create its sandbox # Ubuntu 24.04 denies user namespaces to ordinary users.
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: make check check-js docs
-      - run: make test
+      - run: make presubmit
 
   library:
     runs-on: ${{ matrix.system }}

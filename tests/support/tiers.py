@@ -1,4 +1,4 @@
-"""Split a parameter sweep between `make test`, `make test-full` and `make soak`."""
+"""Split a parameter sweep between its folder's tier, `make test-full` and `make soak`."""
 
 import math
 
