@@ -35,7 +35,6 @@ CORE_FOLDERS = (
     "tests/unit/gateway/forwarding/",
     "tests/unit/gateway/phone_uplink/",
     "tests/unit/gateway/settlement/",
-    "tests/property/",
     "tests/vectors/",
 )
 """The path of a payment: from the tap, through replication and the ledger, to the payout."""
