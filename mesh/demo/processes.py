@@ -76,6 +76,7 @@ class ChildProcess:
     errors: bytearray = field(default_factory=bytearray)
     _changed: trio.lowlevel.ParkingLot = field(default_factory=trio.lowlevel.ParkingLot)
     _ended: bool = False
+    _was_stopped: bool = False
 
     async def read_output(self) -> None:
         assert self.process.stdout is not None and self.process.stderr is not None
@@ -145,8 +146,15 @@ class ChildProcess:
         await self.process.stdin.send_all(line.encode() + b"\n")
         return mark
 
+    async def fail_on_crash(self) -> None:
+        """Raise :class:`DemoFailed` if the process fails by itself, because the others would wait for it in vain."""
+        await self.wait_for(lambda _: False)  # Its error output is complete only then.
+        if await self.process.wait() != 0 and not self._was_stopped:
+            raise DemoFailed("; ".join([f"{self.name} stopped unexpectedly", *self.complaints()]))
+
     async def stop(self) -> None:
         """Terminate the process, and kill it if it does not exit in time."""
+        self._was_stopped = True
         if self.process.returncode is None:
             self.process.terminate()
             with trio.move_on_after(STOP_S_MAX):
@@ -156,6 +164,7 @@ class ChildProcess:
 
     async def kill(self) -> None:
         """Kill the process, to simulate a power cut."""
+        self._was_stopped = True
         self.process.kill()
         await self.process.wait()
 

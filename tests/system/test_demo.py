@@ -13,9 +13,11 @@ import sys
 from pathlib import Path
 
 import pytest
+import trio
 from click.testing import CliRunner
 
 from mesh.cli import main
+from mesh.demo.acts import CloneDemo
 from mesh.demo.play import play_demo
 from tests.support.browser.chromium import Chromium
 from tests.support.deadline import DEADLINE_S
@@ -70,6 +72,18 @@ def test_without_a_courier_the_third_tap_goes_green(play, tmp_path):
     assert not figures["declined_after_proof"]
     assert figures["settled"]["amount_minor"] == figures["greens_minor"] > 0
     assert not (tmp_path / "case.cbor").exists()
+
+
+@pytest.mark.full
+def test_crash_of_a_program_that_is_not_awaited_ends_the_demo(forked_modules, monkeypatch):
+    async def crash(demo):
+        demo.launcher.children["Bar D"].process.kill()
+        await trio.sleep_forever()
+
+    monkeypatch.setattr(CloneDemo, "clone_spends", crash)
+    result = CliRunner().invoke(main, ["demo"], catch_exceptions=False)
+    assert result.exit_code == 1
+    assert "Bar D stopped unexpectedly" in result.stderr
 
 
 @pytest.mark.full
