@@ -28,6 +28,7 @@ from tests.support.processes.event import unpack_event
 from tests.support.processes.payouts import execute
 from tests.support.processes.programs import eventually
 from tests.support.ticket_shop import code_of
+from tests.support.wording import ClaimStatus
 
 pytestmark = pytest.mark.full
 PAID_OUT = {"ann": 2350, "bob": 1850, "cem": 2300, "deb": 1800, "eve": 800, "fay": 1350}
@@ -70,4 +71,4 @@ def test_remaining_credit_loads_once_and_every_guest_is_paid_once(event, tmp_pat
     transfers = [*execute(tmp_path / "bank").values(), *execute(tmp_path / "later").values()]
     assert sorted(transfers) == sorted((ACCOUNTS[guest], minor) for guest, minor in PAID_OUT.items())
     eventually(lambda: totals(event, *names) == [16500, 2750, sum(PAID_OUT.values()), 1500, 500, 200, 1100])
-    event.visit_page("ann").sees("Transfer sent")
+    event.visit_page("ann").sees(ClaimStatus.SENT)

@@ -20,6 +20,7 @@ from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.errors import StorageError
 from mesh.testing.disk import Disk, Fate, simulated_disk
 from tests.ondisk.old_books import build_ledger, build_logs
+from tests.support.wording import Effect
 
 OLD: Final = Path(__file__).parent / "003_old_books" / "settlement.db"
 ROOT: Final = build_logs()[0].root
@@ -129,7 +130,7 @@ def damage(statement: str) -> Callable[[Path], None]:
 def test_damaged_entry_is_reported_and_aborts_the_rebuild(path: Path, harm: Callable[[Path], None]) -> None:
     harm(path)
     before = lines_of(apsw.Connection(str(path)))
-    with pytest.raises(LedgerDamaged, match=r"'\w+.*, log [0-9a-f]{32}.*Nothing was changed.*backup"):
+    with pytest.raises(LedgerDamaged, match=rf"'\w+.*, log [0-9a-f]{{32}}.*{Effect.NOTHING_CHANGED}.*backup"):
         SqliteLedger(path, ROOT)
     assert lines_of(apsw.Connection(str(path))) == before
 

@@ -98,3 +98,4 @@ class NightVerdict(_Words):
     OPEN = "{count} of {total} registers are open"
     ACCOUNTED_FOR = "{count} of {total} registers are accounted for"
     COMPLETE = "Night {night} is complete"
+    COMPLETE_IN_CLOSING = "Night {night}: complete"

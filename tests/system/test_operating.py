@@ -18,6 +18,7 @@ import pytest
 from tests.support.network.lan import may_make_namespaces
 from tests.support.processes.launchers import install_command
 from tests.support.processes.manual import ADDRESSES, DOCS, POSTGRESQL_PAGE, Machines, blocks, read_pages
+from tests.support.wording import NightVerdict
 
 PREPARE = "event limits prices permissions stock vouchers enrolment".split()
 FIRST_NIGHT = "boards office top-ups selling monitoring".split()
@@ -83,7 +84,7 @@ def test_manual_runs_from_setup_to_closing(
     assert "1 code for 3 devices" in printed
     assert "CANNOT BE RECOVERED" in printed
     assert "Wristbands: 1. Taps: 2." in printed
-    assert "COMPLETE: Night 1 is complete" in printed and "night-1.zip is valid" in printed
+    assert f"COMPLETE: {NightVerdict.COMPLETE.format(night=1)}" in printed and "night-1.zip is valid" in printed
     assert "The ledger balances." in printed
     assert "every signature, role and hash link is valid" in printed
 

@@ -7,6 +7,7 @@ from tests.support.couriers.phones import PAGE, PHONE, bars, done_at, phone
 from tests.support.processes.commands import READER
 from tests.support.processes.readers import NFC_PORT, stop, stored_logs, stored_tap_ids
 from tests.support.releases import unpack
+from tests.support.wording import Courier
 
 __all__ = ["bars", "phone"]
 pytestmark = pytest.mark.full
@@ -51,7 +52,7 @@ def top_up(bar):
     bar.pay("topup 20.00")
 
 
-def until_carrying(page, amount, word="GO TO A GATEWAY"):
+def until_carrying(page, amount, word=Courier.GO_TO_ANY_GATEWAY):
     text = "document.querySelector('#{}').textContent".format
     page.until(f"{text('word')} === {word!r} && {text('sum')} === {amount!r}")
 
@@ -147,7 +148,7 @@ def test_either_page_carries_between_a_released_bar_and_this_version(release, fi
         phone.walk(zone)
         page.until(f"here?.place === 'bar {zone}' && state === here.state")
     assert north.paid <= stored_tap_ids(south) and south.paid <= stored_tap_ids(north)
-    until_carrying(page, "40.00", "GO TO A GATEWAY" if first == "north" else "TO THE GATE")
+    until_carrying(page, "40.00", Courier.GO_TO_ANY_GATEWAY if first == "north" else "TO THE GATE")
     if first == "north":
         derived = page.run("summaries.find(summary => summary.place === 'bar south').text").split()
         assert {name.split(".")[0] for name in derived} >= set(stored_logs(north)), "the page derives its summary"

@@ -28,6 +28,7 @@ from tests.support.demo import check_case, interrupted_demo, listening_hosts
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import eventually, parse_event, run_ok
+from tests.support.wording import Button
 
 __all__ = ["hold_panels"]
 
@@ -149,12 +150,12 @@ class RandomVisitor(Visitor):
         self.wristbands.append("Blue clone")
 
     def top_up(self, wristband="Pink"):
-        self.transact("Till", ("2", "0", "Top up"), 2000, wristband)
+        self.transact("Till", ("2", "0", Button.TOP_UP), 2000, wristband)
 
     def buy(self):
         bar = self.random.choice(list(MENUS))
         product, price = self.random.choice(list(MENUS[bar].items()))
-        self.transact(bar, (product, "Pay"), price, self.random.choice(self.wristbands))
+        self.transact(bar, (product, Button.PAY), price, self.random.choice(self.wristbands))
 
     def transact(self, register, buttons, amount_minor, wristband):
         first_try, loses_power = self.random.choice(("tap", "pull")), self.random.random() < 0.4
@@ -255,8 +256,8 @@ def test_keyboard_alone_tops_up_and_starts_again(browser, served, monkeypatch):
     visitor.wait_until_ready()
     assert not first.programs.site.exists()
     assert all(child.process.returncode is not None for child in first.programs.children.values())
-    visitor.pay("Till", ("1", "5", "Top up"), "Blue")
-    visitor.pay("Main Bar", ("Cola", "Pay"), "Blue")
+    visitor.pay("Till", ("1", "5", Button.TOP_UP), "Blue")
+    visitor.pay("Main Bar", ("Cola", Button.PAY), "Blue")
     visitor.sees("#sales", "EUR 6.00")
     visitor.order("Beach Bar", "Cup back", "Refund")
     assert visitor.present("tap", "Blue", "Beach Bar") == "Approved"
@@ -286,9 +287,9 @@ def test_ticket_is_loaded_once_and_brings_no_cash(browser, served):
     till.reads("This ticket's credit is used.")
     assert re.search(rf"EUR 25\.00 was loaded at Till, [\d-]+ \d\d:\d\d, onto wristband {number}\.", till.text("body"))
     assert visitor.present("tap", "Pink", "Till") == ""
-    visitor.order("Till", "2", "0", "Top up")
+    visitor.order("Till", "2", "0", Button.TOP_UP)
     assert visitor.present("tap", "Pink", "Till") == "Approved"
-    visitor.order("Main Bar", "Cola", "Pay")
+    visitor.order("Main Bar", "Cola", Button.PAY)
     assert visitor.present("tap", "Blue", "Main Bar") == "Approved"
     visitor.sees("#sales", "EUR 6.00")
     visitor.click("resend")
@@ -319,7 +320,7 @@ def test_cut_off_bar_settles_only_while_the_phone_has_mobile_data(browser, serve
 
     for before, after in (("EUR 0.00", "EUR 9.00"), ("EUR 9.00", "EUR 18.00")):
         visitor.switch("mobile data", False)
-        visitor.order("Beach Bar", "Mojito", "Pay")
+        visitor.order("Beach Bar", "Mojito", Button.PAY)
         assert visitor.present("tap", "Blue", "Beach Bar") == "Approved"
         visitor.phone.reads("No connection to the ledger")
         visitor.sees("[data-node='Ledger']", "1 payment behind")

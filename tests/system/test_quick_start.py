@@ -20,6 +20,7 @@ from tests.support.machines.event import Event
 from tests.support.machines.nspawn import machines, router, unavailable_reason, wait_until
 from tests.support.machines.quick_start import Organiser, commands
 from tests.support.machines.register import Register
+from tests.support.wording import NightVerdict
 
 DEVICE_DIRECTORY = "/var/lib/tapmesh/device"
 RETIRED_DIRECTORY = "/var/lib/tapmesh/retired"
@@ -200,7 +201,7 @@ def refuse_to_retire_with_unsettled_sale(site, event):
 def close_night(site, event):
     for bar in site.bars:
         bar.close_night()
-    closing_page = event.office.wait_for("/closing", "Night 1: complete")
+    closing_page = event.office.wait_for("/closing", NightVerdict.COMPLETE_IN_CLOSING.format(night=1))
     archived = event.office.confirm(event.office.submit(closing_page, "/closing/archive"))
     assert "Download night-1.zip" in archived.text
     event.assert_matches(site.laptop, DEVICE_DIRECTORY)

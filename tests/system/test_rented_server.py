@@ -21,6 +21,7 @@ from tests.support.machines.register import Register
 from tests.support.processes.manual import plain_commands, read_pages
 from tests.support.processes.payouts import execute
 from tests.support.supplier import supplier_list
+from tests.support.wording import ClaimStatus, NightVerdict
 
 DOMAIN, CODE, IBAN = "balance.example.org", "K7M2-XW4Q-9B", "DE89370400440532013000"
 DEVICE, HOME = "/var/lib/tapmesh/device", "/home/organiser"
@@ -64,7 +65,7 @@ def sell_and_close(laptop, till, organiser):
         organiser.type(till.machine, set_up, codes["Bar A"])
         event.top_up(till, "ada", 40_00)
         till.close_night()
-        office.wait_for("/closing", "Night 1: complete")
+        office.wait_for("/closing", NightVerdict.COMPLETE_IN_CLOSING.format(night=1))
         wait_until(lambda: till.machine.run(retire, check=False).returncode == 0)
     return event.wristbands["ada"].image.uid
 
@@ -126,5 +127,5 @@ def test_ledger_moves_to_a_server_where_a_guest_claims_and_is_paid(tmp_path, sta
     assert json.loads(at_office(laptop, "tapmesh payouts run --sign --no-mdns --json 2>/dev/null"))["run"]
     at_office(laptop, f"tapmesh payouts export --no-mdns --name Fest --iban {IBAN} --earlier-runs none --out bank")
     assert list(execute(laptop.path(f"{HOME}/bank")).values()) == [(IBAN, 40_00)]
-    wait_until(lambda: "Transfer sent" in visit(laptop, code=CODE), server.journal)
+    wait_until(lambda: ClaimStatus.SENT in visit(laptop, code=CODE), server.journal)
     assert "The guest page is stopped" in server.run(retire).stdout

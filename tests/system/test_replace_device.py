@@ -22,6 +22,7 @@ from tests.support.processes.deployment import (
     stop,
 )
 from tests.support.processes.programs import eventually, run_ok
+from tests.support.wording import NightVerdict
 
 PRICES = b"product,price,bars\nFries,4.00,Truck\nBeer,6.00,Main Bar\n"
 
@@ -108,7 +109,7 @@ def test_replacements_keep_the_menu_the_stock_and_the_trader(tmp_path):
             run_ok(DEVICE, "load", second.directory, "--dir", venue / "manager")
             expect_stock(third, 5)
             write_off(office, broken)
-            office.wait_for("/closing", "Night 1: complete")
+            office.wait_for("/closing", NightVerdict.COMPLETE_IN_CLOSING.format(night=1))
             issued = office.submit(office.get("/traders"), "/traders/statements")
             statement = office.get(next(link for link in issued.links if link.endswith(".csv"))).body.decode()
             sales = dict(re.findall(r",([^,]*),sales,,\w*,([\d.]+),", statement))
@@ -117,4 +118,4 @@ def test_replacements_keep_the_menu_the_stock_and_the_trader(tmp_path):
             third.request("float 100")
             sell_fries(third)
             count_and_close(third, 104)
-            office.wait_for("/closing", "Night 2: complete")
+            office.wait_for("/closing", NightVerdict.COMPLETE_IN_CLOSING.format(night=2))

@@ -11,6 +11,7 @@ from reader.chips.timing import Chip
 from tests.support.hardware.radio import Memory
 from tests.support.machines.nspawn import wait_until
 from tests.support.machines.quick_start import DEVICES
+from tests.support.wording import Figure
 
 PRICES = {"Beer": 455, "Fries": 320}
 
@@ -57,7 +58,7 @@ class Event:
         self.sold[bar.name] += quantity * PRICES[product]
 
     def wait_until_settled(self):
-        self.office.wait_for("/", f" {money(self.sold.total())} in the ledger")
+        self.office.wait_for("/", f" {money(self.sold.total())} {Figure.IN_LEDGER}")
 
     def assert_matches(self, laptop, directory):
         """Compare the books with the ledger in this directory."""

@@ -29,7 +29,7 @@ from tests.support.night.logs import acknowledgements
 from tests.support.office import running_office
 from tests.support.payout_desk import Desk
 from tests.support.settlement.trader_event import BEER, CASH, CUP, FRIES, TIP, Stall, TraderEvent
-from tests.support.wording import Figure
+from tests.support.wording import Figure, NightVerdict
 
 MARKUP = "=<b>Bar & 'C'"
 
@@ -180,7 +180,10 @@ def test_night_is_written_off_archived_and_ended(event, tmp_path):
         page = browser.confirm(
             browser.submit(page, "/closing/sign-off", device=waiting, decision="unused", reason="gone")
         )
-        assert "Night 1: complete" in page.text and command_json(event, "night", "--night", "1")["is_complete"]
+        assert (
+            NightVerdict.COMPLETE_IN_CLOSING.format(night=1) in page.text
+            and command_json(event, "night", "--night", "1")["is_complete"]
+        )
         problems = command_json(event, "night", "--night", "1")["problems"]
         assert next(one["text"] for one in problems if one["code"] == "later_sales") in page.text
         page = browser.confirm(browser.submit(page, "/closing/archive"))

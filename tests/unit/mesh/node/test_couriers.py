@@ -19,6 +19,7 @@ from tests.support.couriers.site import Phone, Place
 from tests.support.library import HOST, forge
 from tests.support.library_mesh import carry
 from tests.support.network.http_clients import ask
+from tests.support.wording import Courier
 
 KIND = APPLICATION_KINDS[0]
 LONG_NAME = "<b>Weather station</b> on the ridge"
@@ -80,19 +81,19 @@ async def test_browser_carries_both_ways_until_every_member_has_everything(autho
     async with serving("a") as a, serving("b") as b, serving("c") as c:
         await a.append_many(KIND, [b"a"] * 300)
         await b.append_many(KIND, [b"b"] * 2)
-        assert await visit(browser, a, b) == ["Ready to carry", "GO TO camp"]
+        assert await visit(browser, a, b) == ["Ready to carry", f"{Courier.GO_TO} camp"]
         assert re.search(r"camp\t.*\t2$", browser.text("#members"))
-        assert await visit(browser, c, a) == ["GO TO camp", "Delivered"]
+        assert await visit(browser, c, a) == [f"{Courier.GO_TO} camp", "Delivered"]
         for node in (a, b, c):
             assert (await bodies(node, "camp"), await bodies(node, "hut")) == ([b"a"] * 300, [b"b"] * 2)
 
         browser.page.run("summaries.forEach((one) => { one.taken -= 100 * 86400e3 })")
         await a.append(KIND, b"months later")
-        assert (await visit(browser, a, b))[-1] == f"GO TO {LONG_NAME}"
+        assert (await visit(browser, a, b))[-1] == f"{Courier.GO_TO} {LONG_NAME}"
 
         await authority.revoke(LONG_NAME, a)
         await a.append(KIND, b"secret")
-        assert (await visit(browser, a, c, b))[::2] == ["GO TO hut", "Delivered"]
+        assert (await visit(browser, a, c, b))[::2] == [f"{Courier.GO_TO} hut", "Delivered"]
         assert b"secret" in await bodies(b, "camp") and b"secret" not in await bodies(c, "camp")
         assert "revoked" in c.status().errors["phones"]
 
@@ -108,9 +109,9 @@ async def test_browser_with_little_room_uploads_oldest_first_and_returns_for_the
             assert [(await anext(events)).body for _ in written] == written
 
         nursery.start_soon(follow)
-        assert await visit(browser, a, b) == ["Ready to carry", "GO TO camp"]
+        assert await visit(browser, a, b) == ["Ready to carry", f"{Courier.GO_TO} camp"]
         browser.page.run("IDBObjectStore.prototype.put = () => { throw new DOMException('', 'QuotaExceededError') }")
-        assert await visit(browser, a) == ["GO TO hut"]
+        assert await visit(browser, a) == [f"{Courier.GO_TO} hut"]
         assert "This phone is full" in browser.text("#remark")
         assert await visit(browser, b) == ["Delivered"]
 
