@@ -11,6 +11,7 @@ from tools.mutants import read_mutants
 
 CONFTEST = """
 from tests.support.suite import selection
+pytest_plugins = [selection.__name__]
 selection.mutant_tests = lambda: {"tests/sim/test_people.py::test_story[paid twice]"}
 """
 SAMPLE_MODULES = {
@@ -48,7 +49,7 @@ SWEEP = "tests/unit/mesh/test_core.py::test_sweep"
 
 def collect(directory, *options):
     """Return pytest's exit code, and the node ids that it selects."""
-    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "tests.support.suite.selection", *options]
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *options]
     environment = os.environ | {"PYTHONPATH": str(TREE)}
     done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
     return done.returncode, [line for line in done.stdout.splitlines() if line.startswith("tests/") and "::" in line]
