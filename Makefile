@@ -45,11 +45,11 @@ test: environment ## Test the path of a payment, and every fault in tests/mutant
 
 # The checks and the tests both run to their end, so that one run reports every failure.
 presubmit: environment ## All that a change needs before it is submitted: the checks, the cheap tests and a journey through each program
-	@status=0; \
-	$(MAKE) --no-print-directory --keep-going --jobs=2 --output-sync check check-js docs || status=1; \
-	$(MAKE) requirements >/dev/null || status=1; \
-	$(BIN)/python $(PYTEST) --tier=presubmit --hypothesis-profile=quick $(ARGS) || exit; \
-	test $$status = 0 || { echo 'The tests passed, but a check failed before them.' >&2; exit 1; }
+	@failed=; \
+	$(MAKE) --no-print-directory --keep-going --jobs=2 --output-sync check check-js docs || failed="$$failed checks"; \
+	$(MAKE) requirements >/dev/null || failed="$$failed requirements"; \
+	$(BIN)/python $(PYTEST) --tier=presubmit --hypothesis-profile=quick $(ARGS) || failed="$$failed tests"; \
+	test -z "$$failed" || { echo "These steps failed, as shown above:$$failed" >&2; exit 1; }
 
 test-slow: presubmit ## Another name for presubmit
 
