@@ -32,8 +32,8 @@ class Launcher:
     children: dict[str, ChildProcess] = field(default_factory=dict)
     clock_file: Path | None = None
     """If set, programs run on the clock of :mod:`mesh.demo.shifted_clock`."""
-    fails_on_crash: bool = True
-    """Whether a program that crashes ends the demo. The festival watches its programs itself."""
+    is_scripted: bool = True
+    """A script fails as soon as any program exits unasked. A visitor plays on, and the page shows what has stopped."""
 
     def directory(self, name: str) -> Path:
         return directory_of(self.site, name)
@@ -43,8 +43,8 @@ class Launcher:
         module, clock = ("mesh.demo.shifted_clock", [self.clock_file]) if self.clock_file else ("mesh", [])
         self.children[name] = await self.group.start(name, *clock, *arguments, "--json", module=module)
         ready = await self.children[name].expect("ready", to="start")
-        if self.fails_on_crash:
-            self.group.nursery.start_soon(self.children[name].fail_on_crash)
+        if self.is_scripted:
+            self.group.nursery.start_soon(self.children[name].fail_on_exit)
         return ready.fields
 
     async def start_device(self, name: str, *options: str) -> dict[str, Any]:
@@ -74,12 +74,12 @@ class Launcher:
 
 @asynccontextmanager
 async def open_launcher(
-    devices: Mapping[str, Device], listener: Listener, *, fails_on_crash: bool = True
+    devices: Mapping[str, Device], listener: Listener, *, is_scripted: bool = True
 ) -> AsyncIterator[Launcher]:
     """Yield a launcher with an empty site. Its processes and files are gone after the block."""
     with tempfile.TemporaryDirectory(prefix="tapmesh-demo-") as site:
         async with open_processes(listener) as group:
-            yield Launcher(Path(site), devices, group, fails_on_crash=fails_on_crash)
+            yield Launcher(Path(site), devices, group, is_scripted=is_scripted)
 
 
 def antenna_option(register: str) -> str:

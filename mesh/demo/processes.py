@@ -146,11 +146,12 @@ class ChildProcess:
         await self.process.stdin.send_all(line.encode() + b"\n")
         return mark
 
-    async def fail_on_crash(self) -> None:
-        """Raise :class:`DemoFailed` if the process fails by itself, because the others would wait for it in vain."""
+    async def fail_on_exit(self) -> None:
+        """Raise :class:`DemoFailed` if the process exits unasked, because the others would wait for it in vain."""
         await self.wait_for(lambda _: False)  # Its error output is complete only then.
-        if await self.process.wait() != 0 and not self._was_stopped:
-            raise DemoFailed("; ".join([f"{self.name} stopped unexpectedly", *self.complaints()]))
+        code = await self.process.wait()
+        if not self._was_stopped:
+            raise DemoFailed("; ".join([f"{self.name} stopped unexpectedly (exit code {code})", *self.complaints()]))
 
     async def stop(self) -> None:
         """Terminate the process, and kill it if it does not exit in time."""

@@ -75,9 +75,10 @@ def test_without_a_courier_the_third_tap_goes_green(play, tmp_path):
 
 
 @pytest.mark.full
-def test_crash_of_a_program_that_is_not_awaited_ends_the_demo(forked_modules, monkeypatch):
+@pytest.mark.parametrize("stop", ["kill", "terminate"])
+def test_exit_of_a_program_that_is_not_awaited_ends_the_demo(forked_modules, monkeypatch, stop):
     async def crash(demo):
-        demo.launcher.children["Bar D"].process.kill()
+        getattr(demo.launcher.children["Bar D"].process, stop)()
         await trio.sleep_forever()
 
     monkeypatch.setattr(CloneDemo, "clone_spends", crash)

@@ -196,7 +196,7 @@ async def open_festival(
         festival.on_line(child, line)
 
     devices = site.SCRIPTED_DEVICES if is_scripted else site.PLAYED_DEVICES
-    async with open_launcher(devices, on_line, fails_on_crash=False) as launcher, trio.open_nursery() as tasks:
+    async with open_launcher(devices, on_line, is_scripted=is_scripted) as launcher, trio.open_nursery() as tasks:
         network = Network()
         await network.open(tasks, page_port)
         festival = Festival(Programs(launcher, network, tasks), network, tasks, seed, profile)
