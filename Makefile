@@ -2,7 +2,9 @@
 # make TARGET ARGS='...' passes arguments on; PYTHON=/path/to/python3 picks the interpreter.
 
 .DEFAULT_GOAL := help
-.PHONY: help environment office play demo test presubmit test-slow test-full test-wine coverage durations check check-js javascript-tools docs reference bench pictures soak mutants requirements package lock clean
+# Separate targets, so that `make --keep-going` reports each failure.
+CHECKS := check-lint check-format check-types check-rules check-released
+.PHONY: help environment office play demo test presubmit test-slow test-full test-wine coverage durations check $(CHECKS) check-js javascript-tools docs reference bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
 unexport PYTHONDONTWRITEBYTECODE
@@ -69,13 +71,23 @@ coverage: environment ## Run the tests of `make test`, and report the source tha
 durations: environment ## After .ci/run, record the long tests, so that they start first
 	@$(BIN)/python -m tests.support.suite.durations $(REPORTS)/test.jsonl $(REPORTS)/test-full.jsonl
 
-check: environment ## Lint, formatting, types for Linux, Windows and macOS, import rules, rules versions, and the names and flags of every release
+check: $(CHECKS) ## Lint, formatting, types for Linux, Windows and macOS, import rules, rules versions, and the names and flags of every release
+
+check-lint: environment
 	$(BIN)/ruff check .
+
+check-format: environment
 	$(BIN)/ruff format --check .
+
+check-types: environment
 	$(BIN)/mypy
 	$(call MYPY_FOR,win32)
 	$(call MYPY_FOR,darwin)
+
+check-rules: environment
 	$(BIN)/python -m pytest -q tests/unit/test_imports.py tests/unit/test_rules_defaults.py tests/unit/test_explicit_fields.py tests/unit/mesh/payments/formats/test_rules_history.py
+
+check-released: environment
 	$(BIN)/python -m tools.compatibility
 
 javascript-tools: ## Install the JavaScript linter, axe-core and Automerge; needs npm
