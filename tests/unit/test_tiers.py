@@ -77,7 +77,7 @@ def test_make_test_selects_every_test_that_a_mutant_names():
     functions = {test.partition("[")[0] for test in selected}
     names = {*selected, *functions}
     missing = [f"{mutant.name}: {test}" for mutant in read_mutants() for test in mutant.tests if test not in names]
-    assert missing == [], "Name one case by its exact id. It must exist, and must not be a soak."
+    assert not missing, "\n".join(["Name one case by its exact id. It must exist, and must not be a soak.", *missing])
 
 
 @pytest.mark.parametrize(
@@ -103,6 +103,7 @@ def test_tier_follows_folders_markers_and_mutants(suite, tier, names):
         (["-m", "not soak", SWEEP], {"sweep[1]"}),
         (["-m", "soak"], SOAK),
         ([f"{SWEEP}[2]"], SOAK),
+        ([f"./{SWEEP}[2]"], SOAK),
     ],
 )
 def test_plain_pytest_starts_a_soak_only_on_request(suite, options, names):

@@ -78,7 +78,8 @@ def is_selected(item):
     if option.tier is Tier.FULL:  # It repeats the quick properties with more examples.
         return tier is Tier.QUICK and item.get_closest_marker("hypothesis") is not None
     # A soak can take hours, so it must be asked for: with `-m soak`, or by its exact id.
-    return option.tier is None and ("soak" in option.markexpr or item.nodeid in item.config.args)
+    is_named = any(argument.endswith(item.nodeid) for argument in item.config.args)
+    return option.tier is None and ("soak" in option.markexpr or is_named)
 
 
 def parse_shard(text):
