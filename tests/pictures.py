@@ -27,10 +27,11 @@ BYTES_MAX: Final = 150_000
 BROWSER_OPTIONS: Final = ("--autoplay-policy=no-user-gesture-required", "--disable-lcd-text")
 CHOICES: Final = (Choice.SALE, Choice.TOP_UP, Choice.VOID)
 PAYMENT_METHODS: Final = ("cash", "card")
-SERVE: Final = "Serve 2 Beer 0.4, 1 Water 0.5, 1 Fries."
+ITEMS: Final = "2 Beer 0.4, 1 Water 0.5, 1 Fries"
+SERVE: Final = Prompt.SERVE.format(items=ITEMS)
 PAID: Final = Panel(Light.GREEN, Headline.PAID, "EUR 24.50", "Your balance: EUR 14.50", SERVE, CHOICES)
 TO_PAY: Final = Panel(
-    *(Light.PLAIN, Headline.TO_PAY, "EUR 24.50", f"{Prompt.TAP_WRISTBAND}.", SERVE.removeprefix("Serve ")),
+    *(Light.PLAIN, Headline.TO_PAY, "EUR 24.50", f"{Prompt.TAP_WRISTBAND}.", f"{ITEMS}."),
     (*PAYMENT_METHODS, "part", Choice.CANCEL),
 )
 BALANCE: Final = Panel(

@@ -11,6 +11,7 @@ from tests.simulators.people.nights.event import Step
 from tests.simulators.people.nights.search import History, draw_history, run_history, shrink
 from tests.simulators.people.nights.truth import NightAssertion
 from tests.support.tiers import first_is_quick, seed_sweep
+from tests.support.wording import NightVerdict
 
 EPISODES = {
     "sale_after_the_close_reopens_the_bar": "open_bars sell close_bars sell ask finish",
@@ -76,6 +77,6 @@ def test_a_stop_that_closes_is_reported_and_shrunk(monkeypatch):
 
 def test_a_remedy_that_does_not_help_is_reported(monkeypatch):
     history = two_bars("open_bars lose@B close_bars finish")
-    assert "The operator reads 'Night 1 is complete'" in run_history(history).story
+    assert f"The operator reads '{NightVerdict.COMPLETE.format(night=1)}'" in run_history(history).story
     monkeypatch.setattr(Remedies, "write_off", lambda *arguments: "wait")
     assert run_history(history).broken == {NightAssertion.REMEDIES_WORK}

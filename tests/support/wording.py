@@ -37,6 +37,7 @@ class Prompt(_Words):
     ENTER_PIN = "Enter your PIN"
     OPENING_FLOAT = "Opening float"
     TAP_WRISTBAND = "Tap your wristband"
+    SERVE = "Serve {items}."
     DO_NOT_SERVE = "Do not serve"
 
 

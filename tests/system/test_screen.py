@@ -188,7 +188,7 @@ def test_a_register_sells_a_whole_evening_with_its_page_alone(
         staff.touch("Drink 2", "Drink 2", "Drink 2", "Cup back", Button.MORE, "Remove item", "3 Drink 2", Button.BACK)
         field.present()
         staff.sees("green", Headline.PAID)
-        assert staff.text(".staff .say") == "Serve 1 Drink 1."
+        assert staff.text(".staff .say") == Prompt.SERVE.format(items="1 Drink 1")
         assert staff.text(".sell .go span:last-child") == "7.00"
         field.end()
         until_gone(selling)

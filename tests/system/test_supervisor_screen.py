@@ -40,7 +40,7 @@ def test_page_asks_for_a_cashier_and_then_for_a_supervisor(tmp_path, require_pro
         staff.reads("not a supervisor's PIN")
         enter(staff, "Supervisor's PIN: On the house EUR 90.00", "8264", "Approve")
         bar.program.until("paid")
-        staff.reads("Serve 1 Champagne")
+        staff.reads(Prompt.SERVE.format(items="1 Champagne"))
 
         staff.touch(Button.MORE, Button.WRISTBANDS, "Credit without receipt")
         staff.type("400")

@@ -15,6 +15,7 @@ from tests.simulators.people.nights.remedies import Operator
 from tests.simulators.people.nights.site import Reader, Site
 from tests.simulators.people.station import Chip
 from tests.simulators.people.truth import Wristband
+from tests.support.wording import NightVerdict
 
 STEP_S: Final = 60
 DAY_S: Final = 86_400
@@ -110,7 +111,8 @@ class Event:
         """The sales of an earlier release are divided by its closes, so the routine completes their night."""
         site = self.site
         if any(reader.bar.shown_night() is None for reader in self._bars if reader.opened_in):
-            self._mistake(self.story[-1] != f"The operator reads 'Night {self.diary.evening} is complete'")
+            complete = NightVerdict.COMPLETE.format(night=self.diary.evening)
+            self._mistake(self.story[-1] != f"The operator reads '{complete}'")
         self._mistake(any(one.closed_in < one.opened_in for one in self._bars if not one.is_lost))
         self._mistake(self.diary.newest_night != self.diary.evening)
         site.wait(DAY_S)

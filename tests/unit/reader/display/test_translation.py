@@ -43,7 +43,7 @@ from tests.support.register.business_day import HEADING, worked_example
 from tests.support.register.checkout import EUR, Counter, World
 from tests.support.register.tap_scenarios import ALL_NOTICES, all_scenarios
 from tests.support.register.translations import GERMAN, foreign, german_texts
-from tests.support.wording import Effect
+from tests.support.wording import Effect, Prompt
 from tools import texts as tool
 
 NAMES: Final = re.compile(
@@ -198,7 +198,7 @@ def test_sentences_are_translated_and_names_are_not(name):
     for copy in (order, decode_checkout_order(decode_array(encode(order.as_value()), bytes_max=4096))):
         assert copy is not None
         panel = settled_panel(OrderSettled(copy, 700), EUR)
-        assert panel.staff == f"Change EUR 2.00. Serve 1 {name}."
+        assert panel.staff == "Change EUR 2.00. " + Prompt.SERVE.format(items=f"1 {name}")
         assert german_texts().translate(panel.staff) == f"Wechselgeld EUR 2.00. 1 {name} ausgeben."
         assert german_texts().translate(copy.summary) == f"1 {name}, 2 Cup zurück"
 

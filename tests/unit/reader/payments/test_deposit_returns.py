@@ -31,7 +31,7 @@ from tests.support.register.orders import (
     tenders,
 )
 from tests.support.register.tap_scenarios import balance
-from tests.support.wording import Headline
+from tests.support.wording import Headline, Prompt
 
 
 @pytest.fixture
@@ -64,7 +64,8 @@ def test_a_negative_order_is_credited_to_any_wristband(world, bar, lines, amount
     [green] = greens(bar.hold(chip))
     assert green.balance_minor == balance(bar, chip) == 1000 + amount
     assert (signed(bar), tenders(bar)) == ([(Operation.DEPOSIT_RETURN, amount)], [[(WRISTBAND, -amount)]])
-    assert (shown(green).title, shown(green).staff) == (Headline.REFUNDED, "Serve beer." if BEER in lines else "")
+    instruction = Prompt.SERVE.format(items="beer") if BEER in lines else ""
+    assert (shown(green).title, shown(green).staff) == (Headline.REFUNDED, instruction)
 
 
 def test_a_till_still_signs_a_refund(world):

@@ -42,7 +42,7 @@ ASKED: Final = capitalise(
     )
 )
 LEFT: Final = _("Your balance: {amount}").format(amount="EUR 14.50")
-SERVE: Final = _("Serve {items}.").format(items="2 Beer 0.4, 1 Fries")
+SERVE: Final = _(Prompt.SERVE).format(items="2 Beer 0.4, 1 Fries")
 LOCKED: Final = sentences(
     _(f"{Prompt.DO_NOT_SERVE}."),
     NOT_CHARGED,
