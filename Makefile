@@ -3,7 +3,7 @@
 
 .DEFAULT_GOAL := help
 # Separate targets, so that `make --keep-going` reports each failure.
-CHECKS := check-lint check-format check-types check-rules check-released
+CHECKS := check-lint check-format check-types check-win32 check-darwin check-rules check-released
 .PHONY: help environment office play demo test presubmit test-slow test-full test-wine coverage durations check $(CHECKS) check-js javascript-tools docs reference bench pictures soak mutants requirements package lock clean
 
 # Tests and demo start our programs hundreds of times: none of them compiles everything again, as it would in many containers.
@@ -81,8 +81,9 @@ check-format: environment
 
 check-types: environment
 	$(BIN)/mypy
-	$(call MYPY_FOR,win32)
-	$(call MYPY_FOR,darwin)
+
+check-win32 check-darwin: environment
+	$(call MYPY_FOR,$(@:check-%=%))
 
 check-rules: environment
 	$(BIN)/python -m pytest -q tests/unit/test_imports.py tests/unit/test_rules_defaults.py tests/unit/test_explicit_fields.py tests/unit/mesh/payments/formats/test_rules_history.py

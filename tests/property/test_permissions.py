@@ -26,6 +26,7 @@ from reader.screen import command_parser, night_commands, staff_input
 from tests.property.evening.staffed_till import ANNA, BERT, CLEO, Till, play, warnings
 from tests.property.evening.venue import until
 from tests.simulators.shell.checkout import EmulatedWristband, TearPoint
+from tests.support.wording import ShiftNotice
 
 MOVES_NO_MONEY = {"sign", "signin", "signout", "report", "close"}
 """Add a command here only if anyone who passes an unattended register may give it."""
@@ -72,7 +73,7 @@ def test_nothing_moves_without_a_cashier(tmp_path):
         await till.do("order fries", "cash", "order soup", "cash 1", "sign out")
         for command in (*every_command(), "1" * 20, "print 1 z", f"approve {BERT} refund", "ＲＥＦＵＮＤ"):
             if command.split()[0] not in MOVES_NO_MONEY:
-                await till.refuses(f"{command} 1", "nobody is signed in")
+                await till.refuses(f"{command} 1", ShiftNotice.NOBODY_SIGNED_IN)
 
     play(tmp_path, scene)
 
@@ -116,7 +117,7 @@ def test_limit_follows_the_cashier_through_registers_shifts_and_restarts_until_t
         await till.do("refund 15 goodwill", "cancel", "refund 15 goodwill", "tap", f"approve {BERT} take out 400")
         await till.do("count 200")
         await till.host.cut_power()
-        await till.refuses("topup 1", "nobody is signed in")
+        await till.refuses("topup 1", ShiftNotice.NOBODY_SIGNED_IN)
         other = Till(till.venue, 1)
         for one in (till, other):
             await one.do(f"sign in {ANNA}")
@@ -124,7 +125,7 @@ def test_limit_follows_the_cashier_through_registers_shifts_and_restarts_until_t
         await other.do("refund 5", "tap", f"sign in {CLEO}", "refund 20", "tap", f"sign in {BERT}", "refund 99", "tap")
         await till.refuses("order sticker, gift")
         await till.do(BERT, "close")
-        await till.refuses("open", "nobody is signed in")
+        await till.refuses("open", ShiftNotice.NOBODY_SIGNED_IN)
         await till.do(f"sign in {ANNA}", "float 200", "refund 20 goodwill", "tap")
 
     office = play(tmp_path, scene)
@@ -352,7 +353,7 @@ def test_new_pin_signs_its_owner_out(tmp_path):
         await till.host.cut_power()
         await till.venue.publish_staff(names, ("Bert",), Bert="2222")
         (screen,) = await till.host.type("refund 30")
-        assert "nobody is signed in" in screen.text
+        assert ShiftNotice.NOBODY_SIGNED_IN in screen.text
         await till.do("sign in 2222", "refund 30", "tap")
 
     play(tmp_path, scene)
@@ -421,7 +422,7 @@ def test_typed_commands_keep_their_released_rules_without_the_column(tmp_path):
     async def scene(till):
         await till.do("refund 150 goodwill", "tap", "payout", "tap", "count 350", "close", "order fries, gift")
         await till.do("sign out", "topup 5", "tap")
-        await till.refuses("order fries", "nobody is signed in")
+        await till.refuses("order fries", ShiftNotice.NOBODY_SIGNED_IN)
         for _ in range(5):
             await till.refuses("sign in 0000", "wrong PIN:")
 

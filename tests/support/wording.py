@@ -41,6 +41,14 @@ class Prompt(_Words):
     DO_NOT_SERVE = "Do not serve"
 
 
+class ShiftNotice(_Words):
+    """What a register says about its shift and its night."""
+
+    SIGNED_IN = "{name} is signed in."
+    NOBODY_SIGNED_IN = "nobody is signed in here"
+    NIGHT_CLOSED = "Night {night} is closed"
+
+
 class Button(_Words):
     """The labels on a register's page."""
 

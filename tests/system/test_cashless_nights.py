@@ -28,7 +28,7 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import eventually, run, run_ok
-from tests.support.wording import Button, Headline
+from tests.support.wording import Button, Headline, ShiftNotice
 
 __all__ = ["hold_panels"]
 
@@ -55,7 +55,7 @@ def sign_in(staff):
     staff.reads("PIN")
     staff.type("4711")
     staff.touch(Button.SIGN_IN)
-    staff.reads("Anna is signed in.")
+    staff.reads(ShiftNotice.SIGNED_IN.format(name="Anna"))
 
 
 def test_two_nights_on_the_page(tmp_path, stack, require_program):
@@ -90,7 +90,7 @@ def test_two_nights_on_the_page(tmp_path, stack, require_program):
         assert (closed["event"], closed["night"]) == ("closed", night), "released programs expect no other answer"
         report = closed["report"]
         assert (report["z"], report["sold_minor"], report["cashiers"].keys()) == (z, 500, {"Anna"})
-        staff.reads(f"Night {night} is closed.")
+        staff.reads(ShiftNotice.NIGHT_CLOSED.format(night=night))
         staff.reads("GRAND TOTAL")
         assert "CASH DRAWER" not in staff.text(".sheet")
         staff.touch(Button.BACK)

@@ -12,6 +12,7 @@ from tests.support.processes.commands import CARD_TERMINAL, CATALOGUE, STAFF, VE
 from tests.support.processes.deployment import Reader, create_office, enrol, load_bootstrap_bundle, publish_list
 from tests.support.processes.programs import Program, run_ok
 from tests.support.register.price_lists import PRICES
+from tests.support.wording import ShiftNotice
 
 
 @pytest.fixture
@@ -105,7 +106,7 @@ def test_sales_are_attributed_to_the_signed_in_cashier(venue: Path, register: Re
     load_bootstrap_bundle(venue, register.directory)
     register.start(nfc=False)
     register.request("float 10")
-    assert "nobody is signed in" in register.request("order fries")["reason"]
+    assert ShiftNotice.NOBODY_SIGNED_IN in register.request("order fries")["reason"]
     assert "wrong PIN" in register.request("sign in 1111")["reason"]
     for pin, name in (("4711", "Anna"), ("4712", "Ben")):
         assert register.request(f"sign in {pin}")["name"] == name

@@ -46,7 +46,7 @@ from tests.support.processes.deployment import (
 )
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import eventually, free_tcp_ports, run_ok
-from tests.support.wording import Button, Headline, Prompt
+from tests.support.wording import Button, Headline, Prompt, ShiftNotice
 
 __all__ = ["hold_panels"]
 
@@ -95,7 +95,7 @@ def open_tablets_menu(tab, gallery):
     screen.reads(Prompt.ENTER_PIN)
     screen.type(PINS["Anna"])
     screen.touch(Button.SIGN_IN)
-    screen.reads("Anna is signed in.")
+    screen.reads(ShiftNotice.SIGNED_IN.format(name="Anna"))
     screen.touch(Button.MORE, "Tablets")
     return screen
 

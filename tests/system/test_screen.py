@@ -32,7 +32,7 @@ from tests.support.processes.commands import CATALOGUE, NODE, READER, STAFF, STO
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.programs import Line, Program, free_udp_port, run, unwrap
-from tests.support.wording import Button, Headline, Prompt
+from tests.support.wording import Button, Headline, Prompt, ShiftNotice
 
 __all__ = ["hold_panels"]
 
@@ -134,7 +134,7 @@ def sign_in_and_top_up(staff: Fingers, field: NfcField, selling: Program) -> Non
     staff.reads(Prompt.ENTER_PIN)
     staff.type("4711")
     staff.touch(Button.SIGN_IN)
-    staff.reads("Anna is signed in.")
+    staff.reads(ShiftNotice.SIGNED_IN.format(name="Anna"))
     staff.touch(Button.MORE, Button.TOP_UP)
     staff.type("40")
     staff.touch("OK")
@@ -162,12 +162,12 @@ def close_and_open(staff: Fingers, selling: Program) -> None:
     staff.reads(Prompt.ENTER_PIN)
     staff.type("4711")
     staff.touch(Button.SIGN_IN)
-    staff.reads("Anna is signed in.")
+    staff.reads(ShiftNotice.SIGNED_IN.format(name="Anna"))
     staff.reads("Which night is it?")
     staff.touch("Open night 2")
     staff.reads("Night 2 is open.")
     staff.touch(Button.MORE, Button.CASH_DRAWER, "Close the night")
-    staff.reads("Night 2 is closed.")
+    staff.reads(ShiftNotice.NIGHT_CLOSED.format(night=2))
     staff.reads(Prompt.ENTER_PIN)
     staff.touch(Button.BACK)
 

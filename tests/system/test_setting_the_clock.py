@@ -11,7 +11,7 @@ from tests.support.processes.deployment import Reader, create_office, enrol, pee
 from tests.support.processes.nodes import until_note
 from tests.support.processes.panel_clock import hold_panels
 from tests.support.processes.programs import Program
-from tests.support.wording import Button, Prompt
+from tests.support.wording import Button, Prompt, ShiftNotice
 
 __all__ = ["hold_panels"]
 
@@ -49,7 +49,7 @@ def test_cashier_sets_the_clock_on_the_page_with_a_supervisors_approval(tmp_path
             staff.touch(button)
 
         enter(Prompt.ENTER_PIN, "4711", Button.SIGN_IN)
-        staff.reads("Anna is signed in.")
+        staff.reads(ShiftNotice.SIGNED_IN.format(name="Anna"))
         staff.touch(Button.MORE, "Screen", "Date and time")
         enter("Today's date", "20270704", "OK")
         enter("Time now", "2130", "OK")

@@ -10,7 +10,7 @@ from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE, STAFF
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
 from tests.support.processes.panel_clock import expire_panels, hold_panels
-from tests.support.wording import Button, Headline, Prompt
+from tests.support.wording import Button, Headline, Prompt, ShiftNotice
 
 __all__ = ["hold_panels"]
 
@@ -33,7 +33,7 @@ def test_page_asks_for_a_cashier_and_then_for_a_supervisor(tmp_path, require_pro
         staff.reads(Prompt.ENTER_PIN)
         staff.touch(Button.BACK, Button.MORE, Button.WRISTBANDS)
         enter(staff, Prompt.ENTER_PIN, "4711", Button.SIGN_IN)
-        staff.reads("Anna is signed in.")
+        staff.reads(ShiftNotice.SIGNED_IN.format(name="Anna"))
 
         staff.touch("Champagne", Button.MORE, "Discount", "On the house", Button.PAY)
         enter(staff, "Supervisor's PIN: On the house EUR 90.00", "4711", "Approve")
@@ -66,7 +66,7 @@ def test_pin_that_is_typed_on_a_tills_keypad_is_not_shown_as_an_amount(tmp_path,
         staff.type("4711")
         staff.sees("plain", Headline.READY)
         staff.touch(Button.SIGN_IN)
-        staff.reads("Anna is signed in.")
+        staff.reads(ShiftNotice.SIGNED_IN.format(name="Anna"))
 
 
 @pytest.mark.full
@@ -103,7 +103,7 @@ def test_queue_of_crew_allowances(tmp_path, require_program):
         browser = stack.enter_context(Chromium(require_program("chromium"), tmp_path / "profile"))
         staff = Fingers(browser.open(till.start("--screen=0").first("screen")["address"], 800, 480))
         enter(staff, Prompt.ENTER_PIN, "4711", Button.SIGN_IN)
-        staff.reads("Anna is signed in.")
+        staff.reads(ShiftNotice.SIGNED_IN.format(name="Anna"))
         staff.touch(Button.MORE, Button.WRISTBANDS, "Crew allowance")
         enter(staff, "Allowance per person", "30", "OK")
         staff.touch("A queue of people")

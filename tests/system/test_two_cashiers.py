@@ -27,6 +27,7 @@ from tests.support.processes.deployment import (
     start_settlement,
 )
 from tests.support.processes.programs import eventually, free_tcp_ports, run_ok
+from tests.support.wording import ShiftNotice
 
 REPLIES = ("amber", "paid", "refused", "drawer", "signed_in", "report", "closed")
 
@@ -134,7 +135,7 @@ def test_each_screen_books_to_its_own_cashier_across_restarts(tmp_path):
         assert (anna.fetch("/tablets", "in"), anna.fetch("/tablets", "out 1")) == (403, 403)
         anna.do("sign in 4711")
         for command in ("order beer", "topup 20", "void", "float 50", "close"):
-            assert "nobody is signed in here" in ben.do(command)["reason"], command
+            assert ShiftNotice.NOBODY_SIGNED_IN in ben.do(command)["reason"], command
         ben.do("sign in 4712")
         anna.do("float 50")
         assert (anna.sell("order 2 beer"), ben.sell("order fries")) == (1000, 400)

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from decimal import Decimal
 
 from tests.support.browser.inspected_screen import InspectedScreen, money
-from tests.support.wording import Button, Headline, Prompt
+from tests.support.wording import Button, Headline, Prompt, ShiftNotice
 
 PINS = {"Anna": "4711", "Ben": "4712"}
 FLOAT, CUP, VOUCHER, ROUNDING, STAFF_BEER = 10_000, 200, 500, 5, 325
@@ -46,7 +46,7 @@ class Cashier(InspectedScreen):
         self.reads(Prompt.ENTER_PIN)
         self.type(PINS[name])
         self.touch(Button.SIGN_IN)
-        self.reads(f"{name} is signed in.")
+        self.reads(ShiftNotice.SIGNED_IN.format(name=name))
 
     @contextmanager
     def at_most(self, touches):

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from tests.support.browser.touch_screen import Fingers
 from tests.support.processes.commands import CATALOGUE, STAFF
 from tests.support.processes.deployment import Reader, create_office, enrol, publish_list
-from tests.support.wording import Button, Headline, Prompt
+from tests.support.wording import Button, Headline, Prompt, ShiftNotice
 
 PRICES = "product;price\nBeer;5.50\nCider;6.00\nWine;6.50\nWater;3.00\nCola;4.50\nFries;4.50\n"
 WIDTH, HEIGHT = 800, 480
@@ -51,7 +51,7 @@ def _start_shift(staff):
     staff.reads(Prompt.ENTER_PIN)
     staff.type("4711")
     staff.touch(Button.SIGN_IN)
-    staff.reads("Anna is signed in.")
+    staff.reads(ShiftNotice.SIGNED_IN.format(name="Anna"))
     staff.touch(Button.MORE, "Screen", "Light", Button.BACK, Button.BACK)  # The light theme prints best.
     staff.touch(Button.MORE, Button.CASH_DRAWER, "Open drawer")
     staff.type("100")

@@ -17,7 +17,7 @@ from typing import Final
 from tests.support.deadline import DEADLINE_S
 from tests.support.paths import TREE
 from tests.support.processes.programs import next_line
-from tests.support.wording import Prompt
+from tests.support.wording import Prompt, ShiftNotice
 
 DOCS: Final = TREE / "docs"
 POSTGRESQL_PAGE: Final = DOCS / "operating" / "postgresql.md"
@@ -30,7 +30,7 @@ ANSWERS: Final = {
     "float": Prompt.OPENING_FLOAT,
     "order": "tap a wristband",
     "cash": "change EUR 7.25",
-    "close": "Night 1 is closed",
+    "close": ShiftNotice.NIGHT_CLOSED.format(night=1),
     "count": f"DIFFERENCE{'0.00':>19}",
 }
 """Expected responses to the orders that need no wristband."""

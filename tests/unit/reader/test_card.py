@@ -170,7 +170,7 @@ def test_sale_updates_balance_seq_and_offline_spending():
 def test_overdraft_error_states_balance_and_price():
     with pytest.raises(card.NotEnoughBalance, match=r"EUR 20\.00.*EUR 20\.01"):
         after(after(None, 2000), -2001)
-    with pytest.raises(card.NotEnoughBalance, match=r"has EUR 0\.00"):
+    with pytest.raises(card.NotEnoughBalance, match=r"EUR 0\.00"):
         after(None, -1)
 
 

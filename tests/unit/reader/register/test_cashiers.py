@@ -10,6 +10,7 @@ from mesh.payments.entries.staff import Cashier, StaffList, hash_pin
 from reader.orders.saved_order import REGISTER_KEY
 from reader.register.state import CONSOLE, RegisterState, SignIns, read_register_state
 from tests.support.register.receipts import bar
+from tests.support.wording import ShiftNotice
 
 __all__ = ["bar"]
 
@@ -94,6 +95,6 @@ async def test_page_without_a_cashier_is_asked_for_a_pin(bar, command):
         await publish_staff(bar.device, ANNA)
         for other in ("sign out", "sign in 4711"):
             await bar.register.execute(other, "a")
-            with pytest.raises(LocalError, match="nobody is signed in here"):
+            with pytest.raises(LocalError, match=ShiftNotice.NOBODY_SIGNED_IN):
                 await admit(command, "b")
             assert await admit(command, CONSOLE) == command

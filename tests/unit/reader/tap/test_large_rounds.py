@@ -1,5 +1,6 @@
 """A round above the per-tap cap of 50.00 is paid in several taps."""
 
+import re
 from contextlib import closing
 from dataclasses import replace
 
@@ -60,7 +61,8 @@ def test_low_balance_is_declined_before_the_first_part_and_can_pay_a_share(world
     chip = world.chip(5500)
     order(bar, 6100)
     (red,) = reds(bar.hold(chip))
-    assert "has EUR 55.00, needs EUR 61.00" in red.refusal.staff and balance(bar, chip) == 5500
+    assert re.findall(r"EUR \d+\.\d\d", red.refusal.staff) == ["EUR 55.00", "EUR 61.00"]
+    assert balance(bar, chip) == 5500
     bar.happens(Pay(WRISTBAND, red.available_minor))
     bar.hold(chip)
     bar.hold(chip)

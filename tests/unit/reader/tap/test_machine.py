@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from mesh.core.kinds import Operation
@@ -97,7 +99,7 @@ def test_an_order_that_cannot_be_saved_is_declined_and_the_next_one_is_taken(wor
 @scenario
 def test_a_sale_above_the_balance_is_declined_with_both_amounts(world, bar):
     assert declined(bar, world.chip(600), 650) is DeclineReason.NOT_ENOUGH_BALANCE
-    assert "has EUR 6.00, needs EUR 6.50" in reds(bar.screens)[0].refusal.staff
+    assert re.findall(r"EUR \d+\.\d\d", reds(bar.screens)[0].refusal.staff) == ["EUR 6.00", "EUR 6.50"]
 
 
 @pytest.mark.proves("S1.4")
