@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.support.backends.example_receiver import Bar
 from tests.support.processes.commands import GATEWAY
 from tests.support.processes.nodes import LOOPBACK
-from tests.support.processes.programs import Program, run_ok
+from tests.support.processes.programs import Program, eventually, run_ok
 
 
 def secret_of(device: Path) -> str:
@@ -24,8 +24,10 @@ def gateway(bar: Bar, *upstreams: str, peer: str | None = None) -> Program:
 def until_delivered(program: Program) -> int:
     """Wait for the queue to drain, and return the number of taps delivered."""
     start = len(program.seen)
-    while True:
-        program.until("told")
-        if program.request("status", "status")["remaining"] == 0:
-            # More deliveries may have been reported before the status.
-            return sum(line["taps"] for line in program.seen[start:] if line["event"] == "told")
+    program.until("told")
+    eventually(lambda: program.request("status", "status")["remaining"] == 0)
+    deliveries = [line for line in program.seen[start:] if line["event"] == "told"]
+    # A delivery is stored before it is reported, so the status can overtake the last report.
+    while deliveries[-1]["remaining"]:
+        deliveries.append(program.until("told"))
+    return sum(line["taps"] for line in deliveries)
