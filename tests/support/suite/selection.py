@@ -115,8 +115,14 @@ def pytest_ignore_collect(collection_path, config):
 
 @pytest.hookimpl(trylast=True)  # After Hypothesis has marked the properties.
 def pytest_collection_modifyitems(config, items):
-    config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
-    items[:] = filter(is_selected, items)
+    selected, deselected = [], []
+    for item in items:
+        if is_selected(item):
+            selected.append(item)
+        else:
+            deselected.append(item)
+    config.hook.pytest_deselected(items=deselected)
+    items[:] = selected
 
 
 def pytest_sessionfinish(session, exitstatus):
