@@ -35,6 +35,8 @@ class LogFlag(IntFlag):
     """The log contains only settlement acknowledgements."""
     RECORDS_PRINTS = 4
     """The process that opened this money log writes a PRINT entry for each receipt that it prints."""
+    STANDINGS = 4
+    """This control log contains only the ledger's standing updates. The bit has another meaning in a money log."""
     NUMBERS_NIGHTS = 8
     """The nonce has the night that the author was in (docs/spec/night.md)."""
     ACKNOWLEDGES_DECISIONS = 16
@@ -98,6 +100,12 @@ def stated_log_number(genesis: Genesis) -> int | None:
 def is_acknowledgement_log(genesis: Genesis) -> bool:
     """Return True for a control log that is reserved for acknowledgements, and may be transferred after all others."""
     return genesis.lane is Lane.CONTROL and has_flag(genesis, LogFlag.ACKNOWLEDGEMENTS)
+
+
+def is_standings_log(genesis: Genesis) -> bool:
+    """Return True for a log of the ledger's standing updates, which is transferred after the other control logs."""
+    is_ledgers = Role.SETTLEMENT in genesis.certificate.roles
+    return is_ledgers and genesis.lane is Lane.CONTROL and has_flag(genesis, LogFlag.STANDINGS)
 
 
 def is_decision_log(genesis: Genesis) -> bool:
