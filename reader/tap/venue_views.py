@@ -42,7 +42,13 @@ from mesh.payments.views.wristbands.replacements import held_back_minor
 from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, ValidWristband, read_card
 from reader.tap.ports import TapVenue
-from reader.wristbands.account_usage import deducted_minor, is_excess_suspect, unsettled_debits, usable_after
+from reader.wristbands.account_usage import (
+    deducted_minor,
+    is_excess_suspect,
+    unsettled_debits,
+    unsettled_in_record_minor,
+    usable_after,
+)
 from reader.wristbands.authorisation import PresentedWristband
 from reader.wristbands.offline_limits import UNKNOWN_SETTLEMENT, OnlineCheckState, SettlementStatus, VelocityTracker
 from reader.wristbands.online_checks import OnlineCheckTracker
@@ -158,6 +164,7 @@ class VenueViews:
             is_reachable=self._has_peers() and not self._checks.is_unresponsive(self._views.checks.count),
             recent_taps=self._count_recent_taps(card, record),
             account_minor=account_minor,
+            unsettled_in_record_minor=partial(unsettled_in_record_minor, cards, record, is_settled),
             is_blocked_elsewhere=self._is_blocked_elsewhere(card),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
             exact_minor=lambda: balance_at_reader(cards, record).exact_minor,

@@ -38,6 +38,25 @@ def unsettled_debits(cards: WristbandsView, card: bytes, is_settled: Callable[[b
     return [debit.amount_minor for debit in debits if not is_settled(debit.log_id, debit.seq)]
 
 
+def unsettled_in_record_minor(
+    cards: WristbandsView, presented: WristbandRecord, is_settled: Callable[[bytes, int], bool]
+) -> int:
+    """Return the sum of the unsettled debits from which an unbroken chain of valid taps leads to this record.
+
+    A debit before a gap does not count, even if it fits the history: it may be a copy's.
+    """
+    card = presented.card
+    writers = {txn.written: txn for txn in cards.account(card).counted if txn.operation != MOVED_AWAY}
+    debits = []
+    ancestor = record_hash(presented.encode())[:HASH_PREFIX_BYTES]
+    while ancestor in writers:
+        txn = writers.pop(ancestor)
+        if txn.operation in _DEBITS:
+            debits.append(cards.ref(card, txn))
+        ancestor = txn.consumed
+    return sum(debit.amount_minor for debit in debits if not is_settled(debit.log_id, debit.seq))
+
+
 def _debits(cards: WristbandsView, card: bytes) -> list[Transaction]:
     account = cards.account(card)
     taps = (*account.counted, *filter(cards.is_aborted, account.uncounted))

@@ -40,7 +40,7 @@ def check_offline_limits(
     if response is not None and response.verdict is CheckVerdict.ALLOWED:
         if tap.operation in CREDITS:
             return None
-        approved_minor = offline_limits.approved_minor(response, settlement)
+        approved_minor = offline_limits.approved_minor(response, current.balance, settlement)
         return _check_approved_amount(tap, approved_minor, settlement, terms)
 
     limit = _blocking_limit(tap, current, record, settlement, terms)

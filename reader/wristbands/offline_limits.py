@@ -65,6 +65,8 @@ class SettlementStatus:
     unsettled_minor: int = 0
     unsettled_taps: int = 0
     """The sum and number of the account's known debits that are not settled."""
+    unsettled_in_record_minor: Callable[[], int] = field(default=lambda: 0, compare=False, repr=False)
+    """Looks up the part of `unsettled_minor` that the record's balance provably includes, which only approvals need."""
     reserved_minor: int = 0
     """The part of the account that taps in progress may still debit."""
     has_other_history: bool = False
@@ -201,12 +203,32 @@ def exceeds_account(
     return overdraft_minor > limits.ceiling_minor or amount_minor > unreserved_on_chip_minor
 
 
-def approved_minor(response: CheckResponse, settlement: SettlementStatus) -> int:
-    """Return what an ALLOWED response lets a tap debit. The service may have decided without the unsettled debits."""
-    available_minor = settlement.available_minor
-    if available_minor is None or not settlement.unsettled_minor:
+def approved_minor(response: CheckResponse, balance_minor: int, settlement: SettlementStatus) -> int:
+    """Return what an ALLOWED response lets a tap debit from a record with this balance.
+
+    The service may have decided with or without the unsettled debits, so each must be deducted here, but only once
+    (spec/check.md, "Approved amount").
+
+    Suppose that a guest topped up 100.00 elsewhere and spent 5.00 here. The local account is -5.00, which says nothing.
+    The record's 95.00 includes that sale, and so is approved. If a copy made the sale, the record shows 100.00, and the
+    sale is deducted from that or from the service's amount, whichever is less.
+    """
+    account_minor = settlement.account_minor
+    if account_minor is None or not settlement.unsettled_minor:
         return response.allowed_minor
-    return max(0, min(response.allowed_minor, available_minor))
+    known_minor = account_minor - settlement.reserved_minor
+    may_lack_credits = balance_minor > account_minor or settlement.omits_sales
+    if may_lack_credits:
+        confirmed_minor = min(response.allowed_minor, balance_minor) - _unsettled_beyond_record_minor(settlement)
+        known_minor = max(known_minor, confirmed_minor)
+    return max(0, min(response.allowed_minor, known_minor))
+
+
+def _unsettled_beyond_record_minor(settlement: SettlementStatus) -> int:
+    """Return the unsettled debits that both the service's amount and the record's balance may lack."""
+    if settlement.has_other_history or settlement.may_be_forged:  # The record's balance proves nothing.
+        return settlement.unsettled_minor
+    return settlement.unsettled_minor - settlement.unsettled_in_record_minor()
 
 
 def limit_blocking_debit(

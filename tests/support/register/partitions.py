@@ -74,6 +74,10 @@ class Gateway(Replica):
         for check in ledger.answered(0, 9999).questions:
             if not self.views.checks.holds(response := sign_decision(service.sign, check, service.certificate.der)):
                 self.append(self.log, Kind.CHECK_ANSWER, response)
+        self.publish_acknowledgements()
+
+    def publish_acknowledgements(self):
+        ledger, service = self.site.ledger, self.site.service
         batch = build_batch(ledger, [log.log_id for log in self.counts], service.certificate.der)
         self.append(self.log, Kind.ACK_BATCH, sign_acknowledgement_batch(service.sign, batch))
 
