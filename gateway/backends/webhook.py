@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from codecs import BOM_UTF8
 from collections.abc import Sequence
 from dataclasses import replace
@@ -30,6 +31,13 @@ _EXCERPT_CHARS: Final = 200
 """The maximum length of an error response quoted to the operator."""
 _RESPONSE_BYTES_MAX: Final = 64 * 1024
 """The status decides the outcome, so the rest of a longer response is not read."""
+_SNIFFED_BYTES: Final = 4096
+"""A comment or an XML declaration may precede a page's first tag."""
+_HTML_TAG: Final = re.compile(
+    rb"<(!doctype\s+html|html|head|body|meta|script|style|iframe|form|center|table|div|span|h[1-6]|p|br)[\s/>]",
+    re.IGNORECASE,
+)
+"""Maintenance pages are often fragments. A receiver's own XML is no web page."""
 _INVALID: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY})
 _KEPT: Final = "Undelivered data stays queued on this device"
 
@@ -94,7 +102,7 @@ class WebhookBackend:
     def _classify_response(self, response: Response, secrets: Sequence[str], clock_s: float) -> BackendResponse:
         kind = classify_status(response.status)
         if kind is DeliveryStatus.ACCEPTED:
-            return BackendResponse(kind, is_html=_is_html(response))
+            return BackendResponse(kind, is_html=_is_html(response.body))
         # Error pages often quote the request. Redact before shortening, which could cut a secret in two.
         body = response.body[: 64 * _EXCERPT_CHARS].decode("utf-8", "replace")
         excerpt = " ".join(redact(body, *secrets)[: 4 * _EXCERPT_CHARS].split())[:_EXCERPT_CHARS]
@@ -125,13 +133,10 @@ def encode_events(config: VenueConfig, events: Sequence[AnyEvent], nonce: int = 
     return json.dumps(batch, ensure_ascii=False, separators=(",", ":")).encode()
 
 
-def _is_html(response: Response) -> bool:
-    """Recognise a web page by its declared type, or by its beginning if a server labels it wrongly."""
-    is_declared = response.content_type.lower().startswith(("text/html", "application/xhtml"))
-    start = response.body[:_EXCERPT_CHARS].removeprefix(BOM_UTF8).lstrip().lower()
-    if start.rstrip() == b"ok":
-        return False  # Flask, Express and PHP label any text as HTML.
-    return (is_declared and response.status != HTTPStatus.NO_CONTENT) or start.startswith((b"<!doctype html", b"<html"))
+def _is_html(body: bytes) -> bool:
+    """Recognise a web page by its markup. The content type says nothing: Flask and PHP label any response as HTML."""
+    start = body[:_SNIFFED_BYTES].removeprefix(BOM_UTF8).lstrip()
+    return start.startswith(b"<") and _HTML_TAG.search(start) is not None
 
 
 def _explain(kind: DeliveryStatus, response: Response, auth: WebhookAuth) -> str:

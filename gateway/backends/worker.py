@@ -307,7 +307,7 @@ class DeliveryWorker:
     def _warn_of_html(self) -> None:
         if not self._html_warning:
             self._html_warning = (
-                "the backend responded with a web page (text/html) and a success status, which counts as delivery. "
+                "the backend responded with a web page and a success status, which counts as delivery. "
                 "If that was a maintenance or login page, events are missing there: fix it, then run "
                 f"tapmesh gateway resend --dir DIR --since '{datetime.now().astimezone():%Y-%m-%d %H:%M%z}'"
             )

@@ -39,6 +39,8 @@ def start_backend(event, backend, content_type="application/json"):
             self.send_response(200)
             self.send_header("content-type", content_type)
             self.end_headers()
+            if content_type == "text/html":
+                self.wfile.write(b"<p>Back soon")
 
     event.enter_context(serve_backend(Receiver, PORTS[backend]))
     return taps

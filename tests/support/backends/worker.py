@@ -31,6 +31,8 @@ from tests.support.rules import config_log
 SALES = 250
 UNANSWERED = 0
 """A pseudo-status: the backend receives the request and disconnects without responding."""
+WEB_PAGE = 1
+"""A pseudo-status: a maintenance page with the status 200."""
 NOW_S = 1_900_000_000.0
 
 
@@ -54,8 +56,10 @@ class Shop:
                 status, more = self._respond()
                 if status == UNANSWERED:
                     return
-                head = h11.Response(status_code=status, headers=[*more.items(), ("content-length", "0")])
-                await stream.send_all((connection.send(head) or b"") + (connection.send(h11.EndOfMessage()) or b""))
+                status, page = (200, b"<p>Back soon") if status == WEB_PAGE else (status, b"")
+                head = h11.Response(status_code=status, headers=[*more.items(), ("content-length", str(len(page)))])
+                events = (head, h11.Data(page), h11.EndOfMessage())
+                await stream.send_all(b"".join(connection.send(event) or b"" for event in events))
                 connection.start_next_cycle()
 
     def _respond(self) -> tuple[int, dict[str, str]]:

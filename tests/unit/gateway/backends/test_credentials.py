@@ -114,16 +114,23 @@ async def test_401_is_explained_without_the_credentials(tmp_path, user, advice):
     assert advice in message and "hunter2" not in message and b64encode(b"ana:hunter2").decode() not in message
 
 
+@pytest.mark.parametrize("content_type", ["text/html; charset=utf-8", "text/plain"])
 @pytest.mark.parametrize(
-    ("content_type", "body", "is_html"),
+    ("body", "is_html"),
     [
-        ("Text/HTML", b"Back soon", True),
-        ("text/plain", b"\n<!DOCTYPE html>", True),
-        ("application/json", b"{}", False),
-        ("text/html", b"OK\n", False),
+        (b"\n<!DOCTYPE html>", True),
+        (b"\xef\xbb\xbf<HTML lang=en>", True),
+        (b"<h1>Back soon</h1>", True),
+        (b'<?xml version="1.0"?><!-- Sign in --><html>', True),
+        (b"", False),
+        (b"\r\n", False),
+        (b"OK\n", False),
+        (b"stored 3 events", False),
+        (b'{"note": "<p>stored</p>"}', False),
+        (b'<?xml version="1.0"?><processed>3</processed>', False),
     ],
 )
-async def test_web_page_is_recognised(tmp_path, content_type, body, is_html):
+async def test_web_page_is_recognised_by_its_body(tmp_path, content_type, body, is_html):
     async with webhook(tmp_path, respond=lambda request: Response(200, content_type, body)) as (send, _):
         assert (await send()).is_html == is_html
 

@@ -21,7 +21,7 @@ from gateway.upstreams.addresses import parse_upstreams
 from gateway.upstreams.http_client import HttpClient
 from mesh.web.http import Response
 from tests.support.backends.webhook import venue_config
-from tests.support.backends.worker import UNANSWERED, Shop, open_rig
+from tests.support.backends.worker import UNANSWERED, WEB_PAGE, Shop, open_rig
 
 
 class Receiver(Shop):
@@ -105,10 +105,10 @@ async def test_idle_backend_raises_an_alarm_only_while_it_is_down(tmp_path, monk
 
 
 async def test_web_page_with_status_200_is_reported_once(tmp_path):
-    async with open_rig(tmp_path, Shop([(200, {"content-type": "text/html; charset=utf-8"})] * 2)) as rig:
+    async with open_rig(tmp_path, Shop([WEB_PAGE] * 2)) as rig:
         await rig.until_delivered()
         (warning,) = [notice.text for notice in rig.notices if isinstance(notice, BackendWarning)]
-        assert "text/html" in warning and "gateway resend" in warning
+        assert "web page" in warning and "gateway resend" in warning
 
 
 @pytest.mark.parametrize("status", [302, 404])

@@ -7,7 +7,7 @@ import trio
 from gateway.backends.delivered import read_progress
 from mesh.core.kinds import Lane
 from mesh.payments.entries.backend import TAG_BYTES, BackendProgress, Condition
-from tests.support.backends.worker import SALES, Shop, open_rig
+from tests.support.backends.worker import SALES, WEB_PAGE, Shop, open_rig
 
 
 async def progress_of(rig):
@@ -38,9 +38,18 @@ def test_heads_follow_acknowledgements_dead_letters_and_a_resend(tmp_path):
     trio.run(scenario)
 
 
-def test_doubt_survives_a_restart_and_ends_with_a_resend(tmp_path):
+def test_empty_200_that_is_labelled_as_html_raises_no_doubt(tmp_path):
     async def scenario():
         async with open_rig(tmp_path, Shop([(200, {"content-type": "text/html"})]), sales=10) as rig:
+            await rig.until_delivered()
+            assert not (await progress_of(rig)).conditions
+
+    trio.run(scenario)
+
+
+def test_doubt_survives_a_restart_and_ends_with_a_resend(tmp_path):
+    async def scenario():
+        async with open_rig(tmp_path, Shop([WEB_PAGE]), sales=10) as rig:
             await rig.until_delivered()
         async with open_rig(tmp_path, Shop(), sales=10) as rig:
             assert (await progress_of(rig)).conditions == Condition.IN_DOUBT
