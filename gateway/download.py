@@ -3,7 +3,8 @@
 The ledger lists the logs that changed, so the work follows new entries and not the number of logs. Nothing here is
 durable: the device's own frontier says where each log resumes.
 
-* Logs are requested in the mesh's order (:mod:`mesh.replication.priority`).
+* Logs are requested in the mesh's order (:mod:`mesh.replication.priority`). Standing updates count as control logs
+  here, so they also pass between the uploads of a backlog, but they go last among those.
 * What the node would refuse, because of a quota or a quarantine, is not requested until it would accept it.
 * A head that is still missing after its transfer is retried with unlimited backoff, so it neither loops nor is lost.
 """
@@ -16,6 +17,7 @@ from typing import Final
 
 from gateway.download_api import RANGES_PER_DOWNLOAD_MAX, SMALL_ENTRY_BYTES, DownloadRequest, LogChange, WantedRange
 from mesh.core.entry import Position
+from mesh.core.log_flags import is_standings_log
 from mesh.limits import BATCH_BYTES_MAX, BRANCHES_PER_LOG_MAX, LOCATOR_IDS_MAX
 from mesh.replication.node import Node
 from mesh.replication.priority import LIVE_ENTRIES_MAX, Priority, priority_of, transfer_rank
@@ -137,7 +139,16 @@ class DownloadPlanner:
 
     def _priority(self, change: LogChange) -> Priority:
         log = self._frontier.logs.get(change.log_id)
-        return change.priority if log is None else priority_of(self._frontier, log)
+        if log is None:
+            return change.priority
+        return Priority.CONTROL if self._has_standings(change) else priority_of(self._frontier, log)
 
-    def _urgency(self, wanted: _WantedLog) -> tuple[tuple[int, int], bool, int]:
-        return transfer_rank(self._priority(wanted.change), is_live=wanted.is_live), not wanted.is_live, wanted.order
+    def _has_standings(self, change: LogChange) -> bool:
+        """True for a trusted log of standing updates, once its genesis has arrived."""
+        log = self._frontier.logs.get(change.log_id)
+        return log is not None and is_standings_log(log.genesis) and log.log_id not in self._frontier.quarantined
+
+    def _urgency(self, wanted: _WantedLog) -> tuple[tuple[int, int], bool, bool, int]:
+        rank = transfer_rank(self._priority(wanted.change), is_live=wanted.is_live)
+        # Standing updates change every few seconds, so by recency they would keep overtaking other control logs.
+        return rank, self._has_standings(wanted.change), not wanted.is_live, wanted.order

@@ -1,7 +1,8 @@
 """The order in which logs are advertised and transferred, so that a device that is far behind is useful early.
 
 1. Control logs: revocations, keys, the configuration and double-spend proofs.
-2. Money logs, most recently written first, because recent taps expose outdated copies of wristbands.
+2. The ledger's standing updates, and then money logs, most recently written first. Both expose outdated copies of
+   wristbands.
 3. Settlement acknowledgements and telemetry, in the same order. This includes control logs that are full of
    the application's background kinds.
 4. Quarantined logs.
@@ -20,7 +21,7 @@ from typing import Final
 from mesh.core.chain import Genesis
 from mesh.core.kinds import Lane, Role
 from mesh.core.lineage import log_number, log_order
-from mesh.core.log_flags import is_acknowledgement_log
+from mesh.core.log_flags import is_acknowledgement_log, is_standings_log
 from mesh.replication.frontier import Frontier, LogState
 
 LIVE_ENTRIES_MAX: Final = 64
@@ -30,7 +31,7 @@ BACKGROUND_LOG_ENTRIES: Final = 32
 
 
 class Priority(IntEnum):
-    """The transfer class of a log, lowest value first."""
+    """The transfer class of a log, lowest value first. Released devices reject any other value from a ledger."""
 
     CONTROL = 0
     MONEY = 1
@@ -46,6 +47,8 @@ def priority_of(frontier: Frontier, log: LogState) -> Priority:
         return Priority.QUARANTINE
     if log.background_entries >= BACKGROUND_LOG_ENTRIES:
         return Priority.BACKGROUND
+    if is_standings_log(log.genesis):
+        return Priority.MONEY  # A link serves each priority in turn, and a revocation must not wait for megabytes.
     return initial_priority(log.genesis)
 
 
@@ -73,13 +76,17 @@ def sort_for_transfer(logs: Mapping[bytes, tuple[Genesis, Priority]]) -> list[by
     """Sort log ids by priority and, within a priority, by their estimated last write, newest first.
 
     A log was last written when its author opened the next one of its class. An author's newest log may still grow, so
-    it comes first, however old it is and whatever the author's clock says.
+    it comes first, however old it is and whatever the author's clock says. Standing updates go between the other
+    control logs and money, whichever of the two priorities they are given.
     """
     newest_first = sorted(logs, key=lambda log_id: _age(logs[log_id][0]))
     successor_ms: dict[tuple[int, Priority], float] = {}
-    keys = {}
+    keys: dict[bytes, tuple[Priority, int, float, int]] = {}
     for log_id in newest_first:
         genesis, priority = logs[log_id]
+        if is_standings_log(genesis) and priority <= Priority.MONEY:
+            keys[log_id] = Priority.MONEY, -1, 0.0, 0  # The sort is stable, so the newest stays first.
+            continue
         author = genesis.certificate
         closed_ms = successor_ms.get((author.serial, priority), math.inf)
         successor_ms[author.serial, priority] = genesis.time_ms

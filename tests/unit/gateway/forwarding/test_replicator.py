@@ -17,6 +17,7 @@ from gateway.upstreams.settlement import UpstreamRefused, UpstreamUnavailable
 from mesh.core.codec import encode
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.log_flags import LogFlag
 from mesh.errors import PeerError
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.offline_limits import Limit
@@ -66,6 +67,10 @@ def grow(log, count, body=bytes(150)):
 
 def new_log(venue, name, count, lane=Lane.MONEY):
     return grow(LogWriter(venue.device(name, Role.READER), lane), count)
+
+
+def standings_log(venue, count):
+    return grow(LogWriter(venue.device("ledger", Role.SETTLEMENT), Lane.CONTROL, flags=LogFlag.STANDINGS), count)
 
 
 def double_spend(venue, bar):
@@ -181,6 +186,23 @@ async def test_long_download_yields_to_uploads_and_live_sales(sites, venue):
     sites.store(live, grow(old, 1))
     await bar.run()
     assert sites.ledger.head_states([own.log_id]) and bar.has(live) and not bar.has(old)
+
+
+async def test_growing_standings_follow_a_managers_log_and_precede_money(sites, venue):
+    office = grow(LogWriter(venue.device("office", Role.MANAGER), Lane.CONTROL), 200)
+    standings, sales = standings_log(venue, 1), new_log(venue, "other", 50)
+    sites.store(standings)
+    bar, arrived = await sites.add("bar", bytes_per_s=SLOW), []
+    await bar.run()
+    bar.device.heard = lambda batch: arrived.append(batch.log_id)
+    sites.store(office, grow(standings, 200), grow(sales, 50))
+    for _ in range(15):
+        await bar.run()
+        sites.store(grow(standings, 1))
+    await bar.run()
+    assert bar.has(office, standings, sales) and bar.uplink.counters.sent == 0
+    assert list(dict.fromkeys(arrived)) == [office.log_id, standings.log_id, sales.log_id]
+    assert office.log_id not in arrived[arrived.index(standings.log_id) :]
 
 
 async def test_metered_link_gets_control_logs_and_its_own_lost_sales(sites, venue):

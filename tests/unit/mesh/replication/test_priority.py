@@ -34,7 +34,8 @@ CONTROL = [log_of(OFFICE, Lane.CONTROL, 0), log_of(GATEWAY, Lane.CONTROL, 2), *d
 MONEY = [daily(Lane.MONEY, day, 10) for day in (2, 1, 0)]
 RELEASED_RECEIPTS = log_of(GATEWAY, Lane.CONTROL, 0, 3 * BACKGROUND_LOG_ENTRIES, Kind.RECEIPT)
 BATCHES = log_of(GATEWAY, Lane.CONTROL, 1, 10, Kind.ACK_BATCH, flags=LogFlag.ACKNOWLEDGEMENTS)
-CLASSES = [CONTROL, *MONEY, [BATCHES, RELEASED_RECEIPTS, *daily(Lane.TELEMETRY, 2)]]
+STANDINGS = log_of(VENUE.device("ledger", Role.SETTLEMENT), Lane.CONTROL, 2, 100, flags=LogFlag.STANDINGS)
+CLASSES = [CONTROL, [STANDINGS], *MONEY, [BATCHES, RELEASED_RECEIPTS, *daily(Lane.TELEMETRY, 2)]]
 CLASS_OF = {log.log_id: number for number, logs in enumerate(CLASSES) for log in logs}
 
 
@@ -66,7 +67,7 @@ def veteran(world, device):
 
 @pytest.fixture
 def small_frames(monkeypatch):
-    """Scale frames and windows down, so that these 44 logs exceed them as a festival's do."""
+    """Scale frames and windows down, so that these 45 logs exceed them as a festival's do."""
     monkeypatch.setattr("mesh.replication.anti_entropy.LOGS_PER_FRAME", 4)
     monkeypatch.setattr("mesh.replication.anti_entropy.DIGESTS_PER_FRAME", 12)
     monkeypatch.setattr("mesh.replication.fetch_scheduler.WINDOW_ENTRIES", 20)
@@ -74,7 +75,7 @@ def small_frames(monkeypatch):
 
 @pytest.mark.usefixtures("small_frames")
 @pytest.mark.parametrize(("device", "peer"), [(LOW, HIGH), (HIGH, LOW)], ids=["spare leads", "spare follows"])
-def test_spare_receives_control_then_newest_money_then_the_rest(device, peer):
+def test_spare_receives_control_then_standings_then_newest_money_then_the_rest(device, peer):
     world = World(seed=1)
     spare, bar = Spare(world, device), veteran(world, peer)
     world.connect(spare, bar)
@@ -93,8 +94,8 @@ def test_several_peers_together_keep_the_order():
         world.connect(spare, veteran(world, peer))
     world.heal()
     classes = [CLASS_OF[log_id] for log_id in spare.arrivals]
-    last_of_today = max(index for index, number in enumerate(classes) if number <= 1)
-    assert max(classes[:last_of_today]) < 4, "no acknowledgement precedes today's taps"
+    last_of_today = max(index for index, number in enumerate(classes) if number <= 2)
+    assert max(classes[:last_of_today]) < 5, "no acknowledgement precedes today's taps"
     assert set(spare.arrivals) == set(CLASS_OF)
 
 
@@ -127,6 +128,19 @@ def test_live_entries_overtake_a_backlog(lane, author, kind, flags, is_new_log):
     exchange_frames(link)
     world.heal()
     assert spare.arrivals[0] == live.log_id
+
+
+def test_backlog_of_a_control_log_overtakes_queued_standing_updates():
+    world, office = World(seed=3), log_of(OFFICE, Lane.CONTROL, 3, 100)
+    spare, bar = Spare(world, LOW), world.join(HIGH)
+    link = world.connect(spare, bar).other
+    world.heal()
+    for log in (STANDINGS, office):
+        store(bar, log)
+        spare.post(events.Received(link.other.number, encode_message(summaries(log))))
+        exchange_frames(link)
+    world.heal()
+    assert list(dict.fromkeys(spare.arrivals)) == [office.log_id, STANDINGS.log_id]
 
 
 def exchange_frames(end):
