@@ -27,13 +27,17 @@ from mesh.replication.frontier import Segment
 
 LOAD_BYTES_MAX: Final = 20_000_000
 TIER_SHARE: Final = 0.75
+STANDINGS_SHARE: Final = 0.05
+"""At most this much of the budget goes to standing updates before money. For a walk, that is hours of them."""
 SPARE_SHARE: Final = 1 / 3
 """Once the needs of another zone are known, at most this much of the budget goes to guesses."""
 _SHORT_ENTRIES: Final = 32
 """A shorter chunk is replaced when its log grows, and so is one that is less than twice as long as the new entries."""
-_BULK_TIERS: Final = (Tier.UNSETTLED, Tier.TELEMETRY, Tier.TAPS, Tier.SUSPECT)
+_BULK_TIERS: Final = (Tier.NEWEST_TAPS, Tier.UNSETTLED, Tier.TELEMETRY, Tier.TAPS, Tier.SUSPECT)
 _METERED_ORDER: Final = (*(tier for tier in Tier if tier not in _BULK_TIERS), *_BULK_TIERS)
 """A festival can sell faster than a slow link carries, and that must not hold up acknowledgements or online checks."""
+_SPARE_TIERS: Final = tuple(tier for tier in Tier if tier > Tier.UNSETTLED and tier is not Tier.OLDER_STANDINGS)
+"""Most zones have the history of the standing updates, so it is the last guess, made only if no zone is known."""
 
 _Steps: TypeAlias = Iterator[int]
 """Adds one chunk to the load in each step, and yields the bytes that it took."""
@@ -77,6 +81,7 @@ class Load:
         self._is_metered = is_metered
         self._room_bytes = budget_bytes
         self._spare_bytes_max = int(budget_bytes * SPARE_SHARE)
+        self._standings_bytes_max = int(budget_bytes * STANDINGS_SHARE)
         self._ranks: dict[ChunkName, int] = {}
         """The number of the stage that selected each download."""
         self._cost_min = budget_bytes // PARCELS_PER_PHONE_MAX + 1
@@ -89,14 +94,15 @@ class Load:
                     self._add_part(name, segment)
 
     def fill(self, known: Sequence[Destination], others: Sequence[Destination], *, offer_keys: bool) -> None:
-        """Select the load. The needs of `others` rank below those of `known`, except in the two most urgent tiers."""
+        """Select the load. The needs of `others` rank below those of `known`, in the tiers after unsettled money."""
         first, second = ([queues_by_tier(self._logs, each) for each in group] for group in (known, others))
         key_recipients = [*known, *others] if offer_keys else []
         stages: list[_Steps] = []
         for tier in _METERED_ORDER if self._is_metered else Tier:
             destinations = first + second if tier <= Tier.UNSETTLED else first
             stages.append(chain(self._add_key_chunks(tier, key_recipients), self._add_tier(tier, destinations)))
-        spare_stages = [self._add_tier(tier, second) for tier in Tier if tier > Tier.UNSETTLED]
+        spare_tiers = _SPARE_TIERS if known else (*_SPARE_TIERS, Tier.OLDER_STANDINGS)
+        spare_stages = [self._add_tier(tier, second) for tier in spare_tiers]
         self._run(stages, TIER_SHARE)
         withheld = max(0, self._room_bytes - self._spare_bytes_max) if known else 0
         self._room_bytes -= withheld
@@ -129,17 +135,21 @@ class Load:
                     yield chunk.size_bytes
 
     def _add_tier(self, tier: Tier, destinations: Sequence[dict[Tier, list[Queue]]]) -> _Steps:
-        return _fair_share(_fair_share(self._add_ranges(tier, queue) for queue in each[tier]) for each in destinations)
+        steps = _fair_share(_fair_share(self._add_ranges(tier, queue) for queue in each[tier]) for each in destinations)
+        return _until_taken(steps, self._standings_bytes_max) if tier is Tier.STANDINGS else steps
 
     def _add_ranges(self, tier: Tier, queue: Queue) -> _Steps:
         """Cover a queue's ranges with carried or new chunks, until one does not fit."""
         for log, segment in queue:
             seq = segment.first_seq
+            # A register's newest sales may be unsettled money, which the plan must report as such.
+            is_unsettled = tier is Tier.NEWEST_TAPS and segment.last_seq > log.settled_seq
+            own_tier = Tier.UNSETTLED if is_unsettled else tier
             while seq <= segment.last_seq:
                 room_before = self._room_bytes
-                last_seq = self._cover(tier, log, Segment(segment.branch, seq, segment.last_seq))
+                last_seq = self._cover(own_tier, log, Segment(segment.branch, seq, segment.last_seq))
                 if last_seq is None:
-                    self.leaves_unsettled |= tier is Tier.UNSETTLED
+                    self.leaves_unsettled |= own_tier is Tier.UNSETTLED
                     return
                 if self._room_bytes != room_before:
                     yield room_before - self._room_bytes
@@ -214,6 +224,15 @@ class Load:
 
     def _is_key_chunk(self, name: ChunkName) -> bool:
         return is_key_range(self._key_chunks.get(name.log_id, []), name.first_seq, name.last_seq)
+
+
+def _until_taken(steps: _Steps, bytes_max: int) -> _Steps:
+    """Stop after the step that reaches `bytes_max`."""
+    for size in steps:
+        yield size
+        bytes_max -= size
+        if bytes_max <= 0:
+            return
 
 
 def _fair_share(queues: Iterable[_Steps]) -> _Steps:

@@ -17,11 +17,18 @@ class Tier(IntEnum):
 
     URGENT = auto()
     """Revocations, key rotations, proofs, decisions, and the taps that block a wristband."""
+    CHECKS = auto()
+    """The requests and responses of online checks that are in progress."""
+    STANDINGS = auto()
+    """The ledger's newest standing updates, up to a share of the budget."""
+    NEWEST_TAPS = auto()
+    """The last few entries of each register's money, whether settled or not."""
     UNSETTLED = auto()
     BACKLOG = auto()
     """Entries that no ledger acknowledges, and that must arrive in the order written."""
     CONFIGURATION = auto()
     """Managers' control logs."""
+    OLDER_STANDINGS = auto()
     TAPS = auto()
     """Settled money."""
     ACKNOWLEDGEMENTS = auto()
@@ -40,6 +47,15 @@ class KeyChunk:
 
 
 @dataclass(frozen=True, slots=True)
+class Check:
+    """The newest online check that a log requests."""
+
+    request_seq: int
+    response: tuple[bytes, int] | None
+    """The log id and seq of the response, if this device has one."""
+
+
+@dataclass(frozen=True, slots=True)
 class LogSnapshot:
     """One log's branches, and the facts that determine its priority."""
 
@@ -53,6 +69,7 @@ class LogSnapshot:
     """The entries that overtake the rest of the log."""
     order: tuple[int, ...] = ()
     """The sort key among its author's logs, if they must arrive oldest first."""
+    check: Check | None = None
 
     @property
     def author(self) -> int:

@@ -1,4 +1,4 @@
-"""The courier policy for payments: blocks and revocations travel first, then unsettled money. No I/O."""
+"""The courier policy for payments: revocations travel first, then checks, standing updates and money. No I/O."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from mesh.core.chain import Genesis
 from mesh.core.kinds import Lane, Role
-from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log
+from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log, is_standings_log
 from mesh.courier.policy import Amount
-from mesh.courier.snapshot import LogSnapshot, Tier
+from mesh.courier.snapshot import Check, LogSnapshot, Tier
 from mesh.payments.courier.key_chunks import is_manager_log, key_chunks
 from mesh.payments.courier.keyring import Keyring
 from mesh.payments.views.device_views import DeviceViews
@@ -29,9 +29,18 @@ class PaymentPolicy:
         with self.views.changing:
             self.views.receipts.verify(log.log_id)
             settled_seq, entries = self.views.receipts.safe_seq(log.log_id), self.views.priority_entries.of(log.log_id)
+            check = self._newest_check(log.log_id)
         kinds = URGENT_KINDS - KEY_KINDS if is_manager_log(log.genesis) else URGENT_KINDS  # Key chunks have the rest.
         urgent = frozenset(entry.seq for entry in entries if entry.kind in kinds and not is_suspect)
-        return LogSnapshot(log, _tier_of(log.genesis), settled_seq, is_suspect, key_chunks(log, entries), urgent)
+        tier = _tier_of(log.genesis)
+        return LogSnapshot(log, tier, settled_seq, is_suspect, key_chunks(log, entries), urgent, check=check)
+
+    def _newest_check(self, log_id: bytes) -> Check | None:
+        request = self.views.priority_entries.newest_request(log_id)
+        if request is None:
+            return None
+        seq, subject = request
+        return Check(seq, self.views.priority_entries.response_to(subject))
 
     def amount_at_risk(self, entries: Sequence[bytes]) -> Amount:
         money = sum_money_at_risk(entries)
@@ -41,6 +50,8 @@ class PaymentPolicy:
 def _tier_of(genesis: Genesis) -> Tier:
     if genesis.lane is not Lane.CONTROL:
         return Tier.TAPS if genesis.lane is Lane.MONEY else Tier.TELEMETRY
+    if is_standings_log(genesis):
+        return Tier.STANDINGS
     # A gateway of an older release writes its acknowledgements to its only control log.
     is_older_gateway = Role.GATEWAY in genesis.certificate.roles and not has_flag(genesis, LogFlag.READS_ACK_BATCHES)
     if is_older_gateway or is_acknowledgement_log(genesis):

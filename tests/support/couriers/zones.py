@@ -24,14 +24,18 @@ class Site:
         for place in places:
             place.device.views.receipts.safe_seq = lambda log_id: self.settled.get(log_id, -1)
 
-    def log(self, name, count, *, role=Role.READER, lane=Lane.MONEY, settled=True, body=bytes(100)):
+    def log(
+        self, name, count, *, role=Role.READER, lane=Lane.MONEY, settled=True, body=bytes(100), device=None, **options
+    ):
         """Return a log with `count` entries after its genesis, which `near` stores."""
-        author = self._keys.device(name, role)
-        fields = {key: getattr(author.certificate, key) for key in ("name", "link_key", "log_key", "roles", "serial")}
-        certificate = issue_device(self._authority.key, self._authority.root, **fields)
-        log = LogWriter(replace(author, certificate=certificate), lane)
+        log = LogWriter(device or self._enrol(name, role), lane, **options)
         self.grow(log, count, settled=settled, body=body)
         return log
+
+    def _enrol(self, name, role):
+        author = self._keys.device(name, role)
+        fields = {key: getattr(author.certificate, key) for key in ("name", "link_key", "log_key", "roles", "serial")}
+        return replace(author, certificate=issue_device(self._authority.key, self._authority.root, **fields))
 
     def grow(self, log, count, *, settled=True, body=bytes(100)):
         for _ in range(count):

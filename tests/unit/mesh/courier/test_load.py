@@ -6,7 +6,7 @@ from mesh.core.chain import parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.courier import exchange
 from mesh.courier.parcels import parse_chunk_name
-from mesh.courier.priorities import CELL_ENTRIES
+from mesh.courier.priorities import CELL_ENTRIES, NEWEST_ENTRIES
 from mesh.limits import BRANCHES_PER_LOG_MAX
 from mesh.payments.courier.keyring import Keyring
 from mesh.replication.events import BatchImported
@@ -176,7 +176,7 @@ async def test_useless_summary_costs_only_priority(site):
 async def test_chunk_with_a_bad_signature_is_offered_only_once(site):
     log, phone = site.log("bar", CELL_ENTRIES - 2), Phone()
     log.append_forged(UNKNOWN_KIND, b"")
-    site.grow(log, 5)
+    site.grow(log, NEWEST_ENTRIES)
     await phone.visit(site.near)
     assert [parse_chunk_name(name).first_seq for name in phone.names_of(log.log_id)] == [CELL_ENTRIES]
     assert not (await phone.exchange(site.near))["take"]
