@@ -238,7 +238,10 @@ def festival(sales: int, readers: int, keep: Path | None, rows: tuple[str, ...],
     """Measure the real programs on a whole festival's logs, at a tenth of its size and at full size.
 
     Covers restarts, live sales, a spare reader, phones, storage, reports, replication and taps. The default size needs
-    about 30 minutes and 4 GB of disk. Linux only; all traffic stays on loopback. Progress is printed to standard error.
+    about 45 minutes and 4 GB of disk. Linux only; all traffic stays on loopback. Progress is printed to standard error.
+
+    The rows that begin with 'clone' measure how soon a distant bar declines a copied wristband, and its data use. They
+    run only at full size, and keep no stores. A phone needs Chromium, and nginx unless it walks.
     """
     # Imported lazily: only this command needs both the reader and the gateway.
     from mesh.bench.festival.run import measure_festival  # noqa: PLC0415

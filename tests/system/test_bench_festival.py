@@ -11,7 +11,7 @@ from mesh.bench.festival.live import require_stored
 from mesh.bench.festival.programs import InvalidMeasurement
 from mesh.bench.festival.run import FestivalBenchmark, prepare_festival
 from mesh.bench.festival.stores import append_tail
-from mesh.bench.festival.table import LINES, Row, format_table
+from mesh.bench.festival.table import CLONE_ROWS, LINES, Row, format_table
 from mesh.cli import main
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from tests.support.processes.commands import LOG, SETTLEMENT
@@ -29,10 +29,10 @@ def ignore(text):
 def test_small_festival_is_valid_and_fills_every_line_of_the_table(tmp_path, forked_modules, monkeypatch):
     # Commands that run to their end are measured as child processes, so they cannot be forked.
     monkeypatch.setattr(programs, "command_line", lambda *arguments: [PYTHON, "-m", "mesh", *arguments])
-    result = FestivalBenchmark(tmp_path, SIZE, ignore).measure(set(Row))
+    result = FestivalBenchmark(tmp_path, SIZE, ignore).measure(set(Row) - CLONE_ROWS)
 
     table = list(format_table([json.loads(json.dumps(result))]))
-    assert len(table) == 2 + len(LINES)
+    assert len(table) == 2 + sum(line.row not in CLONE_ROWS for line in LINES)
     rows, stores = result["rows"], FestivalDirectory.under(tmp_path, SIZE)
     manifest = stores.read_manifest()
     assert {

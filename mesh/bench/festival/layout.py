@@ -106,7 +106,7 @@ class FestivalDirectory:
     def _manifest(self) -> Path:
         return self.path / "manifest.json"
 
-    def device(self, name: DeviceName) -> Path:
+    def device(self, name: str) -> Path:
         return self.path / name
 
     def wristband(self, sample: Sample, number: int) -> Path:

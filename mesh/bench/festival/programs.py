@@ -97,13 +97,13 @@ class Program:
 class Reader(Program):
     nfc_port: int
 
-    async def tap(self, image: Path) -> str | None:
+    async def tap(self, image: Path, order: str = _ORDER) -> str | None:
         """Charge a wristband. Return the reason for which it was declined, or None if it paid."""
         emulator = Emulator(image, self.nfc_port, NO_WAITING)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(trio.to_thread.run_sync, emulator.run)
             try:
-                outcome = await self.until(_OUTCOME, "a tap's outcome", since=await self.child.send_line(_ORDER))
+                outcome = await self.until(_OUTCOME, "a tap's outcome", since=await self.child.send_line(order))
             finally:
                 emulator.stop()
         if outcome["event"] == "green":
@@ -128,7 +128,7 @@ class Programs:
     directory: FestivalDirectory
     group: ProcessGroup
 
-    async def reader(self, name: DeviceName, *options: str) -> Reader:
+    async def reader(self, name: str, *options: str) -> Reader:
         (port,) = free_udp_ports(1)
         program = await self._device(name, "reader", "--device", f"udp:{LOOPBACK}:{port}", *options)
         await program.first("ready")
@@ -142,6 +142,10 @@ class Programs:
         upstream = (await settlement.first("ready"))["address"]
         return await self._device(DeviceName.GATEWAY, "gateway", "--upstream", upstream, *options)
 
+    async def server(self, name: str, *options: str) -> Program:
+        """Start a gateway that runs the ledger itself."""
+        return await self._device(name, "gateway", "--ledger-listen", ANY_PORT, *options)
+
     async def settlement(self, *options: str) -> Program:
         return await self._start(DeviceName.SETTLEMENT, "settlement", "--listen", ANY_PORT, *options)
 
@@ -150,11 +154,11 @@ class Programs:
         child = await self.group.start("dashboard", "dashboard", path, "--json", "--listen", ANY_PORT)
         return Program(child, started_at)
 
-    async def _device(self, name: DeviceName, command: str, *options: str) -> Program:
+    async def _device(self, name: str, command: str, *options: str) -> Program:
         local = ("--interface", LOOPBACK, "--no-mdns", "--until-eof")
         return await self._start(name, command, *local, *options)
 
-    async def _start(self, name: DeviceName, command: str, *options: str) -> Program:
+    async def _start(self, name: str, command: str, *options: str) -> Program:
         started_at, path = trio.current_time(), str(self.directory.device(name))
         return Program(await self.group.start(name, command, "run", "--dir", path, "--json", *options), started_at)
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 import trio
 
 from mesh.bench.festival import startup
+from mesh.bench.festival.clones.measure import measure_clones
 from mesh.bench.festival.generator import generate_festival
 from mesh.bench.festival.guest_page import measure_guest_page
 from mesh.bench.festival.layout import DeviceName, FestivalDirectory, FestivalSize
@@ -23,7 +24,7 @@ from mesh.bench.festival.night import measure_dashboard, measure_night
 from mesh.bench.festival.phone import measure_phone
 from mesh.bench.festival.programs import InvalidMeasurement, run_command
 from mesh.bench.festival.spare import measure_spare
-from mesh.bench.festival.table import Figures, Row
+from mesh.bench.festival.table import CLONE_ROWS, Figures, Row
 from mesh.bench.machine import describe_machine
 from mesh.bench.sync import measure_sync
 from mesh.bench.tap import measure_tap
@@ -53,9 +54,9 @@ def measure_festival(size: FestivalSize, rows: Collection[Row], keep: Path | Non
         raise LocalError("this benchmark needs Linux, because it reads CPU time and memory from /proc")
     with ExitStack() as stack:
         parent = keep or Path(stack.enter_context(TemporaryDirectory(prefix="tapmesh-bench-")))
-        sizes = (replace(size, sales=size.sales // 10), size)
-        columns = [FestivalBenchmark(parent, each, report).measure(rows) for each in sizes]
-    return {"sizes": columns, "machine": describe_machine()}
+        tenth = FestivalBenchmark(parent, replace(size, sales=size.sales // 10), report).measure(set(rows) - CLONE_ROWS)
+        full = FestivalBenchmark(parent, size, report).measure(rows)
+    return {"sizes": [tenth, full], "machine": describe_machine()}
 
 
 def prepare_festival(parent: Path, size: FestivalSize, report: Report) -> FestivalDirectory:
@@ -82,9 +83,10 @@ class FestivalBenchmark:
     def measure(self, rows: Collection[Row]) -> dict[str, Any]:
         results = {}
         for row in Row:
-            if row in rows:
+            if row in rows and row not in CLONE_ROWS:
                 self._report(f"measuring {row}")
                 results[row.value] = self._measure_row(row)
+        results |= measure_clones(self._parent, self._size, CLONE_ROWS.intersection(rows), self._report)
         return {"sales": self._size.sales, "readers": self._size.readers, "rows": results}
 
     def _measure_row(self, row: Row) -> Figures:

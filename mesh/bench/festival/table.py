@@ -29,6 +29,15 @@ class Row(StrEnum):
     GUEST_PAGE = "guest-page"
     SYNC = "sync"
     TAP = "tap"
+    CLONE_UPLINK = "clone-uplink"
+    CLONE_PHONE = "clone-phone"
+    CLONE_TEN_PHONES = "clone-ten-phones"
+    CLONE_UNMETERED = "clone-unmetered"
+    CLONE_WALK = "clone-walk"
+
+
+CLONE_ROWS: Final = frozenset(row for row in Row if row.startswith("clone-"))
+"""These generate a festival of their own, and run only at full size."""
 
 
 class Line(NamedTuple):
@@ -40,6 +49,27 @@ class Line(NamedTuple):
     target: str = ""
 
 
+def _connected_zone_lines(row: Row, path: str) -> Iterator[Line]:
+    """Yield the lines of a zone that has a mobile link. The targets are those of a metered one."""
+    is_metered = row is not Row.CLONE_UNMETERED
+    data_target, delay_target, check_target = ("3 MB", "30 s", "passes") if is_metered else ("", "", "")
+    yield Line(row, f"{path}: data an hour at 3 sales/s", "{quiet_mb_per_hour:.1f} MB", data_target)
+    yield Line(row, "  64 kbit/s, 30 sales/s: copy declined, p50 / max", _DECLINE_DELAYS, delay_target)
+    yield Line(row, "  duration of that tap", "{decline_tap_s:.1f} s")
+    yield Line(row, "  online checks on that link, and the slowest", _CHECKS, check_target)
+    yield Line(row, "  server's share of a core at 3, 30 sales/s", _SERVER_SHARES)
+    if is_metered:
+        yield Line(row, "  after 3 hours: until every copy is declined", _CATCH_UP, "1 MB")
+        yield Line(row, "  until the link is idle", "{idle_mb:.2f} MB")
+    if row is not Row.CLONE_UPLINK:
+        yield Line(row, "  responses with status 429", "{rate_limited}", "0")
+
+
+_DECLINE_DELAYS: Final = "{declined_p50_s:.1f} / {declined_max_s:.1f} s"
+_CHECKS: Final = "{checks_passed} of {checks} pass, {check_max_s:.1f} s"
+_SERVER_SHARES: Final = "{quiet_server_percent:.0f}, {busy_server_percent:.0f} %"
+_CATCH_UP: Final = "{catch_up_mb:.2f} MB, {catch_up_s:.0f} s, {catch_up_server_cpu_s:.1f} server CPU s"
+_WALK_LOAD: Final = "{load_mb:.1f} MB, {load_s:.0f} s, {load_server_cpu_s:.1f} server CPU s"
 _CORE_SHARES: Final = "{idle_core_percent:.1f}, {average_core_percent:.1f}, {peak_core_percent:.0f} %"
 LINES: Final = (
     Line(Row.FIRST_START, "reader: first start, no checkpoint", "{cpu_s:.1f} CPU s, {peak_mb} MB"),
@@ -93,6 +123,14 @@ LINES: Final = (
     Line(Row.SYNC, "  a bare node, without payment views", "{bare_share_of_limit:.2f}"),
     Line(Row.TAP, "overhead while catching up, p50 / p99.9", "{p50_ms:.1f} / {p99_9_ms:.1f} ms", "3.2 / 21 ms"),
     Line(Row.TAP, "  during a checkpoint", "{checkpoint_p50_ms:.1f} / {checkpoint_p99_9_ms:.1f} ms", "3.2 / 21 ms"),
+    *_connected_zone_lines(Row.CLONE_UPLINK, "metered uplink"),
+    *_connected_zone_lines(Row.CLONE_PHONE, "metered phone"),
+    *_connected_zone_lines(Row.CLONE_TEN_PHONES, "worst of ten metered phones"),
+    *_connected_zone_lines(Row.CLONE_UNMETERED, "unmetered phone"),
+    Line(Row.CLONE_WALK, "walk after 3 hours: loading at the server", _WALK_LOAD),
+    Line(
+        Row.CLONE_WALK, "  at the bar, until every copy is declined", "{catch_up_mb:.2f} MB, {catch_up_s:.0f} s", "1 MB"
+    ),
 )
 
 
@@ -105,9 +143,9 @@ def format_table(columns: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield a Markdown table with a column for each size's `sales` and `rows`."""
     cells = [["", *(f"{column['sales']:,} sales" for column in columns), "target"]]
     cells += [
-        [line.label, *(_cell(line, column["rows"][line.row]) for column in columns), line.target]
+        [line.label, *(_cell(line, column["rows"].get(line.row)) for column in columns), line.target]
         for line in LINES
-        if line.row in columns[0]["rows"]
+        if line.row in columns[-1]["rows"]
     ]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
     cells.insert(1, ["-" * width for width in widths])
@@ -115,7 +153,11 @@ def format_table(columns: Sequence[Mapping[str, Any]]) -> Iterator[str]:
         yield "| " + " | ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)) + " |"
 
 
-def _cell(line: Line, figures: Figures) -> str:
+def _cell(line: Line, figures: Figures | None) -> str:
+    if figures is None:
+        return ""
+    if "skipped" in figures:
+        return f"skipped: {figures['skipped']}"
     words = {key: ("no", "yes")[value] for key, value in figures.items() if isinstance(value, bool)}
     known = {key: value for key, value in figures.items() if value is not None}
     try:

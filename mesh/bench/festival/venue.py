@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple
 
 from mesh.bench.authors import Author
 from mesh.bench.festival.layout import FAR_ZONE, MAIN_ZONE, DeviceName, FestivalDirectory
@@ -41,7 +42,7 @@ PRODUCTS: Final = tuple(
 CUP: Final = Product(len(PRODUCTS) + 1, "Cup", "", 100, 2000)
 _PRICES: Final = Catalogue((*PRODUCTS, CUP)).encode()
 READERS_PER_TILL: Final = 7
-_CONFIG: Final = ConfigFields(
+CONFIG: Final = ConfigFields(
     "Riverside",
     "EUR",
     2,
@@ -52,12 +53,21 @@ _CONFIG: Final = ConfigFields(
     rules=RULES_LATEST,
     extra_returns_minor=AMOUNT_MINOR_MAX,  # Cups are sold and returned at random.
 )
-_ROLES: Final = {
-    DeviceName.BAR: Role.READER,
-    DeviceName.FAR_BAR: Role.READER,
-    DeviceName.SPARE: Role.READER,
-    DeviceName.GATEWAY: Role.GATEWAY,
-    DeviceName.SETTLEMENT: Role.SETTLEMENT,
+
+
+class Placement(NamedTuple):
+    """The roles and zone of a device that has a directory."""
+
+    roles: Collection[Role]
+    zone: str | None = MAIN_ZONE
+
+
+_DEVICES: Final[Mapping[str, Placement]] = {
+    DeviceName.BAR: Placement({Role.READER}),
+    DeviceName.FAR_BAR: Placement({Role.READER}, FAR_ZONE),
+    DeviceName.SPARE: Placement({Role.READER}),
+    DeviceName.GATEWAY: Placement({Role.GATEWAY}),
+    DeviceName.SETTLEMENT: Placement({Role.SETTLEMENT}, zone=None),
 }
 
 
@@ -67,22 +77,28 @@ class Venue:
     config: VenueConfig
     catalogue_digest: bytes
     voucher_key: bytes
-    devices: dict[DeviceName, Author]
+    devices: dict[str, Author]
     bars: list[Author]
     """The bars that have no directory."""
     tills: list[Author]
 
 
-async def create_festival_venue(directory: FestivalDirectory, readers: int, rng: Random) -> Venue:
+async def create_festival_venue(
+    directory: FestivalDirectory,
+    readers: int,
+    rng: Random,
+    placements: Mapping[str, Placement] = _DEVICES,
+    config: ConfigFields = CONFIG,
+) -> Venue:
     """Enrol the named devices, and enough others for `readers` bars and tills, not counting the spare."""
-    await create_venue(directory.office, "office", _CONFIG)
+    await create_venue(directory.office, "office", config)
     authority = open_authority(directory.office / AUTHORITY_DIRECTORY)
-    devices = {name: _enrol_with_directory(authority, directory, name) for name in DeviceName}
+    devices = {name: _enrol_with_directory(authority, directory.device(name), placements[name]) for name in placements}
     tills, bars = _enrol_registers(authority, readers, rng)
     async with open_manager(directory.office) as manager:
         await manager.append(Lane.CONTROL, Kind.CATALOGUE, _PRICES)
         venue = _describe_venue(manager, devices, bars, tills)
-    for name in DeviceName:
+    for name in placements:
         _, response = await repeat_response(directory.office, name)
         accept_response(directory.device(name), response)
     return venue
@@ -91,8 +107,8 @@ async def create_festival_venue(directory: FestivalDirectory, readers: int, rng:
 def enrol_new_registers(directory: FestivalDirectory, device: Device, readers: int, rng: Random) -> Venue:
     """Return an existing festival's venue, as `device` knows it, with a second set of bars and tills."""
     tills, bars = _enrol_registers(open_authority(directory.office / AUTHORITY_DIRECTORY), readers, rng, "new ")
-    paths = {name: directory.device(name) for name in (DeviceName.GATEWAY, DeviceName.SETTLEMENT)}
-    devices = {name: _load_author(path, read_device_certificates(path)[1]) for name, path in paths.items()}
+    paths = map(directory.device, (DeviceName.GATEWAY, DeviceName.SETTLEMENT))
+    devices = {path.name: _load_author(path, read_device_certificates(path)[1]) for path in paths}
     return _describe_venue(device, devices, bars, tills)
 
 
@@ -106,9 +122,7 @@ def enrol_peer(directory: FestivalDirectory, name: str, serial: int) -> Identity
     return load_identity(path)
 
 
-def _describe_venue(
-    device: Device, devices: dict[DeviceName, Author], bars: list[Author], tills: list[Author]
-) -> Venue:
+def _describe_venue(device: Device, devices: dict[str, Author], bars: list[Author], tills: list[Author]) -> Venue:
     config = device.venue.document()
     assert config is not None
     voucher_key = device.views.card_mac_key(config)
@@ -128,12 +142,10 @@ def _enrol_registers(
     return tills, bars
 
 
-def _enrol_with_directory(authority: Authority, directory: FestivalDirectory, name: DeviceName) -> Author:
-    path = directory.device(name)
-    certificate = authority.sign_request(make_device(path, name.value), frozenset({_ROLES[name]}))
-    if name is not DeviceName.SETTLEMENT:
-        zone = FAR_ZONE if name is DeviceName.FAR_BAR else MAIN_ZONE
-        (path / SETTINGS_FILE).write_text(f'zone = "{zone}"\n', encoding="ascii")
+def _enrol_with_directory(authority: Authority, path: Path, placement: Placement) -> Author:
+    certificate = authority.sign_request(make_device(path, path.name), frozenset(placement.roles))
+    if placement.zone is not None:
+        (path / SETTINGS_FILE).write_text(f'zone = "{placement.zone}"\n', encoding="ascii")
     return _load_author(path, certificate)
 
 
