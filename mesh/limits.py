@@ -232,6 +232,11 @@ ACK_BATCH_LOGS_MAX: Final = 256
 """Logs in one acknowledgement batch, which then stays within `ACK_BYTES_MAX`."""
 ACK_BATCH_INTERVAL_S: Final = 10.0
 """Interval between acknowledgement batches in a busy venue, and the longest that a log waits for one."""
+STANDINGS_INTERVAL_S: Final = 10.0
+"""The shortest time between two standing updates. Each costs a zone a request, and coalesces a wristband's taps."""
+STANDINGS_PER_ENTRY_MAX: Final = 256
+STANDING_SPENT_MAX: Final = 16
+"""The spent records that a standing lists beyond a gap in the wristband's history."""
 ACK_BATCH_BURST_MAX: Final = 60
 """Batches that are published without waiting, after a quiet period."""
 ACK_SNAPSHOT_BATCHES: Final = 256

@@ -113,6 +113,5 @@ class GuestLedger(VenueLedger):
             return True
         if all(tx.operation != Operation.REISSUE for tx in account.counted):
             return False
-        return ReissueTracker(self._rows, self._logs, ()).is_reissued_twice(
-            wristband, self._accounts.account, lambda other: self._accounts.history(other)[0]
-        )
+        reissues = ReissueTracker(self._rows, self._logs, ())
+        return bool(reissues.duplicates(wristband, self._accounts.account, self._accounts.transactions))

@@ -236,6 +236,9 @@ class SqliteRows(rows.NoPrefetch):
     def creditors(self, limit: int) -> list[tuple[bytes, int]]:
         return database.select(self._db, _CREDITORS, (int(Account.CARD_LIABILITY), limit))
 
+    def posted_cards(self) -> list[bytes]:
+        return self._column("SELECT card FROM sums")
+
     def irregular_cards(self) -> list[bytes]:
         return self._column("SELECT card FROM sums WHERE seen IS NULL")
 

@@ -146,6 +146,8 @@ class Kind(IntEnum):
     """The office's block of a lost wristband, or the lifting of that block; control lane."""
     MANAGER_REFUND = 77
     """A MANAGER_ADJUSTMENT that refunds a purchase, which it names; control lane."""
+    STANDINGS = 78
+    """The settlement service's update of the wristbands whose standing has changed; control lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

@@ -40,7 +40,9 @@ def _without_other_checks(settlement: SettlementStatus, basket: Basket) -> Settl
 
 
 def _debit_minor(basket: Basket) -> int:
-    return 0 if basket.operation is Operation.TOP_UP else basket.amount_minor
+    """Return what an approval must reserve. A reissue credits the presented wristband, but debits the old one."""
+    is_credit = basket.operation in CREDITS and basket.operation is not Operation.REISSUE
+    return 0 if is_credit else basket.amount_minor
 
 
 class OutstandingApprovals:

@@ -129,8 +129,8 @@ class TapVenue(Protocol):
         """Return the refunds to bank cards for which the till with this serial has recorded no outcome."""
         ...
 
-    def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
-        """Return what the settlement service has confirmed about this record."""
+    def settlement_status(self, card: bytes, record: WristbandRecord | None) -> SettlementStatus:
+        """Return what the settlement service has confirmed about this record, or about a blank wristband."""
         ...
 
     def till_totals(self) -> Mapping[int, TillTotals]:

@@ -38,6 +38,7 @@ from mesh.payments.views.tickets.duplicates import held_duplicates, shares_credi
 from mesh.payments.views.wristbands.adjustments import credited_top_ups
 from mesh.payments.views.wristbands.caps import TillTotals
 from mesh.payments.views.wristbands.carry import inherits_from
+from mesh.payments.views.wristbands.outdated import presumed_verdict
 from mesh.payments.views.wristbands.replacements import held_back_minor
 from mesh.payments.views.wristbands.standing import WristbandStanding
 from reader.card import BLANK_HASH, BlankWristband, ValidWristband, read_card
@@ -150,7 +151,9 @@ class VenueViews:
     def on_batch_received(self, batch: EntryBatch) -> None:
         self._velocity.on_batch_received(batch, self._now_us())
 
-    def settlement_status(self, card: bytes, record: WristbandRecord) -> SettlementStatus:
+    def settlement_status(self, card: bytes, record: WristbandRecord | None) -> SettlementStatus:
+        if record is None:
+            return SettlementStatus(presumed_verdict=self._presumed_verdict(card, 0, BLANK_HASH))
         cards = self._views.cards
         digest = record_hash(record.encode())
         written_at = cards.writer_of(card, digest)
@@ -166,6 +169,7 @@ class VenueViews:
             account_minor=account_minor,
             unsettled_in_record_minor=partial(unsettled_in_record_minor, cards, record, is_settled),
             is_blocked_elsewhere=self._is_blocked_elsewhere(card),
+            presumed_verdict=self._presumed_verdict(card, record.seq, digest),
             has_other_history=record.balance > account_minor and is_excess_suspect(cards, record),
             exact_minor=lambda: balance_at_reader(cards, record).exact_minor,
             held_back_minor=partial(held_back_minor, cards, card),
@@ -190,6 +194,11 @@ class VenueViews:
         status = self._with_approvals(status, card, digest)
         unsettled = unsettled_debits(cards, card, is_settled)
         return replace(status, unsettled_minor=sum(unsettled), unsettled_taps=len(unsettled))
+
+    def _presumed_verdict(self, card: bytes, seq: int, digest: bytes) -> CheckVerdict | None:
+        account = self._views.cards.account(card)
+        verdicts = (presumed_verdict(standing, seq, digest, account) for standing in self._views.standings.of(card))
+        return next((verdict for verdict in verdicts if verdict is not None), None)
 
     def _is_blocked_elsewhere(self, card: bytes) -> bool:
         """Return True if the ledger has announced a double spend that is unknown here.
@@ -286,6 +295,7 @@ def inspect_wristband(
     standing, settlement = None, UNKNOWN_SETTLEMENT
     if isinstance(view, BlankWristband):
         standing = venue.standing(card, BLANK_HASH, NO_PARENT, tap_id, None)
+        settlement = venue.settlement_status(card, None)
     elif isinstance(view, ValidWristband):
         writer = view.record.reader if view.record.version == RECORD_VERSION else None
         standing = venue.standing(card, record_hash(view.record.encode()), view.record.parent, tap_id, writer)

@@ -12,7 +12,8 @@ The first check that fails gives the reason:
 6. The wristband is within its offline limits (:mod:`reader.wristbands.limit_checks`), or the settlement service has
    approved this tap. A top-up that could not be spent here is declined, and a reissue above the offline ceiling needs
    an approval. After the event has ended, so does every payout and reissue. A manager can override that check
-   only if it gets no answer.
+   only if it gets no answer. A record that the ledger's standing updates show to be outdated needs an approval for
+   any tap.
 
 For a sale that is split at the per-tap cap, checks 4 and 6 include its later taps, so that a guest is declined before
 the first part rather than halfway.

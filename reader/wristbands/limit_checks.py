@@ -29,10 +29,13 @@ def check_offline_limits(
 
     Otherwise return the decline, with any online check to send. The tap is authorised again after the response.
     """
-    if tap.operation is Operation.REISSUE:
-        return _check_reissue(tap, presented, terms)
     settlement = presented.settlement
     current = presented.record
+    if settlement.presumed_verdict is not None and (current is None or tap.operation is Operation.REISSUE):
+        # No check could clear these: a blank chip has no record to ask about, and the service allows every reissue.
+        return _outdated(tap, settlement.presumed_verdict)
+    if tap.operation is Operation.REISSUE:
+        return _check_reissue(tap, presented, terms)
     if current is None:  # A blank wristband can only be credited.
         return None
 
@@ -55,6 +58,8 @@ def _blocking_limit(
     tap: TapRequest, current: WristbandRecord, record: WristbandRecord, settlement: SettlementStatus, terms: VenueTerms
 ) -> Limit | None:
     """Return the limit that keeps a tap without an approval from replacing `current` by `record`."""
+    if settlement.presumed_verdict is not None:  # Even a credit would fork the history, and block the original.
+        return Limit.CEILING  # A request must name a limit, and has no other value for this.
     if tap.operation is Operation.TOP_UP:
         # A till takes no money that the guest could not spend, either after an online check or offline.
         if _can_check_online(current, settlement):
@@ -66,7 +71,7 @@ def _blocking_limit(
         return _limit_blocking_last_part(tap, record, settlement, terms)
     is_cash = tap.operation is Operation.PAYOUT
     if is_cash and _needs_check_after_event(tap, settlement):
-        return Limit.CEILING  # A request must name a limit, and has no other value for this.
+        return Limit.CEILING
     return offline_limits.limit_blocking_debit(record, tap.amount_minor, settlement, terms.limits, is_cash=is_cash)
 
 
@@ -161,6 +166,13 @@ def _refused_by_service(tap: TapRequest, verdict: CheckVerdict) -> TapRefusal:
     return TapRefusal(DeclineReason.CHECK_REFUSED, text.staff, text.attendee)
 
 
+def _outdated(tap: TapRequest, presumed_verdict: CheckVerdict) -> TapRefusal:
+    """Decline on the strength of a standing update. It is no proof, so the reason is the missing check."""
+    text = decline_text.check_refused(tap.operation, presumed_verdict)
+    detail = "the ledger's latest update says that this record is outdated"
+    return TapRefusal(DeclineReason.CHECK_UNANSWERED, text.staff, text.attendee, detail=detail)
+
+
 def _require_online_check(tap: TapRequest, settlement: SettlementStatus, request: CheckRequest) -> TapRefusal:
     """Decline a tap that lacks a response. Send the request once, even if the service seems unreachable."""
     new_request = request if settlement.check_state is OnlineCheckState.NOT_YET else None
@@ -171,6 +183,9 @@ def _require_online_check(tap: TapRequest, settlement: SettlementStatus, request
     is_pending = settlement.check_state in {OnlineCheckState.NOT_YET, OnlineCheckState.WAITING}
     if is_pending and settlement.is_reachable:
         return decline(DeclineReason.CHECK_NEEDED, decline_text.check_pending(tap.operation, request.limit))
+
+    if settlement.presumed_verdict is not None:
+        return replace(_outdated(tap, settlement.presumed_verdict), check=new_request)
 
     takes_balance = tap.operation in {Operation.PAYOUT, Operation.REISSUE} and not tap.is_top_up_void
     if takes_balance and _needs_check_after_event(tap, settlement):

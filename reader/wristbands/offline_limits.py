@@ -73,6 +73,8 @@ class SettlementStatus:
     """True if the record shows more than the account, and a copy may be the cause."""
     is_blocked_elsewhere: bool = False
     """True if the service has announced a double spend that is unknown here. Every debit then needs a check."""
+    presumed_verdict: CheckVerdict | None = None
+    """SPENT or HELD if a standing update says that the record is outdated. Every tap then needs a check."""
     approval: Approval | None = None
     """The request that `response` and `check_state` belong to."""
     next_attempt: int = 0

@@ -39,7 +39,7 @@ from gateway.settlement_api import (
 )
 from mesh.core.certificate import decode_binding, encode_binding, parse_device_certificate, parse_venue_root
 from mesh.core.chain import KnownHead, encode_batch, encode_genesis, parse_genesis, split_batch, validate_batch
-from mesh.core.codec import decode, encode
+from mesh.core.codec import decode, decode_array, encode
 from mesh.core.enrolment import (
     encode_bootstrap_bundle,
     make_request,
@@ -97,6 +97,7 @@ from mesh.payments.entries.rules import RULES_LATEST, decode_rules, encode_rules
 from mesh.payments.entries.sale import LineKind, Order, OrderLine, SaleBody, Tender, decode_sale, open_amount_line
 from mesh.payments.entries.sighting import decode_sighting, encode_sighting
 from mesh.payments.entries.staff import decode_supervisors
+from mesh.payments.entries.standings import Standing, StandingUpdate, decode_standing, decode_standing_update
 from mesh.payments.entries.stock import Delivery, decode_delivery
 from mesh.payments.entries.takings import CashAndCard, ReceivedTakings, TillNight, decode_takings
 from mesh.payments.entries.tap_body import decode_abort, decode_tap
@@ -224,6 +225,14 @@ def check(target: Target, data: bytes) -> None:
     except PeerError:
         return
     assert again == data, f"parsed, but encodes to {again.hex()}"
+
+
+def _read_standings(data):
+    """Further fields are ignored, so they are copied."""
+    update = decode_standing_update(data)
+    for row in update.rows:
+        decode_standing(row[8:])
+    return encode([update.number, update.rows, *decode_array(data, bytes_max=len(data))[2:]])
 
 
 def entry_bytes(entry: Entry) -> bytes:
@@ -373,6 +382,11 @@ PLAIN: Final = {
     ),
     "wristband block": Target(
         lambda data: decode_wristband_block(data).encode(), (WristbandBlock(bytes(8), 7).encode(),), bytes_max=48
+    ),
+    "standings": Target(
+        _read_standings,
+        (StandingUpdate(7, [bytes(8) + Standing(seq=3, record=b"r3", spent=(b"gap!",)).encode()]).encode(),),
+        bytes_max=96,
     ),
     "device return": Target(
         lambda data: decode_device_return(data).encode(), (DeviceReturn(7, 1, True).encode(),), bytes_max=48

@@ -259,6 +259,10 @@ def wristband_blocks():
     return [as_history(VENUE, [LogWriter(TILL), office])]
 
 
+def standings():
+    return [as_history(VENUE, [LogWriter(TILL), checkpoints.office_log([]), checkpoints.standings_log()])]
+
+
 def device_returns():
     office = checkpoints.office_log([VENUE.revocation(BARS[1])])
     office.append(Kind.DEVICE_RETURN, DeviceReturn(BARS[1].certificate.serial, 1, True).encode())
@@ -359,6 +363,7 @@ SOURCES = (
     allowance_notices,
     takings,
     expiries,
+    standings,
 )
 
 if __name__ == "__main__":

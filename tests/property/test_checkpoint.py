@@ -31,6 +31,7 @@ def lifetimes(draw):
         cutoffs = [(log, draw(st.integers(0, log.head_seq))) for log in own.values()]
         revocations.append(VENUE.revocation(device, *cutoffs))
     logs += [checkpoints.office_log(revocations), checkpoints.gateway_log(logs), checkpoints.telemetry_log()]
+    logs.append(checkpoints.standings_log())
     batches = [(log, batch) for log in logs for batch in runs_of(log, length=draw(st.integers(1, 3)))]
     rng = draw(st.randoms(use_true_random=True))
     rng.shuffle(batches)

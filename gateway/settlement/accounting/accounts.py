@@ -135,7 +135,7 @@ class WristbandAccounts:
                     postings.account,
                     cards=self.wristbands(),
                     has_gaps=postings.has_holes,
-                    is_reissued_twice=self._reissues.is_reissued_twice(wristband, self.account, self._transactions),
+                    is_reissued_twice=bool(self._reissues.duplicates(wristband, self.account, self.transactions)),
                     tap_minor_max=cap_minor,
                     is_aborted=lambda record: bool(ledger.aborted_by(record, self._logs.contexts, self._ingest.aborts)),
                 )
@@ -198,7 +198,7 @@ class WristbandAccounts:
         # Adjustments fill gaps. They are among the claims, so no other account needs to be computed.
         adjustments = self.account(wristband).adjustments if wristband in self._ingest.claims else ()
         return ledger.history_has_gaps(
-            self._transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap, adjustments
+            self.transactions(wristband), self._logs.contexts, self._ingest.aborts, self._logs.tap, adjustments
         )
 
     def stored_balances(self) -> dict[bytes, int]:
@@ -255,7 +255,7 @@ class WristbandAccounts:
         return [signed.body for account in accounts for signed in account.adjustments]
 
     def _own_history(self, wristband: bytes) -> tuple[list[Transaction], ledger.WristbandPostings]:
-        transactions = self._transactions(wristband)
+        transactions = self.transactions(wristband)
         claims = self._ingest.claims.get(wristband, ())
         payouts = self._ingest.payouts.of(wristband)
         rules = self._logs.rules_version()
@@ -264,7 +264,7 @@ class WristbandAccounts:
         )
         return transactions, postings
 
-    def _transactions(self, wristband: bytes) -> list[Transaction]:
+    def transactions(self, wristband: bytes) -> list[Transaction]:
         logs = self._logs.contexts
         taps = [Transaction._make((*tx[:8], logs[tx.log].author.key_id, b"")) for tx in self._rows.taps(wristband)]
         # The id of a voided sale is stored only in the void's entry. Voids are rare, so reading it is cheap.

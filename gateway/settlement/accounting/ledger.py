@@ -33,6 +33,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from mesh.core.chain import KnownHead
@@ -205,12 +206,6 @@ def compute_postings(
         if not logs[claim.log].is_contested(claim.seq, claim.entry_id)
         and not is_aborted(claim.entry_id, claim, aborts, logs)
     ]
-
-    def read(tx: Transaction) -> TapRecords:
-        tap = load_tap(tx)
-        written = decode_record(tap.written[:RECORD_BYTES])
-        return TapRecords(written.seq - 1, tap.witness[PARENT_OF_READ] or NO_PARENT, written.allowance_seq)
-
     invalid_ids = {tx.entry_id for tx in aborted | untrusted}
     account = apply_rules(
         rules,
@@ -223,7 +218,7 @@ def compute_postings(
             lambda record: bool(aborted_by(record, logs, aborts)),
             lambda tap_id: is_tap_aborted(tap_id, logs, aborts),
         ),
-        read=read,
+        read=partial(records_of, load_tap),
         payouts=payouts,
     )
     lines: PostingLines = {}
@@ -246,6 +241,12 @@ def compute_postings(
     return WristbandPostings(
         lines, account, history_has_gaps(transactions, logs, aborts, load_tap, account.adjustments)
     )
+
+
+def records_of(load_tap: Callable[[Transaction], TapBody], tx: Transaction) -> TapRecords:
+    tap = load_tap(tx)
+    written = decode_record(tap.written[:RECORD_BYTES])
+    return TapRecords(written.seq - 1, tap.witness[PARENT_OF_READ] or NO_PARENT, written.allowance_seq)
 
 
 def post_carry_over(own: WristbandPostings, account: WristbandAccount) -> WristbandPostings:

@@ -13,7 +13,7 @@ from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES, MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, record_hash
-from mesh.payments.views.wristbands.account import WristbandAccount
+from mesh.payments.views.wristbands.account import ConflictBranches, WristbandAccount
 from mesh.payments.views.wristbands.reissues import find_duplicate_reissues, find_predecessors, record_after_reissue
 
 
@@ -32,21 +32,21 @@ class ReissueTracker:
         """Return the checked wristbands whose decisions depend on these wristbands' accounts."""
         return {new for old in wristbands if old in self._successors for new in self._successors[old]}
 
-    def is_reissued_twice(
+    def duplicates(
         self,
         wristband: bytes,
         account_of: Callable[[bytes], WristbandAccount],
         transactions_of: Callable[[bytes], list[Transaction]],
-    ) -> bool:
-        """True if an account that was moved to this wristband was also moved to another."""
+    ) -> list[ConflictBranches]:
+        """Return the double spends of the accounts that were moved both to this wristband and to another."""
         replaces = self._trace_predecessors(wristband)
         if not replaces[wristband]:
-            return False
+            return []
         moves = [tx for old in replaces for tx in transactions_of(old) if tx.operation == MOVED_AWAY]
         after = {
             tx.consumed: record_hash(record_after_reissue(self._logs.tap(tx).about))[:HASH_PREFIX_BYTES] for tx in moves
         }
-        return bool(find_duplicate_reissues(wristband, account_of, replaces, after))
+        return [conflict for _, conflict in find_duplicate_reissues(wristband, account_of, replaces, after)]
 
     def predecessors(self, wristband: bytes, account_of: Callable[[bytes], WristbandAccount]) -> list[WristbandAccount]:
         """Return the accounts that were moved to this wristband, directly or not."""

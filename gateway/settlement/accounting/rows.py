@@ -358,6 +358,10 @@ class LedgerRows(Protocol):
         """
         ...
 
+    def posted_cards(self) -> Collection[bytes]:
+        """Return all wristbands, without reading their taps."""
+        ...
+
     def irregular_cards(self) -> list[bytes]:
         """Return the wristbands that are stored as lines. Every tap of the others is posted as it was signed."""
         ...

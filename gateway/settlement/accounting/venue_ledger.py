@@ -20,6 +20,7 @@ from gateway.settlement.accounting.rebuild import (
 )
 from gateway.settlement.accounting.replica import LedgerReplica
 from gateway.settlement.accounting.rows import LedgerRows, OrderRow, RefusedForkRow
+from gateway.settlement.accounting.standings import LedgerStandings
 from gateway.settlement.accounting.stock import LedgerStock, ShopOrderRequest
 from gateway.settlement.accounting.usage import heads_that_fit
 from gateway.settlement.accounting.verification import VerificationQueue
@@ -59,6 +60,7 @@ class VenueLedger:
         if not read_only:
             self._ingest.load_decisions()  # Before an upload stores more. The night report needs none of them.
         self._accounts = WristbandAccounts(rows, self._logs, self._ingest, self._checks, read_only=read_only)
+        self.standings = LedgerStandings(rows, self._logs, self._ingest, self._accounts)
         self._stock = LedgerStock(rows, self._logs)
         self.is_up_to_date = has_current_postings(rows, self._logs, self._ingest, self._accounts)
         """True if everything was posted under the current rules. Otherwise the service rebuilds at its next start."""

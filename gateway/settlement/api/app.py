@@ -26,6 +26,7 @@ from gateway.settlement.checkpoint import keep_checkpoint
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports.report_process import LedgerReporter
+from gateway.settlement.standings import may_publish_standings
 from gateway.settlement.storage.store import ActiveLedger, LedgerStore
 from gateway.upstreams.announcements import announce_ledger
 from mesh.shell.identity.keys import Identity, load_identity
@@ -36,6 +37,10 @@ from mesh.shell.system.runtime import first_error
 
 _RETRY_S: Final = 1.0
 """The pause after stepping down. It lets a healthy standby take the lease first."""
+_NO_STANDINGS: Final = (
+    "this ledger publishes no standing updates, because it has other roles than settlement and gateway. Metered zones "
+    "may therefore accept a copied wristband once. Enrol a Server for the ledger"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,6 +171,10 @@ class _Process:
                 count_entries = partial(service.read, VenueLedger.count_entries)
                 nursery.start_soon(keep_checkpoint, identity.directory, count_entries, events.report)
                 nursery.start_soon(self.metrics.backends.keep_fresh, identity.directory, events.report)
+                if may_publish_standings(identity.certificate):
+                    nursery.start_soon(service.publish_standings, identity.signer)
+                else:
+                    events.report(_NO_STANDINGS)
                 if self.shop_listeners:
                     shop = ShopApi(service, self.shop_secrets)
                     nursery.start_soon(trio.serve_listeners, shop.connection, _duplicate(self.shop_listeners))

@@ -31,7 +31,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
 from types import MappingProxyType
-from typing import TypeVar
+from typing import Final, TypeVar
 
 import trio
 
@@ -46,20 +46,28 @@ from gateway.settlement.api.epochs import DuplicateService, SuccessionHandler
 from gateway.settlement.child_process import ChildFailed
 from gateway.settlement.fiscal_marks import FiscalAckStore
 from gateway.settlement.reports.report import status_report
+from gateway.settlement.standings import StandingPublisher
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.entry import verify_signature
 from mesh.core.signing import SignStatement
 from mesh.errors import PeerError, StorageError
-from mesh.limits import ACK_QUARANTINED_IDS_MAX, ACKS_PER_RESPONSE_MAX, UPSTREAM_WAIT_S, VERIFY_ENTRIES_PER_STEP_MAX
+from mesh.limits import (
+    ACK_QUARANTINED_IDS_MAX,
+    ACKS_PER_RESPONSE_MAX,
+    STANDINGS_INTERVAL_S,
+    UPSTREAM_WAIT_S,
+    VERIFY_ENTRIES_PER_STEP_MAX,
+)
 from mesh.payments.formats.acknowledgement import Acknowledgement, sign_acknowledgement
 from mesh.payments.formats.acknowledgement_batch import AcknowledgementBatch, sign_acknowledgement_batch
 from mesh.payments.formats.fiscal_mark import sign_mark
 from mesh.payments.formats.online_check import CheckResponse, sign_check_response
 from mesh.payments.formats.succession import sign_succession
-from mesh.ports import StatementSigner
+from mesh.ports import EntrySigner, StatementSigner
 from mesh.web.http import CBOR, JSON, Request, Response
 
 _Result = TypeVar("_Result")
+_PREPARE_S: Final = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +84,10 @@ class UploadSummary:
 
 
 class SettlementService:
-    """Serves one ledger, from one worker thread at a time. Run :meth:`verify_signatures` as a background task."""
+    """Serves one ledger, from one worker thread at a time.
+
+    Run :meth:`verify_signatures` and :meth:`publish_standings` as background tasks.
+    """
 
     def __init__(
         self,
@@ -150,6 +161,23 @@ class SettlementService:
                 await self._new_entries.wait()
             else:
                 await self._verify(work)
+
+    async def publish_standings(self, signer: EntrySigner) -> None:
+        """Publish the changes in wristbands' standing until cancelled: at once, and then at most once per interval."""
+        create = partial(StandingPublisher, self._ledger, self._certificate, signer, secrets.token_bytes)
+        publisher = await self._in_thread(create)
+        while True:
+            changed = self._changed
+            # A large backlog takes several updates, so that it holds up neither the newest sales nor the uploads.
+            with trio.move_on_after(_PREPARE_S) as preparing:
+                while await self._in_thread(publisher.prepare):
+                    pass
+            if await self._in_thread(lambda: publisher.publish(time.time_ns() // 1_000_000)):
+                self._new_entries.set()
+                self._end_long_polls()
+                await trio.sleep(STANDINGS_INTERVAL_S)
+            elif not preparing.cancelled_caught:
+                await changed.wait()
 
     async def read(self, query: Callable[[VenueLedger], _Result]) -> _Result:
         """Run `query` in the ledger's thread, in turn with the requests of devices."""

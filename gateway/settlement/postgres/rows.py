@@ -259,6 +259,9 @@ class PostgresRows:
     def creditors(self, limit: int) -> list[tuple[bytes, int]]:
         return self._run(queries.CREDITORS, limit)
 
+    def posted_cards(self) -> list[bytes]:
+        return self._column("SELECT card FROM {schema}.sums")
+
     def irregular_cards(self) -> list[bytes]:
         return self._column("SELECT card FROM {schema}.sums WHERE seen IS NULL ORDER BY card")
 

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 from mesh.core.chain import Genesis, KnownHead
 from mesh.core.entry import NO_PREV, Position, decode_entry
 from mesh.core.kinds import Kind, Lane
-from mesh.core.log_flags import is_acknowledgement_log
+from mesh.core.log_flags import is_acknowledgement_log, is_standings_log
 from mesh.errors import PeerError
 from mesh.payments.entries.end import decode_end
 from mesh.payments.entries.night import decode_close
@@ -70,8 +70,8 @@ class LogHistory:
 
     @property
     def slot(self) -> tuple[Lane, bool]:
-        """The lane, and whether the log is for acknowledgements. A process appends to one log per slot at a time."""
-        return self.genesis.lane, is_acknowledgement_log(self.genesis)
+        """The lane, and whether the log is in the background. A device appends to one log per slot at a time."""
+        return self.genesis.lane, self.is_background
 
     @property
     def is_money(self) -> bool:
@@ -79,7 +79,9 @@ class LogHistory:
 
     @property
     def is_background(self) -> bool:
-        return self.genesis.lane is Lane.TELEMETRY or is_acknowledgement_log(self.genesis)
+        """True for a log that is no place for a cutoff. A Server's standings log is linked to none of its others."""
+        genesis = self.genesis
+        return genesis.lane is Lane.TELEMETRY or is_acknowledgement_log(genesis) or is_standings_log(genesis)
 
     def listed_head(self, log_id: bytes) -> KnownHead | None:
         """Return the head that this log's genesis lists for another log."""

@@ -46,6 +46,7 @@ from mesh.payments.entries.sale import SALE
 from mesh.payments.entries.settlement import ACK_BATCH, CHECK_ANSWER, CHECK_REQUEST, FISCAL_MARK, RECEIPT, SUCCESSION
 from mesh.payments.entries.sighting import SIGHTING
 from mesh.payments.entries.staff import STAFF, SUPERVISORS
+from mesh.payments.entries.standings import STANDINGS
 from mesh.payments.entries.stock import STOCK
 from mesh.payments.entries.supplement import SUPPLEMENT, TICKET_SUPPLEMENT
 from mesh.payments.entries.takings import TAKINGS
@@ -66,6 +67,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     SIGHTING,
     DEVICE_RETURN,
     WRISTBAND_BLOCK,
+    STANDINGS,
     CHIP_KEY,
     ALLOWANCE_NOTICE,
     TAKINGS,

@@ -18,7 +18,6 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import EntryBatch, Genesis, parse_genesis, validate_batch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Lane
-from mesh.core.log_flags import is_acknowledgement_log
 from mesh.core.quota import Quotas
 from mesh.core.revocation import parse_revocation
 from mesh.core.tables import Tables
@@ -27,7 +26,7 @@ from mesh.errors import PeerError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.storage.stores import Stores, open_stores, read_surviving
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.closes_only import fold_closes, fold_distrust, is_bulk_log
+from mesh.payments.views.night.closes_only import fold_closes, fold_distrust, is_early_gateway_log
 from mesh.payments.views.night.provisional import Finality, WaitReason, find_finality
 from mesh.progress import progress_counter, show_step
 from mesh.replication.frontier import Segment
@@ -80,8 +79,7 @@ class StoredState:
         with _snapshot(stores):
             state = cls(stores)
             for log_id, genesis in state.geneses.items():
-                is_early_gateway = is_bulk_log(genesis) and not is_acknowledgement_log(genesis)
-                if is_early_gateway and state.logs[log_id].entries <= _SEARCHED_ENTRIES_MAX:
+                if is_early_gateway_log(genesis) and state.logs[log_id].entries <= _SEARCHED_ENTRIES_MAX:
                     for batch in state.batches(log_id):
                         fold_distrust(state.views, batch)
             fold_closes(state.views, state.geneses, state.batches, state.held_seq)

@@ -63,6 +63,7 @@ from mesh.payments.views.settlement.acknowledgements import AcknowledgementsView
 from mesh.payments.views.settlement.approvals import ApprovalsView
 from mesh.payments.views.settlement.fiscal_acknowledgements import FiscalAcknowledgementsView
 from mesh.payments.views.settlement.online_checks import OnlineChecksView
+from mesh.payments.views.settlement.standings import StandingsView
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.blocks import BlocksView
 from mesh.payments.views.wristbands.caps import TillTotalsView
@@ -102,6 +103,7 @@ class DeviceViews:
         """Hook that returns the keys of keyed wristbands. A device replaces it to decrypt its own copies."""
         self.receipts = AcknowledgementsView(root, own_logs, self.trust, tables)
         self.checks = OnlineChecksView(root, self.trust, tables)
+        self.standings = StandingsView(self.trust, tables)
         self.approvals = ApprovalsView(self.checks, self.cards, own_logs, tables)
         self.fiscal_marks = FiscalAcknowledgementsView(root, self.trust.revocations.__contains__, tables)
         self.ends = ShutdownsView()
@@ -149,6 +151,7 @@ class DeviceViews:
         """Register a log. :meth:`fold` does so at its genesis; call this for the logs that a checkpoint covers."""
         self.cards.open_log(log_id, genesis)  # Also opens the log in `self.trust`.
         self.devices.add(genesis.certificate)
+        self.standings.add_author(genesis.certificate)
         self.ends.open_log(log_id, genesis)
         self.closes.open_log(log_id, genesis)
         self.cash.open_log(log_id, genesis.certificate, stated_night(genesis))
@@ -315,6 +318,7 @@ _TABLE_FOLDS: Final[_Folds] = {
     Kind.CHECK_REQUEST: lambda views, entry: views.approvals.fold_request(entry.log_id, entry.body),
     Kind.CHECK_ANSWER: _fold_check_response,
     Kind.APPROVAL_RELEASE: lambda views, entry: views.approvals.fold_release(entry.author, entry.body),
+    Kind.STANDINGS: lambda views, entry: views.standings.fold(entry.author, entry.body),
     Kind.FISCAL_MARK: lambda views, entry: views.fiscal_marks.fold(entry.body),
     **{kind: partial(_fold_manager_claim, kind) for kind in MANAGER_CLAIM_KINDS},
     **{kind: partial(_fold_payout, kind) for kind in PAYOUT_KINDS},

@@ -7,6 +7,7 @@ import trio.testing
 
 from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.log_flags import LogFlag
 from mesh.payments.entries.backend import (
     BackendProgress,
 )
@@ -18,6 +19,7 @@ from mesh.payments.entries.latency_body import Measure, TapTimes, summarise_taps
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_INITIAL, RULES_LATEST, encode_rules
 from mesh.payments.entries.sale import Order, SaleBody, Tender, open_amount_line
+from mesh.payments.entries.standings import Standing, StandingState, StandingUpdate
 from mesh.payments.formats.acknowledgement_batch import (
     AcknowledgedHead,
     AcknowledgementBatch,
@@ -41,6 +43,7 @@ SERVICE = VENUE.device("settlement", Role.SETTLEMENT)
 OBSERVER = VENUE.device("observer", Role.READER)
 VOUCHER = make_voucher_number(bytes(32), 500, 1).encode()
 CHECKED = (bytes(8), bytes(32))
+STANDING_CARDS = [bytes([number]) * 8 for number in range(3)]
 NO_CASH = Caps(0, 0, 0, 0, 0)
 SAVE_S = 10
 """Virtual time in which a checkpoint that is due gets written."""
@@ -88,6 +91,16 @@ def gateway_log(money_logs):
         response = CheckResponse(*CHECKED, CheckVerdict.ALLOWED, 100 * turn, turn, der)
         log.append(Kind.CHECK_ANSWER, sign_check_response(SERVICE.sign, response))
         log.append(Kind.FISCAL_MARK, sign_mark(SERVICE.sign, replace(mark_about(BARS[0]), receipt=turn), der))
+    return log
+
+
+def standings_log():
+    """Return the settlement service's log, whose second update lowers one standing and clears another."""
+    log = LogWriter(SERVICE, Lane.CONTROL, flags=LogFlag.READS_ACK_BATCHES | LogFlag.STANDINGS)
+    first = (Standing(seq=5, record=b"r5", spent=(b"gap!",)), Standing(StandingState.HELD), Standing(seq=1))
+    for number, standings in enumerate([first, (Standing(seq=3, record=b"r3"), Standing())], 1):
+        rows = [card + standing.encode() for card, standing in zip(STANDING_CARDS, standings, strict=False)]
+        log.append(Kind.STANDINGS, StandingUpdate(number, rows).encode())
     return log
 
 
@@ -146,6 +159,7 @@ def observe(device):
         "rules": views.rules.known(GATEWAY.certificate.serial),
         "acknowledged": [views.receipts.safe_seq(log_id) for log_id in logs],
         "check": views.checks.answer(*CHECKED),
+        "standings": [views.standings.of(card) for card in STANDING_CARDS],
         "fiscal": views.fiscal_marks.newest(BARS[0].certificate.serial),
         "carried": views.carried.carrying(views.receipts.covers),
         "phone visits": sorted(views.carried.visits()),

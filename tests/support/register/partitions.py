@@ -17,7 +17,7 @@ from dataclasses import replace
 
 from gateway.settlement.api.service import build_batch, sign_decision
 from gateway.settlement_api import OfferedBatch
-from mesh.core.chain import parse_genesis, validate_batch
+from mesh.core.chain import encode_batch, parse_genesis, validate_batch
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.core.revocation import parse_revocation
 from mesh.payments.entries.rules import RULES_LATEST
@@ -33,6 +33,7 @@ from reader.tap.venue_views import VenueViews
 from tests.support.factory import LogWriter
 from tests.support.register.checkout import Counter, World, greens, notices
 from tests.support.rules import config_log
+from tests.support.settlement.standings import Publisher, standings_logs
 from tests.support.settlement.stores import SqliteLedgers
 
 
@@ -67,14 +68,19 @@ class Gateway(Replica):
         self.log = LogWriter(site.world.venue.device(name, Role.GATEWAY), Lane.CONTROL)
 
     def forward(self):
-        """Upload everything, and publish the ledger's responses and acknowledgements."""
+        """Upload everything, and publish the ledger's responses, acknowledgements and standing updates."""
         ledger, service = self.site.ledger, self.site.service
         for log, count in self.counts.items():
-            ledger.accept([OfferedBatch(*batch) for batch in log.fork(count).runs()])
+            batches = (log.entries[first : min(count, first + 256)] for first in range(0, count, 256))
+            ledger.accept([OfferedBatch(log.log_id, len(entries), encode_batch(entries)) for entries in batches])
         for check in ledger.answered(0, 9999).questions:
             if not self.views.checks.holds(response := sign_decision(service.sign, check, service.certificate.der)):
                 self.append(self.log, Kind.CHECK_ANSWER, response)
         self.publish_acknowledgements()
+        if self.site.publishes_standings and self.site.publisher.publish():
+            standings_logs(ledger, self.site.standings_logs)
+        for log in self.site.standings_logs.values():
+            self.receive(log, len(log.entries))
 
     def publish_acknowledgements(self):
         ledger, service = self.site.ledger, self.site.service
@@ -85,13 +91,16 @@ class Gateway(Replica):
 class Site:
     """A per-tap cap of 50.00, and so an offline ceiling of 150.00 unless `limits` say otherwise."""
 
+    publishes_standings = True
+    """False for the settlement service of a release without standing updates."""
+
     def __init__(self, directory, ledgers=None, rules=RULES_LATEST, **limits):
         self.world = World()
         self.config = config_log(self.world.venue, rules, limits=ConfiguredLimits(**limits))
         self.world.terms = replace(self.world.terms, stated=ConfiguredLimits(**limits))
         self.root, self._directory, self._ledgers = self.world.venue.root, directory, ledgers or SqliteLedgers()
         self.service = self.world.venue.device("settlement", Role.SETTLEMENT)
-        self._stack = ExitStack()
+        self._stack, self._starts, self.standings_logs = ExitStack(), 0, {}
         self.restart_ledger()
         self.gateway = Gateway(self, "gateway")
         self.readers = []
@@ -119,6 +128,8 @@ class Site:
             self._directory /= "new"
             self._directory.mkdir()
         self.ledger = self._stack.enter_context(self._ledgers.open(self._directory, self.root))
+        self._starts += 1
+        self.publisher = Publisher(self.ledger, self.service, self._starts)
 
     def close(self):
         self._stack.close()

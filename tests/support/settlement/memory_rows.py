@@ -151,6 +151,9 @@ class MemoryRows(rows.NoPrefetch):
                 found.append((fact.log, fact.operation, fact.amount_minor))
         return found
 
+    def posted_cards(self) -> list[bytes]:
+        return list(self._postings)
+
     def irregular_cards(self) -> list[bytes]:
         return [card for card, ((_, _, seen), _, _) in self._postings.items() if seen is None]
 

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log
+from mesh.core.log_flags import LogFlag, has_flag, is_acknowledgement_log, is_standings_log
 from mesh.core.revocation import parse_revocation
 from mesh.errors import PeerError
 from mesh.limits import ENTRY_SEQ_MAX
@@ -27,10 +27,14 @@ _DISTRUST_KINDS: Final = frozenset({Kind.REVOCATION, Kind.FORK_PROOF})
 
 
 def is_bulk_log(genesis: Genesis) -> bool:
-    """Return True for a log of acknowledgements. The gateways of early releases kept those in their control log."""
+    """Return True for a log of acknowledgements or standing updates."""
+    return is_early_gateway_log(genesis) or is_acknowledgement_log(genesis) or is_standings_log(genesis)
+
+
+def is_early_gateway_log(genesis: Genesis) -> bool:
+    """Return True for the control log of an early release's gateway, which kept its acknowledgements there."""
     is_early = not has_flag(genesis, LogFlag.READS_ACK_BATCHES)
-    is_early_gateway = is_early and genesis.certificate.roles == {Role.GATEWAY} and genesis.lane is Lane.CONTROL
-    return is_early_gateway or is_acknowledgement_log(genesis)
+    return is_early and genesis.certificate.roles == {Role.GATEWAY} and genesis.lane is Lane.CONTROL
 
 
 def fold_closes(

@@ -19,6 +19,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import CORRECTED, MOVED_AWAY, Transaction
+from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import (
     WristbandAccount,
     exclude_transactions,
@@ -40,6 +41,15 @@ def uncorroborated_revoked_taps(counted: Iterable[Transaction], is_revoked: Call
         return all(is_revoked(tap.log) and tap.operation not in _REISSUES for tap in taps)
 
     return {txn for siblings in children.values() for txn in siblings if is_uncorroborated(txn)}
+
+
+def corroborated_history(account: WristbandAccount, is_revoked: Callable[[int], bool]) -> Sequence[Transaction]:
+    """Apply rule 3: return the writes that count against a presented record."""
+    history = account.history
+    if not rules_of(account.rules).excludes_uncorroborated or not any(is_revoked(txn.log) for txn in history):
+        return history
+    uncorroborated = uncorroborated_revoked_taps(history, is_revoked)
+    return [txn for txn in history if txn not in uncorroborated]
 
 
 def exclude_uncorroborated(

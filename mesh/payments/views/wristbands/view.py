@@ -61,7 +61,7 @@ from mesh.payments.views.wristbands.risk import assess_at_reader
 from mesh.payments.views.wristbands.sightings import SightingsView
 from mesh.payments.views.wristbands.standing import Conflict, TapRef, WristbandStanding, WristbandStatus
 from mesh.payments.views.wristbands.state import POSITION, Expiry, WristbandState
-from mesh.payments.views.wristbands.uncorroborated import uncorroborated_revoked_taps
+from mesh.payments.views.wristbands.uncorroborated import corroborated_history
 from mesh.replication.trust import TrustView
 
 _VOID: Final = int(Operation.VOID)
@@ -438,11 +438,8 @@ class WristbandsView:
         """
         account = self.account(card)
         presented = record_hash[:16]
-        uncorroborated = set[Transaction]()
-        if self.trust.revocations and rules_of(self.rules()).excludes_uncorroborated:
-            # A stolen reader may have invented these taps (spec/money.md, "Uncorroborated branches").
-            uncorroborated = uncorroborated_revoked_taps(account.history, self._logs.is_revoked)
-        others = [txn for txn in account.history if txn.tap_id != tap_id and txn not in uncorroborated]
+        # A stolen reader may have invented taps (spec/money.md, "Uncorroborated branches").
+        others = [txn for txn in corroborated_history(account, self._logs.is_revoked) if txn.tap_id != tap_id]
         consumed_by = next((txn for txn in others if txn.consumed == presented), None)
         moved = next((txn for txn in others if txn.operation == MOVED_AWAY), None)
         is_rejected = False

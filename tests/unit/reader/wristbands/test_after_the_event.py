@@ -67,6 +67,7 @@ def test_resumed_event_pays_out_offline(site, till):
 
 
 def test_event_without_a_ledger_pays_out_offline(site):
+    site.publishes_standings = False  # Their log would tell the till of a settlement service.
     till = site.reader("Till")
     chip = site.top_up(till, 2000)
     till.is_online = False
