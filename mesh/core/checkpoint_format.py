@@ -8,5 +8,5 @@ the logs, and sells nothing meanwhile. So the format must change whenever the ta
 
 from typing import Final
 
-CHECKPOINT_FORMAT: Final = "19-7d637053d26c"
+CHECKPOINT_FORMAT: Final = "20-233887f710fd"
 """The format number, and a digest of its reference tables. That keeps two formats apart even if they share a number."""
