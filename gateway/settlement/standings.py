@@ -25,6 +25,10 @@ from mesh.ports import EntrySigner
 _WRISTBANDS_PER_STEP: Final = 256
 _ENTRIES_PER_STEP: Final = 32
 """An upload or an online check waits for at most one step."""
+_LOG_BYTES: Final = 128 * 1024
+"""A log is downloaded from its start, but the newest log first. So no more history precedes a new update."""
+_SPLIT_LOGS_MAX: Final = 256
+"""From this many logs on, the quota of logs matters more."""
 _SERVICE_ROLES: Final = frozenset({Role.SETTLEMENT, Role.GATEWAY})
 
 
@@ -44,9 +48,8 @@ class StandingPublisher:
         random_bytes: Callable[[int], bytes],
     ) -> None:
         self._ledger, self._standings = ledger, ledger.standings
-        self._certificate, self._random_bytes = certificate, random_bytes
-        self._log = OpenLogs(certificate.der, signer, ())
-        self._log.set_nonce_prefix(Lane.CONTROL, flagged_prefix(LogFlag.READS_ACK_BATCHES | LogFlag.STANDINGS))
+        self._certificate, self._signer, self._random_bytes = certificate, signer, random_bytes
+        self._begin_log()
         self._published = StandingsView(self._standings.trust)
         self._published.add_author(certificate)
         self._folded: dict[bytes, int] = {}
@@ -96,13 +99,22 @@ class StandingPublisher:
 
     def _sign(self, update: StandingUpdate, time_ms: int) -> OfferedBatch:
         """Count an update as published. If it cannot be stored, the ledger is discarded together with this object."""
+        if self._log_bytes >= _LOG_BYTES and len(self._folded) < _SPLIT_LOGS_MAX:
+            self._begin_log()
         body = update.encode()
         signed = self._log.sign([EntryDraft(Lane.CONTROL, Kind.STANDINGS, body)], time_ms, self._random_bytes)
         self._log.committed(signed)
         self._published.fold(self._certificate, body)
         batch = signed[Lane.CONTROL]
         self._folded[batch.log_id] = batch.last_seq
+        self._log_bytes += sum(map(len, batch.entries))
         return OfferedBatch(batch.log_id, len(batch.entries), encode_batch(batch.entries))
+
+    def _begin_log(self) -> None:
+        """Prepare a log that lists no earlier ones, because every chunk on a phone repeats its genesis."""
+        self._log = OpenLogs(self._certificate.der, self._signer, ())
+        self._log.set_nonce_prefix(Lane.CONTROL, flagged_prefix(LogFlag.READS_ACK_BATCHES | LogFlag.STANDINGS))
+        self._log_bytes = 0
 
     def _fold_published(self) -> bool:
         """Fold some updates of the service's earlier processes. Return False if there are no further ones."""
