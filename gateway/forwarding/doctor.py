@@ -84,7 +84,10 @@ def _describe_running(device: ExaminedDevice, running: list[dict[str, Any]]) -> 
     settings = device.settings
     is_metered = not isinstance(settings, LocalError) and settings.is_on("metered")
     if is_metered or (any(status.get("omitted") for status in running) and not device.has_role(Role.COURIER)):
-        text = "the uplink is metered: a copy of a wristband that paid at another site can pay here until it is blocked"
+        text = (
+            "the uplink is metered: other sites' sales are not downloaded, so a copy of a wristband that paid there "
+            "can pay here until the ledger's standing update or a block arrives"
+        )
         yield Diagnosis(_NAME, Severity.REMARK, text, "set metered = false if the data plan allows it")
     for status in running:
         if (carrier := status.get("standby")) is not None and not status["trouble"]:

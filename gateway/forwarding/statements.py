@@ -13,8 +13,9 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from mesh.core.chain import EntryBatch
+from mesh.core.chain import EntryBatch, Genesis
 from mesh.core.kinds import Kind, Lane
+from mesh.core.log_flags import is_standings_log
 from mesh.errors import PeerError
 from mesh.payments.entries.fields import BODY, KIND
 from mesh.payments.formats.online_check import decode_check_request, decode_check_response
@@ -24,6 +25,11 @@ from mesh.replication.priority import Priority, initial_priority
 UPLOADER_GRACE_S: Final = (15.0, 25.0)
 """Longer than an acknowledgement batch may wait. Each device picks a time in this range, so that one goes first."""
 _REMOTE_CHECKS_MAX: Final = 4096
+
+
+def _may_need_acknowledgement(genesis: Genesis) -> bool:
+    """False for the logs that change all the time, and whose acknowledgements nobody publishes."""
+    return initial_priority(genesis) is not Priority.BACKGROUND and not is_standings_log(genesis)
 
 
 class StatementSchedule:
@@ -47,7 +53,7 @@ class StatementSchedule:
         for log_id in log_ids:
             if (log := self._frontier.logs.get(log_id)) is None:
                 self._unknown[log_id] = None
-            elif initial_priority(log.genesis) is not Priority.BACKGROUND:
+            elif _may_need_acknowledgement(log.genesis):
                 self._changed.setdefault(log_id, -math.inf)
 
     def on_uploaded(self, log_id: bytes) -> None:

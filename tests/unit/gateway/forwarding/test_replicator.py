@@ -205,6 +205,31 @@ async def test_growing_standings_follow_a_managers_log_and_precede_money(sites, 
     assert office.log_id not in arrived[arrived.index(standings.log_id) :]
 
 
+async def test_standing_update_costs_a_metered_link_one_poll_and_one_download(sites, venue):
+    standings, bar = standings_log(venue, 1), await sites.add("bar", metered=True)
+    sites.store(standings)
+    await bar.run(2)
+    page, serial = bar.downloader.page, bar.device.certificate.serial
+    sites.store(grow(standings, 1))
+    assert sites.ledger.replica.has_changed(page.next_since, page.last_check, serial)
+    bar.requests.clear()
+    await bar.run()
+    assert bar.has(standings) and bar.requests == {"/v1/changes": 1, "/v1/entries": 1}
+    await bar.run(GRACE_ROUNDS)
+    assert bar.requests.keys() == {"/v1/changes", "/v1/entries"}
+
+
+async def test_standing_updates_pass_a_backlog_of_uploads(sites, venue):
+    standings, bar, backlogs = standings_log(venue, 1), await sites.add("bar", bytes_per_s=SLOW), {}
+    sites.store(standings)
+    await bar.run()
+    await bar.receive(new_log(venue, "here", 600))
+    sites.store(grow(standings, 1))
+    bar.device.heard = lambda batch: backlogs.setdefault(batch.log_id, bar.uplink.remaining())
+    await bar.run()
+    assert backlogs[standings.log_id] > 500
+
+
 async def test_metered_link_gets_control_logs_and_its_own_lost_sales(sites, venue):
     bar = await sites.add("bar", metered=True)
     control, sales, telemetry = (new_log(venue, lane.name, 20, lane) for lane in Lane)
