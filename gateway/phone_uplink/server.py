@@ -12,10 +12,10 @@ from typing import Final
 import trio
 
 from gateway.phone_uplink.admission import PhoneAdmission, RateLimited, is_turned_on
+from gateway.phone_uplink.rounds import GatewayRounds
 from mesh.courier.rounds import ROUND_CONTENT_TYPE, ROUND_REQUEST_BYTES_MAX, parse_round
 from mesh.errors import PeerError
 from mesh.payments.courier.passes import BadPass, issue_pass, verify_pass
-from mesh.payments.courier.server import PhoneServer
 from mesh.payments.service.program import Program
 from mesh.payments.views.night.undelivered import is_in_service
 from mesh.shell.system.output import Json
@@ -43,7 +43,7 @@ class UplinkServer:
     def __init__(self, program: Program, admission: PhoneAdmission) -> None:
         self._device = program.device
         self._admission = admission
-        self._phones = PhoneServer(program)
+        self._rounds = GatewayRounds(program)
         self._limit = ConnectionLimit(_CONNECTIONS_MAX)
 
     async def handle_connection(self, stream: trio.abc.Stream) -> None:
@@ -102,9 +102,10 @@ class UplinkServer:
 
     async def _wait(self, known_state: str) -> Response:
         with trio.move_on_after(WAIT_S):
-            while self._phones.changes.current() == known_state:  # noqa: ASYNC110  (a frontier signals no changes)
+            while self._rounds.current_state(known_state) == known_state:  # noqa: ASYNC110  (no change is signalled)
                 await trio.sleep(_WAIT_POLL_S)
-        fields = self._describe() | {"venue": self._device.root.venue_id.hex(), "state": self._phones.changes.current()}
+        state = self._rounds.current_state(known_state)
+        fields = self._describe() | {"venue": self._device.root.venue_id.hex(), "state": state}
         return Response(HTTPStatus.OK, JSON, json.dumps(fields).encode("ascii"), headers=_HEADERS)
 
     async def _run_round(self, body: bytes) -> Response:
@@ -112,7 +113,7 @@ class UplinkServer:
         fields = self._describe()
         if request.challenge and fields["forwards"]:
             fields["proof"] = issue_pass(self._device.identity, request.challenge)
-        body = await self._phones.run_round(request, fields, is_relay=bool(request.challenge))
+        body = await self._rounds.run_round(request, fields)
         return Response(HTTPStatus.OK, ROUND_CONTENT_TYPE, body, headers=_HEADERS)
 
     def _describe(self) -> dict[str, Json]:

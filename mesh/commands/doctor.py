@@ -15,7 +15,7 @@ from mesh.commands.doctor_programs import check_programs, parse_invocation, sele
 from mesh.commands.inspection import print_json
 from mesh.commands.options import dir_option
 from mesh.commands.output import EXIT_LOCAL, EXIT_STORAGE, echo
-from mesh.payments.courier.doctor import check_phone_uplink
+from mesh.payments.courier.doctor import check_mobile_data, check_phone_uplink
 from mesh.payments.doctor import device
 from mesh.payments.doctor.checks import NOT_READY, READY, Diagnosis, DoctorCheck, ExaminedDevice, Severity, is_ready
 from mesh.payments.doctor.network import check_network
@@ -140,6 +140,7 @@ def _load_checks(examined: ExaminedDevice) -> Iterator[DoctorCheck]:
         yield check_network
     if examined.may_use_network:
         yield check_phone_uplink
+    yield check_mobile_data
 
 
 def _print_check(check: Diagnosis) -> None:

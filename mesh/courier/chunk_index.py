@@ -64,6 +64,18 @@ class ChunkIndex:
             _remember(self._found, name, None)
         return chunk
 
+    def shorten(self, stores: Stores, log: LogState, chunk: Chunk, bytes_max: int) -> Chunk:
+        """Return the beginning of a chunk that fits into `bytes_max`, but at least its first entry."""
+        shorter = chunk
+        size_bytes = len(log.genesis.entry) + _PARCEL_HEAD_BYTES
+        first_seq = chunk.name.first_seq
+        for seq, entry in enumerate(self.read(stores, log, chunk.name) or (), first_seq):
+            size_bytes += len(entry) + ENTRY_HEAD_BYTES
+            if size_bytes > bytes_max and seq > first_seq:
+                break
+            shorter = Chunk(ChunkName(log.log_id, first_seq, seq, entry_id(entry)[:TIP_BYTES]), size_bytes)
+        return shorter
+
     def size_of(self, stores: Stores, log: LogState, segments: Iterable[Segment]) -> int:
         """Return the size of the chunk that is stored at `segments`."""
         return sum(chunk.size_bytes for segment in segments if (chunk := self.chunk_at(stores, log, segment)))

@@ -16,6 +16,7 @@ from mesh.courier.parcels import ChunkName
 from mesh.courier.policy import Policy, snapshot_log, snapshot_logs
 from mesh.courier.snapshot import LogSnapshot, Snapshot
 from mesh.courier.summaries import Frontiers
+from mesh.replication.frontier import LogState
 from mesh.shell.devices.host import Host
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE, BatchStore, Durability
 
@@ -34,10 +35,10 @@ class ChunkSource:
         self._one_plan = trio.CapacityLimiter(1)
         self._admission_version = device.node.admission_version
 
-    async def snapshot(self) -> Snapshot:
-        """Return a snapshot of all logs. Its entries are committed to the stores."""
+    async def snapshot(self, include: Callable[[LogState], bool] = lambda log: True) -> Snapshot:
+        """Return a snapshot of the logs to `include`. Its entries are committed to the stores."""
         logs: dict[bytes, LogSnapshot] = {}
-        items = snapshot_logs(self._device.node, self._policy)
+        items = snapshot_logs(self._device.node, self._policy, include)
         while step := list(islice(items, _LOGS_PER_STEP)):
             logs.update(step)
             await trio.lowlevel.checkpoint()

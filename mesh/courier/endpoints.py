@@ -31,7 +31,7 @@ from mesh.courier.messages import InventoryRequest, describe_plan, parse_invento
 from mesh.courier.page import Page, PageServer
 from mesh.courier.parcels import ChunkName, UnknownKey, parse_chunk_name
 from mesh.courier.policy import Policy
-from mesh.courier.snapshot import is_key_range
+from mesh.courier.snapshot import Snapshot, is_key_range
 from mesh.courier.summaries import SUMMARY_BYTES_MAX, Summary, SummaryCache
 from mesh.errors import PeerError
 from mesh.limits import PHONES_CONNECTIONS_MAX
@@ -97,7 +97,7 @@ class Endpoints(ABC):
         if path == "/here":
             return json_response(self._describe_device())
         if path == "/summary":
-            summary = await self.chunks.summary(await self.chunks.snapshot(), self.summary_bytes_max)
+            summary = await self._summarise(await self.chunks.snapshot())
             return Response(HTTPStatus.OK, "text/plain", summary, headers=PAGE_HEADERS)
         if path.startswith(_PARCEL_PATH):
             return await self._send_parcel(parse_chunk_name(path.removeprefix(_PARCEL_PATH)))
@@ -125,13 +125,23 @@ class Endpoints(ABC):
             "state": f"{device.node.frontier.digest().hex()[:16]}.{self._partial_plans}",
         }
 
+    async def _summarise(self, logs: Snapshot) -> bytes:
+        """Return this device's summary."""
+        return await self.chunks.summary(logs, self.summary_bytes_max)
+
+    def _read_summary(self, summary_id: str, zone: str) -> Summary:
+        """Return a summary that a phone presents."""
+        return Summary(zone, self._summaries.get(summary_id))
+
     @abstractmethod
     async def _plan_visit(self, request: InventoryRequest) -> dict[str, Json]:
         """Return the response to `POST /carry`, using :meth:`_plan_transfers`."""
 
     async def _plan_transfers(self, state: DeviceState, request: InventoryRequest) -> tuple[VisitPlan, dict[str, Json]]:
-        summaries = {key: Summary(zone, self._summaries.get(key)) for key, zone in request.summaries.items()}
-        inventory = Inventory(request.names, list(summaries.values()), request.budget_bytes, request.is_remote)
+        summaries = {key: self._read_summary(key, zone) for key, zone in request.summaries.items()}
+        inventory = Inventory(
+            request.names, list(summaries.values()), request.budget_bytes, request.is_remote, request.round_bytes
+        )
         plan = await self.chunks.plan(state, inventory)
         if plan.has_more and not summaries:
             self._partial_plans += 1

@@ -14,7 +14,7 @@ from mesh.courier.chunk_index import Chunk, ChunkIndex, Stores
 from mesh.courier.load import LOAD_BYTES_MAX, Load
 from mesh.courier.parcels import ChunkName
 from mesh.courier.policy import Amount, Keys
-from mesh.courier.snapshot import Snapshot, Tier, is_settled
+from mesh.courier.snapshot import Snapshot, Tier, is_key_range, is_settled
 from mesh.courier.summaries import Destination, Frontiers, Summary
 from mesh.errors import PeerError
 from mesh.replication.events import BatchImported
@@ -36,6 +36,8 @@ class Inventory:
     budget_bytes: int = LOAD_BYTES_MAX
     is_metered: bool = False
     """True if the chunks travel over mobile data. The phone then gets only what one of its summaries lacks."""
+    round_bytes: int | None = None
+    """The size of a round that suits the link of a relaying phone. Chunks are cut to fit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +110,10 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
         kept = select_chunks({*carried, *(chunk.name for _, chunk in downloads)} - unneeded, logs)
     downloads = [(tier, chunk) for tier, chunk in downloads if chunk.name in kept]
     round_bytes = min(ROUND_BYTES_MAX, phone.budget_bytes // _METERED_ROUNDS) if phone.is_metered else ROUND_BYTES_MAX
-    take = _describe_downloads(logs, _first_downloads(downloads, round_bytes), load.replaces, index, stores)
+    if phone.round_bytes is None:
+        this_round = list(_first_downloads(downloads, round_bytes))
+    else:
+        this_round = _fit_round(logs, downloads, min(phone.round_bytes, round_bytes), index, stores)
     money = [name for name in carried if name.log_id in logs and logs[name.log_id].state.genesis.lane is Lane.MONEY]
     straddling = (name for name in money if name.first_seq <= logs[name.log_id].settled_seq < name.last_seq)
     parts = {name: index.split_amount(stores, logs[name.log_id], name) for name in straddling if name in stored}
@@ -118,9 +123,9 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
             (name for name in carried - stored if not index.was_received(name)),
             key=lambda name: (name.first_seq != 1, name),
         ),
-        take=take,
+        take=_describe_downloads(logs, this_round, load.replaces, index, stores),
         drop=sorted(carried - kept),
-        has_more=len(take) < len(downloads) or not is_informed,
+        has_more=this_round != downloads or not is_informed,
         leaves_unsettled=load.leaves_unsettled,
         settled={name for name in money if is_settled(logs, name) or (name in parts and not parts[name][1])},
         partly_settled={name: settled.total for name, (settled, rest) in parts.items() if rest},
@@ -135,10 +140,9 @@ def _destinations(
     The latter are further devices of a zone, which have probably caught up with their peers, and a device that the
     phone has yet to meet, which may lack everything.
     """
-    frontiers, zones = Frontiers(device.logs), {device.zone}
     if phone.is_metered:
-        texts = (summary.text for summary in phone.summaries if summary.text is not None)
-        return [frontiers.compare(text, index, stores) for text in texts], []
+        return list(_metered_destinations(device.logs, phone.summaries, index, stores)), []
+    frontiers, zones = Frontiers(device.logs), {device.zone}
     known: list[Destination] = []
     others: list[Destination] = []
     for summary in phone.summaries:
@@ -146,6 +150,46 @@ def _destinations(
             (others if summary.zone in zones else known).append(frontiers.compare(summary.text, index, stores))
             zones.add(summary.zone)
     return known, [*others, frontiers.compare(b"", index, stores)]
+
+
+def _metered_destinations(
+    logs: Snapshot, summaries: Iterable[Summary], index: ChunkIndex, stores: Stores
+) -> Iterator[Destination]:
+    frontiers = Frontiers(logs)
+    for summary in summaries:
+        if summary.text is not None:
+            destination = frontiers.compare(summary.text, index, stores)
+            yield destination if summary.narrow is None else summary.narrow(logs, destination)
+
+
+def _fit_round(
+    logs: Snapshot, downloads: Sequence[tuple[Tier, Chunk]], round_bytes: int, index: ChunkIndex, stores: Stores
+) -> list[tuple[Tier, Chunk]]:
+    """Return the downloads for one response on a slow link. The phone can use none until all have arrived.
+
+    Online checks are therefore always included, and nothing less urgent travels with them.
+    """
+    checks = [(tier, chunk) for tier, chunk in downloads if tier is Tier.CHECKS]
+    others = [(tier, chunk) for tier, chunk in downloads if not checks or tier < Tier.CHECKS]
+    selected = []
+    room_bytes = round_bytes
+    for tier, chunk in others:
+        if chunk.size_bytes > room_bytes:
+            # Each chunk repeats its log's genesis, so a small remainder is not worth one.
+            if room_bytes >= round_bytes // 2:
+                selected.append((tier, _shorten(logs, chunk, room_bytes, index, stores)))
+            break
+        selected.append((tier, chunk))
+        room_bytes -= chunk.size_bytes
+    return selected + checks
+
+
+def _shorten(logs: Snapshot, chunk: Chunk, bytes_max: int, index: ChunkIndex, stores: Stores) -> Chunk:
+    """Cut a chunk, unless that makes or cuts a key chunk: its name selects its key, and its rest would need another."""
+    log = logs[chunk.name.log_id]
+    shorter = index.shorten(stores, log.state, chunk, bytes_max)
+    is_key_chunk = is_key_range(log.key_chunks, shorter.name.first_seq, shorter.name.last_seq)
+    return shorter if index.is_servable(shorter.name) and not is_key_chunk else chunk
 
 
 def _first_downloads(downloads: Iterable[tuple[Tier, Chunk]], room_bytes: int) -> Iterator[tuple[Tier, Chunk]]:
@@ -170,7 +214,8 @@ def _describe_downloads(
         settled, unsettled = index.split_amount(stores, logs[chunk.name.log_id], chunk.name)
         is_urgent, is_open = tier is Tier.URGENT, bool(unsettled)
         settled_minor = settled.total if is_open else 0
-        offers.append(Offer(chunk, settled + unsettled, is_urgent, is_open, replaces[chunk.name], settled_minor))
+        replaced = replaces.get(chunk.name, ())  # A shortened chunk replaces nothing.
+        offers.append(Offer(chunk, settled + unsettled, is_urgent, is_open, replaced, settled_minor))
         if tier is Tier.UNSETTLED:
             open_minor[chunk.name.log_id] += unsettled.total
     return sorted(offers, key=lambda offer: (not offer.is_urgent, -open_minor[offer.chunk.name.log_id] * offer.is_open))

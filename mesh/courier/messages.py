@@ -51,6 +51,8 @@ class InventoryRequest:
     """The phone's clock, through which the clocks of separate zones are compared."""
     is_remote: bool = False
     """True if the phone asks over the internet, and so is not at this device."""
+    round_bytes: int | None = None
+    """The size of a round that suits the phone's mobile link, if it says."""
 
 
 def parse_inventory(body: bytes) -> InventoryRequest:

@@ -127,7 +127,9 @@ async function executePlan(plan) {
   transfers = [...uploads.map(asTransfer("upload")), ...downloads.map(asTransfer("download"))];
 
   const uploaded = await runTransfers("upload", upload);
-  if (uploaded || !(performance.now() - visit.summaryAt < SUMMARY_INTERVAL_MS)) await fetchSummary(plan);
+  // A gateway sends a metered device the acknowledgements of only those sales that its summary lists.
+  const hasNewSales = here.metered && downloads.some((chunk) => chunk.open);
+  if (uploaded || hasNewSales || !(performance.now() - visit.summaryAt < SUMMARY_INTERVAL_MS)) await fetchSummary(plan);
   const downloaded = await runTransfers("download", download);
   Object.assign(visit, { unconfirmed: plan.unconfirmed, unconfirmedLists: plan.lists?.unconfirmed });
   const requested = summaries.filter((summary) => plan.want_summaries?.includes(summary.id));

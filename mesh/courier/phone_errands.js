@@ -43,11 +43,13 @@ async function setErrands(candidates) {
 // Takes over the errands that a device lists, and returns true if one is new. The device decides about every update that
 // it has, because it may know of other couriers. `summary` must be older than its list, or undefined.
 // An older release has no `lists`, and does not decide about them.
-async function adoptErrands(urgent, source, summary, lists) {
+// A metered device hears too little of other zones, and so decides only about the errands that it gave.
+async function adoptErrands(urgent, source, summary, lists, isMetered) {
   const known = new Map(errands.map((errand) => [errand.id, errand]));
   const withExpiry = (errand) => ({ ...errand, expires: known.get(errand.id)?.expires ?? Date.now() + LIST_ERRAND_MS });
-  const listed = [...urgent, ...(lists ?? []).map(withExpiry)], ids = new Set(listed.map(({ id }) => id));
-  const isDecided = (errand) => summary && hasUpdate(summary, errand) && (lists || !errand.expires);
+  const mayDecide = ({ id }) => !isMetered || !known.has(id) || known.get(id).source === source;
+  const listed = [...urgent, ...(lists ?? []).map(withExpiry)].filter(mayDecide), ids = new Set(listed.map(({ id }) => id));
+  const isDecided = (errand) => mayDecide(errand) && summary && hasUpdate(summary, errand) && (lists || !errand.expires);
   const unaffected = errands.filter((errand) => !ids.has(errand.id) && !isDecided(errand));
   await setErrands([...listed.map((errand) => ({ ...errand, source })), ...unaffected]);
   return errands.some(({ id }) => !known.has(id));
@@ -88,7 +90,7 @@ async function adoptDirections(plan, place, summary = visit.summary) {
   const isHere = here?.place === place;
   if (isHere) noteVisit({ zone: here.zone, bar: place }, plan.outcome ?? "synced");
   Object.assign(route, { stops: plan.stops ?? [], plannedAt: Date.now() });
-  const hasNewErrand = Boolean(plan.errands) && await adoptErrands(plan.errands, place, summary, plan.lists?.errands);
+  const hasNewErrand = Boolean(plan.errands) && await adoptErrands(plan.errands, place, summary, plan.lists?.errands, isHere && here.metered);
   await saveRoute();
   return hasNewErrand;
 }

@@ -64,10 +64,12 @@ class Policy(Protocol):
         ...
 
 
-def snapshot_logs(node: Node, policy: Policy) -> Iterator[tuple[bytes, LogSnapshot]]:
-    """Yield the items of a `Snapshot`. The node may change between items."""
+def snapshot_logs(
+    node: Node, policy: Policy, include: Callable[[LogState], bool] = lambda log: True
+) -> Iterator[tuple[bytes, LogSnapshot]]:
+    """Yield the items of a `Snapshot` of the logs to `include`. The node may change between items."""
     suspects = {*node.revocations.serials(), *(usage.device.serial for usage in node.quotas.all() if usage.is_exceeded)}
-    for log in list(node.frontier.logs.values()):
+    for log in list(filter(include, node.frontier.logs.values())):
         yield log.log_id, snapshot_log(log, policy, suspects)
 
 

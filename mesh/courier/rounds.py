@@ -35,8 +35,12 @@ class RoundRequest:
 def parse_round(body: bytes) -> RoundRequest:
     """Parse a request, or raise :class:`BadParcel`."""
     line, _, data = body.partition(b"\n")
-    inventory = replace(parse_inventory(line), is_remote=True)
+    inventory = parse_inventory(line)
     head = json.loads(line)
+    round_bytes = head.get("round_bytes")
+    if round_bytes is not None and (type(round_bytes) is not int or round_bytes <= 0):
+        raise BadParcel("'round_bytes' must be a positive number of bytes")
+    inventory = replace(inventory, is_remote=True, round_bytes=round_bytes)
     try:
         deltas = [
             SummaryDelta(parse_summary_id(summary["id"]), str(summary["base"]), summary["changes"].encode("ascii"))

@@ -8,7 +8,7 @@ is therefore no worse than a phone that leaves chunks out.
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
@@ -16,7 +16,7 @@ from typing import Final
 from mesh.courier.chunk_index import ChunkIndex, Stores
 from mesh.courier.parcels import TIP_BYTES, BadParcel, ChunkName, parse_chunk_name
 from mesh.courier.snapshot import Snapshot
-from mesh.replication.frontier import Branch, Segment
+from mesh.replication.frontier import Branch, LogState, Segment
 
 SUMMARY_BYTES_MAX: Final = 1024 * 1024
 """Room for about 17,000 ranges. Logs that do not fit appear to be missing."""
@@ -31,6 +31,8 @@ class Summary:
 
     zone: str
     text: bytes | None
+    narrow: Callable[[Snapshot, Destination], Destination] | None = None
+    """Selects from what the device lacks, if it wants only a part of that over mobile data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +73,7 @@ class Frontiers:
 
     def summary(self, bytes_max: int = SUMMARY_BYTES_MAX) -> bytes:
         """Return this device's summary."""
-        text = b"".join(line + b"\n" for line in self._own)
-        return text[: text.rfind(b"\n", 0, bytes_max) + 1]
+        return _join_lines(self._own, bytes_max)
 
     def compare(self, text: bytes, index: ChunkIndex, stores: Stores) -> Destination:
         """Return what the device with this summary lacks. Malformed lines are ignored."""
@@ -143,6 +144,44 @@ class SummaryCache:
         if len(self._superseded) > _SUPERSEDED_MAX:
             self._size_bytes -= len(self._texts.pop(self._superseded.popleft(), b""))
         return text
+
+
+def refresh_summary(
+    previous: bytes, logs: Mapping[bytes, LogState], *, peer: bytes, exchanged: Collection[bytes], bytes_max: int
+) -> bytes:
+    """Return a summary of `logs` for one peer, which has the summary `peer` and was last sent `previous`.
+
+    The peer only needs to know what not to send. So a log's lines are left out, or left as they were, until the peer
+    has more than they list or the log is among those just `exchanged`. Logs that grow elsewhere then cost nothing.
+    """
+    lines = _group_by_log(previous)
+    due = {log_id.hex().encode("ascii") for log_id in exchanged}
+    for prefix, peer_lines in _group_by_log(peer).items():
+        listed = lines.get(prefix, [])
+        if peer_lines != listed and _highest_seq(peer_lines) > _highest_seq(listed):
+            due.add(prefix)
+    for prefix in due:
+        log = logs.get(bytes.fromhex(prefix.decode("ascii")))
+        if log is not None:
+            lines[prefix] = [str(_range_name(log.log_id, branch)).encode("ascii") for branch in log.branches.values()]
+    return _join_lines((line for group in lines.values() for line in group), bytes_max)
+
+
+def _join_lines(lines: Iterable[bytes], bytes_max: int) -> bytes:
+    text = b"".join(line + b"\n" for line in lines)
+    return text[: text.rfind(b"\n", 0, bytes_max) + 1]
+
+
+def _group_by_log(text: bytes) -> dict[bytes, list[bytes]]:
+    """Return a summary's lines by the hexadecimal log id with which they begin, if they are well-formed."""
+    groups: dict[bytes, list[bytes]] = {}
+    for line in text.split():
+        groups.setdefault(line.partition(b".")[0], []).append(line)
+    return groups
+
+
+def _highest_seq(lines: Iterable[bytes]) -> int:
+    return max((name.last_seq for name in _parse_lines(lines)), default=-1)
 
 
 def _differing_lines(first: bytes, second: bytes) -> bytes:

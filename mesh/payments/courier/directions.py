@@ -126,6 +126,20 @@ def survey_venue(
     return Survey(network, stops, undelivered, access_points, visits, bar_zones, last_relayed)
 
 
+def limit_to_zone(survey: Survey, zone: str) -> Survey:
+    """Return the survey without the other zones' stops, and without what they are not known to have."""
+    zones = survey.network.zones
+    undelivered = [
+        UndeliveredUpdate(
+            item.update,
+            tuple(bar for bar in item.bars if zones.get(bar.serial) == zone),
+            tuple(other for other in item.zones if other == zone),
+        )
+        for item in survey.undelivered
+    ]
+    return replace(survey, stops=[stop for stop in survey.stops if stop.zone == zone], undelivered=undelivered)
+
+
 def unsettled_authors(logs: Snapshot, carried: Iterable[ChunkName], plan: VisitPlan) -> set[int]:
     """Return the serials of the devices whose unsettled money a phone has once it has followed `plan`."""
     names = {*carried, *(offer.chunk.name for offer in plan.take if offer.is_open)}.difference(plan.settled)

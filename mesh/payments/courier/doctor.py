@@ -1,4 +1,4 @@
-"""The check of `tapmesh doctor` for the phone uplink. It makes a phone's first request, with this device's pass."""
+"""The checks of `tapmesh doctor` for the phone uplink."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Final, NamedTuple
 from urllib.parse import SplitResult, urlsplit
 
-from mesh.core.kinds import Role
+from mesh.core.kinds import SELLING, Role
 from mesh.errors import LocalError
 from mesh.payments.courier.passes import issue_pass
 from mesh.payments.doctor.checks import Diagnosis, ExaminedDevice, Severity
@@ -37,7 +37,21 @@ class _Reply(NamedTuple):
     allows_origin: bool
 
 
+def check_mobile_data(device: ExaminedDevice) -> list[Diagnosis]:
+    """Say what a phone would download for this bar. Either choice can be the right one."""
+    settings = device.settings
+    is_turned_on = device.config is not None and bool(device.config.phone_uplink)
+    if not is_turned_on or isinstance(settings, LocalError) or not any(map(device.has_role, SELLING)):
+        return []
+    if settings.is_on("metered"):
+        found = "metered: a phone here uses about 3 MB an hour, and brings no other zone's sales or top-ups"
+    else:
+        found = "not metered: a phone here brings all zones' sales, at 50 MB an hour or more at a large event"
+    return [Diagnosis("mobile data", Severity.GOOD, found)]
+
+
 def check_phone_uplink(device: ExaminedDevice) -> list[Diagnosis]:
+    """Make a phone's first request, with this device's pass."""
     identity = device.identity
     settings = device.settings
     address = None if device.config is None else device.config.phone_uplink

@@ -57,10 +57,17 @@ async function postToLedger(route, body, signal, processingMs = MOBILE_TIMEOUT_M
   return request.response;
 }
 
+// The figures are those of docs/spec/phone-uplink.md.
+function describeDataUse() {
+  if (!here?.uplink?.needed) return "";
+  if (here.metered) return _("At this bar, expect about 3 MB an hour, plus its own sales.");
+  return _("At this bar, a large event can use 50 MB an hour or more.");
+}
+
 function renderMobileData() {
   const { address, isAllowed, usedBytes } = mobileData;
   const size = (usedBytes / 1e6).toFixed(1);
-  let text = MOBILE_DATA_QUESTION;
+  let text = sentences(MOBILE_DATA_QUESTION, describeDataUse());
   if (isAllowed === true) text = _("Mobile data: about {size} MB used.", { size });
   if (isAllowed === false) text = _("Mobile data is off. About {size} MB used.", { size });
   element("#uplink").hidden = !address;

@@ -2,6 +2,10 @@
 // biome-ignore-all lint/correctness/noUnusedVariables: The page's scripts share one scope.
 
 const REFUSAL_RETRY_MS = 30 * 1000;
+const ROUND_TARGET_MS = 2000; // An online check may have to wait for one whole round.
+const ROUND_BYTES_MIN = 4e3;
+const ROUND_BYTES_INITIAL = 12e3; // With its overhead, such a round meets the target at 64 kbit/s.
+const ROUND_BYTES_MAX = 100e3;
 
 const linesOf = (text) => new Set(text.split("\n").filter(Boolean));
 
@@ -47,6 +51,28 @@ function parseRound(data) {
     return [name, data.slice(offset - length, offset)];
   });
   return { ...head, parcels };
+}
+
+const sizeOf = (parcels) => parcels.reduce((size, [, bytes]) => size + bytes.byteLength, 0);
+
+// The bytes of parcels that a round can have in both directions, to take about `ROUND_TARGET_MS`.
+class RoundSize {
+  constructor() {
+    this.bytes = ROUND_BYTES_INITIAL;
+  }
+
+  roomBeside(uploads) {
+    return Math.max(ROUND_BYTES_MIN, this.bytes - sizeOf(uploads));
+  }
+
+  // A link may slow down while it is idle, so the size grows only as far as the last round has tested it.
+  record(parcels, durationMs) {
+    const size = sizeOf(parcels);
+    const fitting = (size * ROUND_TARGET_MS) / Math.max(durationMs, 1);
+    const untested = Math.min(this.bytes, ROUND_BYTES_INITIAL);
+    const bytes = durationMs > ROUND_TARGET_MS ? fitting : Math.max(untested, Math.min(fitting, 2 * size));
+    this.bytes = Math.round(Math.min(Math.max(bytes, ROUND_BYTES_MIN), ROUND_BYTES_MAX));
+  }
 }
 
 // The chunks that a device did not store, for want of a key or of quota. Sending them in every round would waste data.

@@ -257,7 +257,7 @@ function describeUpdates(some) {
 }
 
 const DATA_LOSS_HELP = _("If you lose the phone's data, no sales are lost: the bars keep their own copy.");
-const notes = () => [deliveryNote(), uplinkNote(), keyWarning(), salesWarning() || storageWarning()];
+const notes = () => [deliveryNote(), uplinkNote(), relayNote(), keyWarning(), salesWarning() || storageWarning()];
 
 function renderDetails() {
   renderMobileData();

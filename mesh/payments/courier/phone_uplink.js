@@ -71,6 +71,19 @@ function failedUplinkStatus(hasSales, sum) {
   return { light: "amber", word: _("LEAVE THIS WI-FI"), sum, say };
 }
 
+// Says what the phone must do to stay connected. A page that is served over HTTP cannot keep the screen on itself.
+function relayNote() {
+  if (!(uplinkTask instanceof Relay)) return "";
+  if (uplinkTask.hasConnected) {
+    return sentences(
+      _("Keep this phone unlocked and charging."),
+      _("On an iPhone, set Auto-Lock to Never and turn off Low Power Mode."),
+    );
+  }
+  if (!uplinkTask.error || uplinkTask.error.status) return "";
+  return _("Connecting a bar needs Wi-Fi and mobile data at once, as on an iPhone. Android uses one at a time.");
+}
+
 function uplinkNote() {
   if (here?.uplink?.revoked) return _("{place} is revoked. Go to another bar for current directions.", here);
   if (isRelaying() && currentStatus().stop)

@@ -14,7 +14,8 @@ const RELAY_IDLE_MS_MAX = 25 * 1000; // Heartbeats promise this, and the bar's c
 const DELIVERY_IDLE_MS_MAX = 10 * 60 * 1000;
 const RESPONSE_WINDOW_MS = 10 * 1000; // For this long after an upload, a guest may be waiting for an online check.
 const DOWNLOAD_INTERVAL_MS = 5 * 1000;
-const RELAY_INVENTORY = { names: [], budget: 400e3 }; // A round has a quarter of the budget: under a second at 1 Mbit/s.
+const RELAY_INVENTORY = { names: [], budget: 400e3 }; // A round has at most a quarter of the budget.
+const CHECK_ROUND_BYTES = 2000;
 const DELIVERY_BUDGET_BYTES = 4e6;
 const UPLOAD_BYTES_MAX = 250e3;
 const DELIVERY_NAMES_MAX = 4096;
@@ -76,7 +77,7 @@ class UplinkTask {
       failuresAway = 0;
       render();
       await sleep(ROUND_PAUSE_MS);
-      await this.until(() => performance.now() >= this.pacedUntil - ROUNDS_BURST * BUSY_INTERVAL_MS);
+      await this.until(() => this.mayStartRound());
       await this.until(() => this.hasWork() || this.isIdleOver());
     };
     return this.repeat(step, (error) => {
@@ -85,6 +86,10 @@ class UplinkTask {
       if (!here) failuresAway += 1;
       render();
     });
+  }
+
+  mayStartRound() {
+    return performance.now() >= this.pacedUntil - ROUNDS_BURST * BUSY_INTERVAL_MS;
   }
 
   isIdleOver() {
@@ -97,7 +102,9 @@ class UplinkTask {
     this.reachesLedger = result.forwards;
     this.hasConnected = true;
     if (parcels.length) this.rejection = result.rejected[0]?.message;
-    this.pacedUntil = Math.max(this.pacedUntil, performance.now()) + BUSY_INTERVAL_MS;
+    // The rounds of a check are not paced, and must not delay the following ones without limit.
+    const pacedUntil = Math.max(this.pacedUntil, performance.now()) + BUSY_INTERVAL_MS;
+    this.pacedUntil = Math.min(pacedUntil, performance.now() + (ROUNDS_BURST + 1) * BUSY_INTERVAL_MS);
     this.idleMs = Math.min(Math.max(1000, 2 * this.idleMs), this.idleMsMax);
     this.idleSince = performance.now();
     return result;
@@ -112,6 +119,8 @@ class Relay extends UplinkTask {
     this.bar = { state: "", hasChanged: false, changedAt: 0 };
     this.ledger = { state: "", hasChanged: false };
     this.proof = {};
+    this.roundSize = new RoundSize();
+    this.isChecking = false; // True while a guest at the bar waits for an online check.
     this.startedAt = performance.now();
   }
 
@@ -138,6 +147,10 @@ class Relay extends UplinkTask {
     return this.reachesLedger !== false && performance.now() < this.startedAt + MOBILE_TIMEOUT_MS;
   }
 
+  mayStartRound() {
+    return this.isChecking || super.mayStartRound();
+  }
+
   isDownloadDue() {
     const isAwaited = performance.now() < this.bar.changedAt + RESPONSE_WINDOW_MS;
     return this.ledger.hasChanged && (isAwaited || performance.now() >= this.idleSince + DOWNLOAD_INTERVAL_MS);
@@ -152,10 +165,11 @@ class Relay extends UplinkTask {
     // Other phones may have delivered since the last contact, and without one the parcels would be prepared in vain.
     const isInContact = Boolean(this.ledger.state) && !this.error;
     const up = await barRounds.run(
-      RELAY_INVENTORY,
+      { ...RELAY_INVENTORY, round_bytes: this.roundSize.bytes },
       isInContact ? [describe(ledgerRounds, this.refusedByLedger)] : [],
       [],
     );
+    this.isChecking = Boolean(up.checking);
     if (up.state !== this.bar.state && up.parcels.length) {
       this.bar.changedAt = performance.now();
       this.idleMs = 0;
@@ -163,10 +177,18 @@ class Relay extends UplinkTask {
     Object.assign(this.bar, { state: up.state, hasChanged: up.more });
     if (!up.parcels.length && !this.isDownloadDue() && !this.isIdleOver()) return;
 
-    const inventory = { ...RELAY_INVENTORY, challenge: up.challenge };
+    // A response cannot be overtaken. So uploads go first, and a check's response finds the link free.
+    const roundBytes = this.isChecking ? CHECK_ROUND_BYTES : this.roundSize.roomBeside(up.parcels);
+    const inventory = { ...RELAY_INVENTORY, challenge: up.challenge, round_bytes: roundBytes };
+    const startedAt = performance.now();
     const down = await this.callLedger(inventory, [describe(barRounds, this.refusedByBar)], up.parcels);
-    // An update that has just arrived is soon followed by its confirmations.
-    if (down.state !== this.ledger.state) this.idleMs = Math.min(this.idleMs, DOWNLOAD_INTERVAL_MS);
+    this.roundSize.record([...up.parcels, ...down.parcels], performance.now() - startedAt);
+    if (down.metered && down.forwards) {
+      this.idleMs = this.idleMsMax; // Both sides report all that is worth a round.
+    } else if (down.state !== this.ledger.state) {
+      // An update that has just arrived is soon followed by its confirmations, which a released bar does not report.
+      this.idleMs = Math.min(this.idleMs, DOWNLOAD_INTERVAL_MS);
+    }
     if (down.more || !isInContact) this.idleMs = 0;
     this.ledger = { state: down.state, hasChanged: false };
     this.proof = { challenge: up.challenge, proof: down.proof };
@@ -182,6 +204,7 @@ class Delivery extends UplinkTask {
     this.wanted = [];
     this.listed = new Set();
     this.hasMore = true;
+    this.hasUploaded = false; // True if the gateway wanted nothing more in the last round.
   }
 
   isSending() {
@@ -189,13 +212,19 @@ class Delivery extends UplinkTask {
   }
 
   hasWork() {
-    return this.hasMore || undeliveredSales().some(({ name }) => !this.listed.has(name));
+    return this.hasMore || this.hasUnlistedSales();
+  }
+
+  hasUnlistedSales() {
+    return undeliveredSales().some(({ name }) => !this.listed.has(name));
   }
 
   async round() {
-    const destinations = cutOffSummaries();
+    const zones = cutOffSummaries();
+    // The signal may not last, so the gateway learns what to send only once it has all that this phone carries.
+    const destinations = this.hasUploaded && !this.hasUnlistedSales() ? zones : [];
     const previousSummary = ledgerRounds.summary;
-    const chunks = relevantChunks([previousSummary, ...destinations]);
+    const chunks = relevantChunks([previousSummary, ...zones]);
     const parcels = await this.nextUploads();
     const inventory = { names: chunks.map(({ name }) => name), budget: DELIVERY_BUDGET_BYTES, visits: recentVisits() };
     this.listed = new Set(carried.keys());
@@ -213,7 +242,8 @@ class Delivery extends UplinkTask {
     await storeSummary({ place: "", zone: "", sells: false }, ledgerRounds.summary.text);
     if (!here) await adoptDirections(plan, plan.place, previousSummary);
     this.wanted = plan.want.filter((name) => !this.refusedByLedger.current().has(name));
-    this.hasMore = this.wanted.length > 0 || (plan.more && hasRoom);
+    this.hasUploaded = this.wanted.length === 0;
+    this.hasMore = !this.hasUploaded || destinations.length < zones.length || (plan.more && hasRoom);
     if (parcels.some(([name]) => carried.get(name)?.open)) this.idleMs = 500; // Acknowledgements follow shortly.
   }
 

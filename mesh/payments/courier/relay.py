@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import math
 import secrets
+from collections.abc import Callable
 from typing import Final
 
+from mesh.core.chain import Genesis
 from mesh.core.kinds import Lane, Role
+from mesh.courier.snapshot import Snapshot
+from mesh.limits import CHECK_TIMEOUT_S
 from mesh.payments.courier.passes import BadPass, verify_pass
 from mesh.payments.running.device import Device
 from mesh.replication.frontier import Frontier
@@ -19,20 +23,43 @@ _CHALLENGE_INTERVAL_S: Final = 2.0
 _CHALLENGE_BYTES: Final = 16
 
 
-class ChangeTracker:
-    """Identifies the state of a device's logs without telemetry, which is not worth a round of its own."""
+def is_worth_a_round(genesis: Genesis) -> bool:
+    """Return False for telemetry, which can wait for the next round."""
+    return genesis.lane is not Lane.TELEMETRY
 
-    def __init__(self, frontier: Frontier) -> None:
+
+class ChangeTracker:
+    """Identifies the state of a device's logs. Only a change to a log that `is_relevant` makes it a new one."""
+
+    def __init__(self, frontier: Frontier, is_relevant: Callable[[Genesis], bool] = is_worth_a_round) -> None:
         self._frontier = frontier
+        self._is_relevant = is_relevant
         self._version = 0
         self._state = ""
 
     def current(self) -> str:
         changed = self._frontier.changed_since(self._version)
         self._version = self._frontier.version
-        if any(log.genesis.lane is not Lane.TELEMETRY for log in changed):
+        if any(self._is_relevant(log.genesis) for log in changed):
             self._state = self._frontier.digest().hex()[:16]
         return self._state
+
+
+class OpenChecks:
+    """Tells whether a guest may be waiting. A request can stay unanswered for good, so each counts only briefly."""
+
+    def __init__(self) -> None:
+        self._seen_s: dict[tuple[bytes, int], float] = {}
+        """When each unanswered request was first seen, by its log and seq."""
+
+    def is_any_awaited(self, logs: Snapshot, now_s: float) -> bool:
+        requests = (
+            (log_id, log.check.request_seq)
+            for log_id, log in logs.items()
+            if log.check is not None and log.check.response is None and not log.is_suspect
+        )
+        self._seen_s = {request: self._seen_s.get(request, now_s) for request in requests}
+        return any(now_s < seen_s + CHECK_TIMEOUT_S for seen_s in self._seen_s.values())
 
 
 class RelayVerifier:

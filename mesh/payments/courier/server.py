@@ -19,13 +19,14 @@ from mesh.courier.rounds import ROUND_CONTENT_TYPE, RoundRequest, encode_round, 
 from mesh.courier.snapshot import Snapshot
 from mesh.errors import PeerError
 from mesh.limits import CARRIED_INTERVAL_S
-from mesh.payments.courier.directions import Dispatcher, Survey, survey_venue, unsettled_authors
+from mesh.payments.courier.directions import Dispatcher, Survey, limit_to_zone, survey_venue, unsettled_authors
 from mesh.payments.courier.errands import describe_stops, list_errands, prioritise
 from mesh.payments.courier.keyring import Keyring
+from mesh.payments.courier.metered import find_needs
 from mesh.payments.courier.passes import issue_pass
 from mesh.payments.courier.pickups import PickupQueue
 from mesh.payments.courier.policy import PaymentPolicy
-from mesh.payments.courier.relay import ChangeTracker, RelayVerifier
+from mesh.payments.courier.relay import ChangeTracker, OpenChecks, RelayVerifier
 from mesh.payments.entries.courier_pickup import encode_pickup
 from mesh.payments.running.device import Device
 from mesh.payments.running.sealed_keys import load_link_seed
@@ -64,7 +65,10 @@ async def serve_phones(program: Program, at: Endpoint) -> None:
     listeners = await listen_for_phones(program, at)
     address = Endpoint(at.host, listeners[0].socket.getsockname()[1])
     program.emit("phones", f"PHONES http://{address}", address=f"http://{address}", port=address.port)
-    server = PhoneServer(program, confirms=program.options.heartbeats, own_catalogue=program.options.own_catalogue)
+    options = program.options
+    server = PhoneServer(
+        program, confirms=options.heartbeats, own_catalogue=options.own_catalogue, is_metered=options.metered
+    )
     program.device.serves_phones = True
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.log_pickups)
@@ -85,14 +89,24 @@ async def listen_for_phones(program: Program, at: Endpoint) -> list[trio.SocketL
 
 
 class PhoneServer(Endpoints):
-    """The courier endpoints of one running device. If it `confirms`, it signs CONFIRMATION entries during a visit."""
+    """The courier endpoints of one running device.
+
+    If it `confirms`, it signs CONFIRMATION entries during a visit. If it `is_metered`, it asks gateways to send it only
+    what it needs over mobile data.
+    """
 
     _device: Device
 
     def __init__(
-        self, program: Program, *, confirms: bool = False, own_catalogue: Mapping[str, str] | None = None
+        self,
+        program: Program,
+        *,
+        confirms: bool = False,
+        own_catalogue: Mapping[str, str] | None = None,
+        is_metered: bool = False,
     ) -> None:
         self._program, self._confirms = program, confirms
+        self._is_metered = is_metered
         device = program.device
         self._keyring = Keyring(
             device.views, device.root, device.certificate, load_link_seed(device.identity), os.urandom
@@ -100,7 +114,8 @@ class PhoneServer(Endpoints):
         super().__init__(device, PaymentPolicy(device.views, self._keyring), load_payment_page(), own_catalogue or {})
         device.alerts.add_source(lambda: [_KEY_ALERT] if self._keyring.needs_repair else [])
         self._dispatcher = Dispatcher()
-        self.changes = ChangeTracker(device.node.frontier)
+        self._changes = ChangeTracker(device.node.frontier)
+        self._open_checks = OpenChecks()
         self._relays = RelayVerifier(device)
         self._pass = issue_pass(device.identity)
         self._pickups = PickupQueue()
@@ -116,6 +131,7 @@ class PhoneServer(Endpoints):
             "zone": device.node.zone,
             "forwards": self._forwards(),
             "sells": bool(SELLING & device.certificate.roles),
+            "metered": self._is_metered,
             "key_needs_repair": self._keyring.needs_repair,
             "can_seal": self._keyring.can_encrypt or device.bundle_keys.current() is not None,
             "uplink": {
@@ -138,6 +154,10 @@ class PhoneServer(Endpoints):
             return False
         with device.views.changing:
             return all(carrier in members for carrier in find_carriers(device.views))
+
+    async def _summarise(self, logs: Snapshot) -> bytes:
+        needs = find_needs(self._device.certificate.serial, logs).encode() if self._is_metered else b""
+        return needs + await self.chunks.summary(logs, self.summary_bytes_max - len(needs))
 
     async def _plan_visit(self, request: InventoryRequest) -> dict[str, Json]:
         _, fields = await self._plan_with_directions(request)
@@ -183,7 +203,11 @@ class PhoneServer(Endpoints):
         observer = Observer(own, device.surroundings.unix_ms(), set(zones), device.site.reaches_ledger(now_s))
         zones[own] = device.node.zone
         with device.views.changing:
-            return survey_venue(device.views, observer, visits, peer_zones=zones, updates=updates, holders=holders)
+            survey = survey_venue(device.views, observer, visits, peer_zones=zones, updates=updates, holders=holders)
+        if self._is_metered and device.site.needs_relay(now_s) and device.site.reaches_ledger(now_s):
+            # No heartbeat or confirmation comes from other zones, so the relaying phone would always be sent there.
+            return limit_to_zone(survey, device.node.zone)
+        return survey
 
     # -- Mobile data (docs/spec/phone-uplink.md) ---------------------------------------------------------------------
 
@@ -195,17 +219,31 @@ class PhoneServer(Endpoints):
                         self._relays.accept(challenge, proof, trio.current_time())
                     case _:
                         pass  # The phone has not reached the gateway, and only watches for changes.
-                return json_response({"state": self.changes.current()})
+                return json_response({"state": self._bar_state()})
             case "POST", "/round":
                 parsed = await trio.to_thread.run_sync(parse_round, request.body)
-                challenge = self._relays.challenge(trio.current_time())
-                body = await self.run_round(parsed, {"challenge": challenge}, is_relay=True)
+                body = await self._run_bar_round(parsed)
                 return Response(HTTPStatus.OK, ROUND_CONTENT_TYPE, body, headers=PAGE_HEADERS)
             case _:
                 return await super()._post(request)
 
-    async def run_round(self, request: RoundRequest, fields: dict[str, Json], *, is_relay: bool) -> bytes:
-        """Return the response to `POST /round`, with `fields`. A relay needs no offers and no directions."""
+    def _bar_state(self) -> str:
+        """Return a value that changes when there is something to upload, other than heartbeats."""
+        return f"{self._changes.current()}.{self._device.reports_heard}"
+
+    async def _run_bar_round(self, request: RoundRequest) -> bytes:
+        """Return a bar's response to `POST /round`."""
+        fields = await self._receive_round(request)
+        # The state is older than the plan, so that no change goes unnoticed.
+        fields["state"] = self._bar_state()
+        logs = await self.chunks.snapshot()
+        fields["challenge"] = self._relays.challenge(trio.current_time())
+        fields["checking"] = self._open_checks.is_any_awaited(logs, trio.current_time())
+        plan, progress = await self._plan_relay(logs, request.inventory)
+        return await self._encode_round(request, fields | progress, plan, await self._summarise(logs))
+
+    async def _receive_round(self, request: RoundRequest) -> dict[str, Json]:
+        """Store a round's parcels and summaries, and return the response's fields about them."""
         rejected: list[Json] = []
         for name, parcel in request.parcels.items():
             try:
@@ -213,24 +251,24 @@ class PhoneServer(Endpoints):
             except PeerError as error:
                 rejected.append({"name": str(name), "status": status_of(error), "message": str(error)})
         self._summaries.apply_deltas(request.deltas)
-        # The state is older than the plan, so that no change goes unnoticed.
-        fields = fields | {"rejected": rejected, "state": self.changes.current()}
-        logs = await self.chunks.snapshot()
-        if is_relay:
-            plan, described = await self._plan_transfers(self._device_state(logs), request.inventory)
-            described = {key: described[key] for key in ("more", "want_summaries")}
-        else:
-            plan, described = await self._plan_with_directions(request.inventory)
-            del described["drop"]  # This plan knows nothing of the copies for zones that the phone has yet to visit.
+        return {"rejected": rejected}
+
+    async def _plan_relay(self, logs: Snapshot, request: InventoryRequest) -> tuple[VisitPlan, dict[str, Json]]:
+        """A relay needs no offers and no directions."""
+        plan, described = await self._plan_transfers(self._device_state(logs), request)
+        return plan, {key: described[key] for key in ("more", "want_summaries")}
+
+    async def _encode_round(
+        self, request: RoundRequest, fields: dict[str, Json], plan: VisitPlan, summary: bytes
+    ) -> bytes:
         parcels = {}
         for offer in plan.take:
             await self._device.precedence.yield_to_tap()
             download = await self._send_parcel(offer.chunk.name)
             if download.status == HTTPStatus.OK:
                 parcels[offer.chunk.name] = download.body
-        text = await self.chunks.summary(logs, self.summary_bytes_max)
-        summary = self._summaries.make_delta(os.urandom(16).hex(), text, request.known_summary)
-        return encode_round(fields | described, summary, parcels)
+        delta = self._summaries.make_delta(os.urandom(16).hex(), summary, request.known_summary)
+        return encode_round(fields, delta, parcels)
 
     # -- Pickup tracking ---------------------------------------------------------------------------------------------
 

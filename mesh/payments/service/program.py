@@ -189,7 +189,8 @@ def device_options(command: Callable[..., object]) -> Callable[..., object]:
         ),
         click.option(
             "--metered/--no-metered",
-            help="Download revocations, settings and proofs from the ledger, but not other sites' sales [default: no].",
+            help="Save mobile data: do not download other sites' sales from the ledger, whether directly or through a "
+            "phone. More guests from those sites then need an online check [default: no].",
         ),
         click.option(
             "--heartbeats/--no-heartbeats",

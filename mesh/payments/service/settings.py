@@ -100,7 +100,7 @@ SETTING_SPECS: Final = (
     SettingSpec("fiscal_metrics", "fiscal_metrics", SettingType.ADDRESS, "the fiscal agent's address for metrics"),
     SettingSpec("patience", "patience_s", SettingType.TEXT, "response timeout of the fiscal agent, in seconds"),
     SettingSpec("uplink", "uplink", SettingType.YES_NO, "connect to the ledger; off keeps the device off the internet"),
-    SettingSpec("metered", "metered", SettingType.YES_NO, "do not download other sites' sales from the ledger"),
+    SettingSpec("metered", "metered", SettingType.YES_NO, "do not download other sites' sales, even by phone"),
     SettingSpec("upstream", "upstreams", SettingType.TEXTS, "settlement services and backends to forward to"),
 )
 BY_PARAMETER: Final = {spec.parameter: spec for spec in SETTING_SPECS}

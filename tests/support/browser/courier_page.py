@@ -42,6 +42,7 @@ def stop(zone, reason, bar=None, **fields):
 _BAR = {"place": "Lakeside Terrace Bar", "zone": "campsite", "can_seal": True}
 _GATEWAY = {"place": "Main Gate", "zone": "main", "can_seal": True, "forwards": True, "sells": False}
 _RELAYED = _BAR | {"uplink": {"relayed": True}}
+_CUT_OFF = _BAR | {"uplink": {"needed": True}}
 _CARGO = [SALES | {"minor": 1_288_850}, SALES | {"name": SALES["name"].replace("ab", "cd"), "bar": _BAR["place"]}]
 _FAR = {"zone": "forest stage"}
 _MANY = errand(_FAR, {"zone": "lake"}, {"zone": "main", "bar": "Food Truck"}, kind="decision")
@@ -78,8 +79,10 @@ STATES = {
     "damaged data": {"here": _BAR, "rejection": 400},
     "key warnings": {"here": _BAR | {"key_needs_repair": True}, "cargo": _CARGO, "rejection": 409},
     "mobile data question": {"here": _BAR, "cargo": _CARGO, "mobileData": {"usedBytes": 0}},
+    "data use": {"here": _CUT_OFF, "cargo": _CARGO, "mobileData": {"usedBytes": 0}},
+    "metered data use": {"here": _CUT_OFF | {"metered": True}, "cargo": _CARGO, "mobileData": {"usedBytes": 0}},
     "mobile data off": {"cargo": _CARGO, "mobileData": {"isAllowed": False}},
-    "relaying": {"here": _RELAYED, "uplink": {"reachesLedger": True}},
+    "relaying": {"here": _RELAYED, "uplink": {"reachesLedger": True, "hasConnected": True}},
     "relaying with a stop": {"here": _RELAYED, "uplink": {"reachesLedger": True}, "stops": [stop("lake", "waiting")]},
     "sending": {"cargo": _CARGO, "uplink": {}},
     "one network at a time": {"here": _BAR, "cargo": _CARGO, "uplink": {"error": {}}},

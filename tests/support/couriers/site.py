@@ -62,10 +62,11 @@ class Office:
         import_bootstrap(load_identity(self.path(name)), await build_bootstrap(self.directory))
 
     @asynccontextmanager
-    async def running(self, name, zone=None, *, confirms=False):
+    async def running(self, name, zone=None, *, confirms=False, is_metered=False):
         """Run a device, by default in a zone of its own."""
         async with open_device(self.path(name), zone=zone or name) as device, trio.open_nursery() as nursery:
-            phones = PhoneServer(SimpleNamespace(device=device, emit=lambda *_, **__: None), confirms=confirms)
+            program = SimpleNamespace(device=device, emit=lambda *_, **__: None)
+            phones = PhoneServer(program, confirms=confirms, is_metered=is_metered)
             (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
             await nursery.start(trio.serve_listeners, phones.handle_connection, [listener])
             yield Place(listener.socket.getsockname()[1], device)

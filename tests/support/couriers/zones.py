@@ -14,13 +14,25 @@ BUDGET = 200_000
 UNKNOWN_KIND = 999
 
 
+class Authors:
+    """Issues an office's certificates for devices that do not run."""
+
+    def __init__(self, office):
+        self._authority, self._keys = open_authority(office.directory / "authority"), Venue()
+
+    def enrol(self, name, role, **changes):
+        author = self._keys.device(name, role)
+        fields = {key: getattr(author.certificate, key) for key in ("name", "link_key", "log_key", "roles", "serial")}
+        return replace(author, certificate=issue_device(self._authority.key, self._authority.root, **fields | changes))
+
+
 class Site:
     """Running devices in separate zones, and authors whose logs a test writes."""
 
     def __init__(self, office, places):
         self.near, self.far, self.third = places
         self.settled = {}
-        self._authority, self._keys = open_authority(office.directory / "authority"), Venue()
+        self._authors = Authors(office)
         for place in places:
             place.device.views.receipts.safe_seq = lambda log_id: self.settled.get(log_id, -1)
 
@@ -28,14 +40,9 @@ class Site:
         self, name, count, *, role=Role.READER, lane=Lane.MONEY, settled=True, body=bytes(100), device=None, **options
     ):
         """Return a log with `count` entries after its genesis, which `near` stores."""
-        log = LogWriter(device or self._enrol(name, role), lane, **options)
+        log = LogWriter(device or self._authors.enrol(name, role), lane, **options)
         self.grow(log, count, settled=settled, body=body)
         return log
-
-    def _enrol(self, name, role):
-        author = self._keys.device(name, role)
-        fields = {key: getattr(author.certificate, key) for key in ("name", "link_key", "log_key", "roles", "serial")}
-        return replace(author, certificate=issue_device(self._authority.key, self._authority.root, **fields))
 
     def grow(self, log, count, *, settled=True, body=bytes(100)):
         for _ in range(count):

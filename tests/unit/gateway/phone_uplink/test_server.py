@@ -2,14 +2,11 @@
 
 import base64
 import json
-import os
 from types import SimpleNamespace
 
 import pytest
 import trio
 
-from gateway.phone_uplink.admission import PhoneAdmission
-from gateway.phone_uplink.server import UplinkServer
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.office.settings import SettingsChange, change_settings
 from mesh.payments.courier.passes import issue_pass
@@ -17,56 +14,9 @@ from mesh.payments.courier.relay import PROOF_S, RelayVerifier
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.shell.identity.keys import load_identity
 from tests.support.couriers.site import Office
-from tests.support.network.http_clients import ask
+from tests.support.couriers.uplink import EMPTY, relay, running_uplink
 
-EMPTY = {"phone": "00" * 8, "names": [], "summaries": [], "parcels": []}
 NAME = f"{0:032}.0.1.{0:016}"
-
-
-class Public:
-    def __init__(self, port, own_pass):
-        self.port = port
-        self.own_pass = own_pass
-
-    async def request(self, method, path, body=b""):
-        headers = {"host": "example.org", "content-length": str(len(body)), "authorization": f"Bearer {self.own_pass}"}
-        return await ask(self.port, method, path, headers, body)
-
-    async def announce(self, offered_pass, body_bytes=1000):
-        """Return the head of the response to a round whose body never comes."""
-        head = f"Host: x\r\nAuthorization: Bearer {offered_pass}\r\nContent-Length: {body_bytes}"
-        async with await trio.open_tcp_stream("127.0.0.1", self.port) as stream:
-            await stream.send_all(f"POST /round HTTP/1.1\r\n{head}\r\n\r\n".encode())
-            return (await stream.receive_some()).decode()
-
-
-class Rounds:
-    """`lines` is the device's summary."""
-
-    def __init__(self, place):
-        self.place = place
-        self.lines = set()
-        self.known = self.base = ""
-        self.sent = set()
-
-    async def run(self, other=None, parcels=(), **fields):
-        head = EMPTY | {"known": self.known, "parcels": [[name, len(data)] for name, data in parcels], **fields}
-        if other is not None:
-            changes = "\n".join(other.lines ^ self.sent)
-            head["summaries"] = [{"id": os.urandom(16).hex(), "zone": "", "base": self.base, "changes": changes}]
-            self.base = head["summaries"][0]["id"]
-            self.sent = other.lines
-        body = b"".join([json.dumps(head).encode(), b"\n", *(data for _, data in parcels)])
-        status, response = await self.place.request("POST", "/round", body)
-        assert status == 200, response
-        line, _, rest = response.partition(b"\n")
-        result = json.loads(line)
-        for parcel in result["parcels"]:
-            parcel[1], rest = rest[: parcel[1]], rest[parcel[1] :]
-        summary = result["summary"]
-        self.known = summary["id"]
-        self.lines = (self.lines if summary["base"] else set()) ^ set(summary["changes"].split())
-        return result
 
 
 @pytest.fixture
@@ -77,30 +27,8 @@ async def event(tmp_path):
     await office.enrol("stolen", Role.GATEWAY)
     await office.revoke("stolen")
     await office.enrol("gateway", Role.GATEWAY)
-    async with office.running("bar") as bar, office.running("gateway") as gateway, trio.open_nursery() as nursery:
-        gateway.device.uplinks.append(SimpleNamespace(reached=True))
-        admission = PhoneAdmission(lambda: 0)
-        server = UplinkServer(SimpleNamespace(device=gateway.device), admission)
-        (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
-        await nursery.start(trio.serve_listeners, server.handle_connection, [listener])
-        public = Public(listener.socket.getsockname()[1], (await bar.here())["uplink"]["pass"])
-        yield SimpleNamespace(
-            office=office,
-            bar=bar,
-            gateway=gateway,
-            public=public,
-            admission=admission,
-            near=Rounds(bar),
-            far=Rounds(public),
-        )
-        nursery.cancel_scope.cancel()
-
-
-async def relay(event, **fields):
-    up = await event.near.run(event.far)
-    down = await event.far.run(event.near, up["parcels"], challenge=up["challenge"], **fields)
-    await event.near.run(parcels=down["parcels"])
-    return up, down
+    async with running_uplink(office) as running:
+        yield running
 
 
 async def test_relay_catches_up_and_then_sends_only_what_is_new(event):
@@ -160,9 +88,7 @@ async def test_remote_phone_gets_directions_but_no_guesses_and_leaves_no_trace(e
 
 
 async def test_long_poll_ends_for_a_sale_but_not_for_a_heartbeat(event):
-    async def wait(state):
-        return json.loads((await event.public.request("POST", "/wait", state.encode()))[1])["state"]
-
+    wait = event.public.wait
     await event.gateway.device.open_lane(Lane.TELEMETRY)
     before = await wait("")
     await event.gateway.device.append(Lane.TELEMETRY, Kind.HEARTBEAT, Heartbeat(next_s=10, zone="main").encode())
@@ -209,6 +135,8 @@ async def test_malformed_rounds_are_refused(event):
         {"parcels": [[NAME, "5"]]},
         {"parcels": [[7, 0]]},
         {"challenge": "xyz"},
+        {"round_bytes": 0},
+        {"round_bytes": "5"},
         {"summaries": [{"id": "0" * 32, "zone": ""}]},
         {"summaries": [{"id": "0" * 32, "zone": "", "base": "", "changes": "ü"}]},
         {"names": [f"{0:032}.0.{last}.{0:016}" for last in range(4097)]},

@@ -11,7 +11,7 @@ import trio
 
 from mesh.core.kinds import Role
 from mesh.office.venue import edit_document
-from mesh.payments.courier.doctor import check_phone_uplink
+from mesh.payments.courier.doctor import check_mobile_data, check_phone_uplink
 from mesh.payments.doctor.checks import ExaminedDevice, Severity
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from tests.support.backends.webhook import YEAR, write_certificate
@@ -120,3 +120,17 @@ def test_cut_off_bar_is_not_at_fault(examine, flags, text):
         diagnosis = examine(refusing.getsockname()[1], Role.READER, **flags)
     assert diagnosis.severity is Severity.REMARK
     assert text in diagnosis.found
+
+
+async def test_bar_says_what_a_phone_would_download(tmp_path):
+    async def examine(name, **flags):
+        found = await trio.to_thread.run_sync(check_mobile_data, ExaminedDevice(office.path(name), None, 0, flags))
+        return [diagnosis.found.partition(":")[0] for diagnosis in found]
+
+    office = await Office(tmp_path / "office").create("early bar")
+    await edit_document(office.directory, ConfigEdit(phone_uplink="https://example.org/phones/"))
+    await office.enrol("bar")
+    await office.enrol("gateway", Role.GATEWAY)
+    assert await examine("bar") == ["not metered"]
+    assert await examine("bar", metered=True) == ["metered"]
+    assert await examine("gateway") == await examine("early bar") == []

@@ -1,0 +1,115 @@
+"""The courier page's rounds over mobile data, in Chromium. Each test supplies the responses, and sets the clock."""
+
+import json
+
+import pytest
+
+from tests.support.browser.chromium import Chromium
+from tests.support.browser.courier_page import LOG, SALES, errand, open_courier_page, show_state
+
+pytestmark = pytest.mark.full
+RECORD_ROUNDS = """
+  globalThis.requests = [];
+  globalThis.responses = { bar: {}, ledger: {} };
+  performance.now = () => 1e6;
+  for (const [name, client] of Object.entries({ bar: barRounds, ledger: ledgerRounds })) {
+    client.run = async (inventory, destinations, parcels) => {
+      requests.push({ to: name, ...inventory, zones: destinations.length, uploads: parcels.length });
+      const plan = { want: [], take: [], safe: [], rejected: [], parcels: [], state: "a", forwards: true };
+      return { ...plan, place: "Server", ...responses[name] };
+    };
+  }
+"""
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory, require_program):
+    with Chromium(require_program("chromium"), tmp_path_factory.mktemp("profile")) as started:
+        yield started
+
+
+@pytest.fixture
+def page(browser, tmp_path):
+    page = open_courier_page(browser, tmp_path)
+    page.run(RECORD_ROUNDS)
+    return page
+
+
+def run_round(page, **responses):
+    """Run one round of `task`, and return its request to the gateway, if any."""
+    page.run(f"requests = []; responses = {{ bar: {{}}, ledger: {{}}, ...{json.dumps(responses)} }}; task.round()")
+    return page.run("requests.find(({ to }) => to === 'ledger') ?? null")
+
+
+def test_delivery_uploads_before_it_downloads(page):
+    page.run(f"storeChunk({{ venue, ...{json.dumps(SALES)} }}, new ArrayBuffer(9))")
+    page.run("storeSummary({ place: 'Tent', zone: 'forest' }, '')")
+    page.run("mobileData.devices = [{ place: 'Tent', isCutOff: true }]; globalThis.task = new Delivery()")
+    rounds = []
+    for response in ({"want": [SALES["name"]]}, {}, {}):
+        assert page.run("task.hasWork()")
+        request = run_round(page, ledger=response)
+        rounds.append((request["uploads"], request["zones"]))
+    assert rounds == [(0, 0), (1, 0), (0, 1)]
+    assert not page.run("task.hasWork()")
+
+    later = SALES | {"name": f"{LOG}.6.9.{'0' * 16}"}
+    page.run(f"storeChunk({{ venue, ...{json.dumps(later)} }}, new ArrayBuffer(9))")
+    assert run_round(page)["zones"] == 0
+
+
+def test_round_size_follows_the_link(page):
+    def sizes_at(bytes_per_s, count):
+        step = f"size.record([['', {{ byteLength: size.bytes }}]], (1000 * size.bytes) / {bytes_per_s}), size.bytes"
+        return [page.run(step) for _ in range(count)]
+
+    page.run("globalThis.size = new RoundSize()")
+    assert sizes_at(1e6, 4) == [24_000, 48_000, 96_000, 100_000]
+    assert sizes_at(8000, 2) == [16_000, 16_000]
+    assert sizes_at(100, 1) == [4000]
+    assert sizes_at(1e6, 5)[-1] == 100_000
+    assert page.run("size.record([], 50), size.bytes") == 12_000, "an idle link may have slowed down"
+
+
+def test_open_check_keeps_the_link_free_and_is_not_paced(page):
+    page.run("globalThis.task = new Relay(); task.pacedUntil = 2e6")
+    backlog = {"more": True}
+    assert run_round(page, ledger=backlog)["round_bytes"] == 12_000
+    assert not page.run("task.mayStartRound()")
+    assert run_round(page, bar={"checking": True}, ledger=backlog)["round_bytes"] == 2000
+    assert page.run("task.mayStartRound()")
+    assert run_round(page, ledger=backlog)["round_bytes"] == 12_000
+
+
+@pytest.mark.parametrize(("is_metered", "idle_ms"), [(True, 25_000), (False, 1000)])
+def test_metered_relay_waits_to_be_woken(page, is_metered, idle_ms):
+    page.run("globalThis.task = new Relay()")
+    for state in "ab":
+        assert run_round(page, ledger={"metered": is_metered, "state": state})
+    assert page.run("task.idleMs") == idle_ms
+
+
+def test_metered_bar_decides_only_about_its_own_errands(page):
+    def adopt(*listed):
+        summary = {"text": f"{LOG}.0.7.{'0' * 16}\n"}
+        page.run(f"adoptErrands(...{json.dumps([listed, 'Tent', summary, [], True])})")
+        return page.run("errands.map(({ id, stops }) => [id, stops.length]).sort()")
+
+    page.run(f"setErrands({json.dumps([errand({'zone': 'lake'})])})")
+    everywhere = {"zone": "lake"}, {"zone": "main"}
+    assert adopt(errand(*everywhere), errand(*everywhere, name="b")) == [["a", 1], ["b", 2]]
+    assert adopt() == [["a", 1]]
+
+
+@pytest.mark.parametrize(
+    ("state", "selector", "words"),
+    [
+        ("data use", "#uplink-text", "50 MB an hour"),
+        ("metered data use", "#uplink-text", "3 MB an hour"),
+        ("relaying", "#remark", "Auto-Lock"),
+        ("one network at a time", "#remark", "Wi-Fi and mobile data at once"),
+    ],
+)
+def test_page_says_what_relaying_needs(page, state, selector, words):
+    show_state(page, state)
+    assert words in page.run(f"element({selector!r}).textContent")
