@@ -11,9 +11,8 @@ from collections.abc import Callable
 from typing import Final
 
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from gateway.settlement_api import OfferedBatch
 from mesh.core.certificate import DeviceCertificate
-from mesh.core.chain import encode_batch
+from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import LogFlag, flagged_prefix
 from mesh.device.own_logs import EntryDraft, OpenLogs
@@ -94,10 +93,10 @@ class StandingPublisher:
         parts = (rows[at : at + STANDINGS_PER_ENTRY_MAX] for at in range(0, len(rows), STANDINGS_PER_ENTRY_MAX))
         batches = [self._sign(StandingUpdate(number, part), time_ms) for number, part in enumerate(parts, first_number)]
         if batches:
-            self._ledger.accept(batches)
+            self._ledger.accept_own(batches)
         return len(rows)
 
-    def _sign(self, update: StandingUpdate, time_ms: int) -> OfferedBatch:
+    def _sign(self, update: StandingUpdate, time_ms: int) -> EntryBatch:
         """Count an update as published. If it cannot be stored, the ledger is discarded together with this object."""
         if self._log_bytes >= _LOG_BYTES and len(self._folded) < _SPLIT_LOGS_MAX:
             self._begin_log()
@@ -108,7 +107,7 @@ class StandingPublisher:
         batch = signed[Lane.CONTROL]
         self._folded[batch.log_id] = batch.last_seq
         self._log_bytes += sum(map(len, batch.entries))
-        return OfferedBatch(batch.log_id, len(batch.entries), encode_batch(batch.entries))
+        return batch
 
     def _begin_log(self) -> None:
         """Prepare a log that lists no earlier ones, because every chunk on a phone repeats its genesis."""

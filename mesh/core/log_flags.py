@@ -104,8 +104,8 @@ def is_acknowledgement_log(genesis: Genesis) -> bool:
 
 def is_standings_log(genesis: Genesis) -> bool:
     """Return True for a log of the ledger's standing updates, which is transferred after the other control logs."""
-    is_ledgers = Role.SETTLEMENT in genesis.certificate.roles
-    return is_ledgers and genesis.lane is Lane.CONTROL and has_flag(genesis, LogFlag.STANDINGS)
+    is_ledgers = genesis.lane is Lane.CONTROL and Role.SETTLEMENT in genesis.certificate.roles
+    return is_ledgers and has_flag(genesis, LogFlag.STANDINGS)
 
 
 def is_decision_log(genesis: Genesis) -> bool:

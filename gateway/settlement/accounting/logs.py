@@ -17,7 +17,7 @@ from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.chain import Genesis, parse_genesis
 from mesh.core.entry import NO_PREV, Entry, Position, decode_entry
 from mesh.core.kinds import SELLING, Kind, Lane, Role
-from mesh.core.log_flags import is_acknowledgement_log
+from mesh.core.log_flags import is_acknowledgement_log, is_standings_log
 from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.limits import BRANCHES_PER_LOG_MAX, ENTRY_SEQ_MAX
 from mesh.payments.entries.catalogue import decode_catalogue
@@ -260,6 +260,10 @@ class LedgerLogs:
                 chain = self.chain(log, head.position, 0)
                 self.trust.hold(log.log_id, 0, NO_PREV, [entry_id for entry_id, _ in chain])
         return logs
+
+    def standings_logs(self) -> list[LedgerLog]:
+        """Return the logs in which any settlement service has published standing updates."""
+        return [log for log in self.by_id.values() if is_standings_log(log.genesis)]
 
     def revoked_logs(self) -> list[LedgerLog]:
         return [log for log in self.by_id.values() if log.certificate.serial in self.trust.revocations]

@@ -12,7 +12,6 @@ from gateway.settlement.accounting.logs import LedgerLogs
 from gateway.settlement.accounting.reissues import ReissueTracker
 from gateway.settlement.accounting.rows import LedgerRows
 from mesh.core.entry import decode_entry
-from mesh.core.log_flags import is_standings_log
 from mesh.payments.entries.standings import Standing
 from mesh.payments.entries.transaction import BLANK, Transaction
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -66,8 +65,8 @@ class LedgerStandings:
 
     def published_logs(self, serial: int) -> dict[bytes, int]:
         """Return the highest seq of each standings log of the service with this serial, by log id."""
-        own = (log for log in self._logs.by_id.values() if log.certificate.serial == serial)
-        return {log.log_id: log.highest_head().head_seq for log in own if is_standings_log(log.genesis)}
+        own = (log for log in self._logs.standings_logs() if log.certificate.serial == serial)
+        return {log.log_id: log.highest_head().head_seq for log in own}
 
     def published_bodies(self, log_id: bytes, first_seq: int, last_seq: int) -> list[bytes]:
         stored = self._rows.entries(self._logs.by_id[log_id].number, first_seq, last_seq)

@@ -26,7 +26,8 @@ from gateway.settlement.accounting.usage import heads_that_fit
 from gateway.settlement.accounting.verification import VerificationQueue
 from gateway.settlement_api import BatchResult, LogHeads, OfferedBatch
 from mesh.core.certificate import VenueRoot
-from mesh.core.log_flags import is_decision_log
+from mesh.core.chain import EntryBatch, encode_batch
+from mesh.core.log_flags import is_decision_log, is_standings_log
 from mesh.core.quota import Quotas
 from mesh.errors import PeerError
 from mesh.payments.formats.acknowledgement_batch import AcknowledgedHead
@@ -74,6 +75,14 @@ class VenueLedger:
             outcomes = self._ingest.ingest_all(runs)
         self._unverified.add(batch.log_id for batch in runs)
         return outcomes
+
+    def accept_own(self, batches: Sequence[EntryBatch]) -> None:
+        """Store batches that the service has just signed. They need no verification, and so change their logs once."""
+        offers = [OfferedBatch(batch.log_id, len(batch.entries), encode_batch(batch.entries)) for batch in batches]
+        with self._posting_transaction():
+            self._ingest.ingest_all(offers)
+            for log_id in {batch.log_id for batch in batches} & self._logs.by_id.keys():
+                self._unverified.skip(self._logs.by_id[log_id])
 
     @property
     def needs_rebuild(self) -> bool:
@@ -210,6 +219,8 @@ class VenueLedger:
         return results.HeadChanges(tuple(states), len(log_ids), more=False)
 
     def _head_states(self, log: LedgerLog) -> list[results.HeadState]:
+        if is_standings_log(log.genesis):
+            return []  # Nobody waits for the ledger to acknowledge its own entries.
         quarantined = list(dict.fromkeys((row.seq, row.id) for row in self._rows.set_aside(log.number)))
         return [self._head_state(log, head, quarantined) for head in log.listed_heads]
 
@@ -237,11 +248,16 @@ class VenueLedger:
         return self._unverified.next_branches(entries_max)
 
     def totals(self, *, scan: bool = True) -> results.LedgerTotals:
-        """Without `scan`, trust the logs' own counts of entries instead of reading most of the file."""
+        """Without `scan`, trust the logs' own counts of entries instead of reading most of the file.
+
+        The counts leave out standing updates, which follow a timer: the same uploads must give the same totals.
+        """
         entries, taps, wristbands = self._rows.count() if scan else (self.count_entries(), *self._rows.count_taps())
+        updates = self._logs.standings_logs()
+        entries -= sum(log.entries for log in updates)
         verified = max(0, entries - self.count_unverified())
         return results.LedgerTotals(
-            len(self._logs.by_id), entries, taps, wristbands, verified, self._accounts.accounts()
+            len(self._logs.by_id) - len(updates), entries, taps, wristbands, verified, self._accounts.accounts()
         )
 
     def count_unverified(self) -> int:
@@ -255,6 +271,10 @@ class VenueLedger:
     def count_entries(self) -> int:
         """Return the number of stored entries without reading the disk."""
         return self._logs.count_entries()
+
+    def count_uploaded_entries(self) -> int:
+        """Like :meth:`count_entries`, without the standing updates."""
+        return self.count_entries() - sum(log.entries for log in self._logs.standings_logs())
 
     def revoked_serials(self) -> frozenset[int]:
         """Return the serial numbers of all revoked devices, including those with no stored log."""

@@ -25,6 +25,12 @@ class VerificationQueue:
         for log in filter(None, map(self._logs.by_id.get, log_ids)):
             self._queue.update(((log.log_id, head.branch), None) for head in log.heads if not head.is_verified)
 
+    def skip(self, log: LedgerLog) -> None:
+        """Mark a log as verified that this process has written, in the open transaction."""
+        for head in log.heads:
+            head.verified_up_to = head.position.seq + 1
+            self._logs.write_head(log, head)
+
     def count_entries(self) -> int:
         heads = (self._branch(*key)[1] for key in self._queue)
         return sum(head.position.seq + 1 - head.verified_up_to for head in heads)

@@ -109,7 +109,7 @@ class SettlementMetrics:
         if self._in_gateway:
             return contacts
         return [
-            ENTRIES.sample(ledger.count_entries()),
+            ENTRIES.sample(ledger.count_uploaded_entries()),
             UNVERIFIED.sample(ledger.count_unverified()),
             DOUBLE_SPENDS.sample(ledger.reports.count_double_spent(_DOUBLE_SPENDS_MAX)),
             *warning_samples([*ledger_alerts(ledger, self._certificate, balanced=True), *output_alerts()]),

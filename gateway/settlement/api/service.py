@@ -173,7 +173,6 @@ class SettlementService:
                 while await self._in_thread(publisher.prepare):
                     pass
             if await self._in_thread(lambda: publisher.publish(time.time_ns() // 1_000_000)):
-                self._new_entries.set()
                 self._end_long_polls()
                 await trio.sleep(STANDINGS_INTERVAL_S)
             elif not preparing.cancelled_caught:

@@ -105,6 +105,13 @@ def test_nothing_is_published_without_a_change(event):
     assert event.publish() == 0 and len(event.logs()) == 1
 
 
+def test_updates_change_neither_the_ledgers_totals_nor_its_acknowledgements(event):
+    event.upload()
+    before = event.ledger.totals(), event.ledger.changes(0, 100).heads, event.ledger.count_uploaded_entries()
+    assert event.publish() == 1
+    assert (event.ledger.totals(), event.ledger.changes(0, 100).heads, event.ledger.count_uploaded_entries()) == before
+
+
 def test_many_wristbands_take_several_entries(event):
     for number in range(1, STANDINGS_PER_ENTRY_MAX + 1):
         Wristband(VENUE, number).issue(event.till, 100)
