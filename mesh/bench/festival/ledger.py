@@ -19,10 +19,10 @@ from mesh.shell.storage.store import BatchStore
 
 class LedgerWriter:
     def __init__(self, directory: Path, root: VenueRoot) -> None:
-        self._ledger = SqliteLedger(directory / DATABASE_FILE, root)
+        self.ledger = SqliteLedger(directory / DATABASE_FILE, root)
         self._pending: defaultdict[bytes, list[bytes]] = defaultdict(list)
-        self.epoch = self._ledger.epoch
-        self.close = self._ledger.close
+        self.epoch = self.ledger.epoch
+        self.close = self.ledger.close
 
     def add(self, commit: Commit) -> None:
         self._pending[commit.log_id] += commit.entries
@@ -40,17 +40,17 @@ class LedgerWriter:
             for part in _split(entries)
         ]
         self._pending.clear()
-        for result in self._ledger.accept(batches):
+        for result in self.ledger.accept(batches):
             if result.code is not BatchStatus.ACCEPTED or result.set_aside:
                 raise LocalError(f"the ledger rejects generated entries ({result}); please report this bug")
 
     def finish(self, acknowledged: Iterable[OpenLog]) -> None:
         """Post the rest, and raise `LocalError` unless the ledger agrees with the acknowledgements of these logs."""
         self.flush()
-        while work := self._ledger.next_unverified(ENTRY_SEQ_MAX):
-            self._ledger.mark_verified(work, bad_seqs=())  # This process has just made the signatures.
+        while work := self.ledger.next_unverified(ENTRY_SEQ_MAX):
+            self.ledger.mark_verified(work, bad_seqs=())  # This process has just made the signatures.
         for log in acknowledged:
-            (state,) = self._ledger.head_states([log.log_id])
+            (state,) = self.ledger.head_states([log.log_id])
             if (state.head.id, state.sum_minor) != (log.tip_id, log.sales_minor):
                 raise LocalError(f"the ledger has {state}, but {log} was acknowledged; please report this bug")
 

@@ -23,6 +23,7 @@ from reader.chips.emulator import NO_WAITING, Emulator
 TIMEOUT_S: Final = 1800.0
 """Ends a measurement that hangs. A rebuild at full size on a busy machine must fit."""
 _STATUS_INTERVAL_S: Final = 1.0
+_IDLE_CORE_SHARE: Final = 0.05
 _ORDER: Final = "sale 1.00"
 _OUTCOME: Final = event("green", "red")
 _MEASURING_PARENT: Final = f"""
@@ -86,6 +87,15 @@ class Program:
                 if not (await self.until(event("status"), "its status", since=since))["unverified"]:
                     return self.usage()
                 await trio.sleep(_STATUS_INTERVAL_S)
+
+    async def until_idle(self) -> None:
+        """Wait until the work that follows a start is done."""
+        with trio.fail_after(TIMEOUT_S):
+            while True:
+                before = self.usage()
+                await trio.sleep(_STATUS_INTERVAL_S)
+                if self.usage().cpu_s - before.cpu_s <= _IDLE_CORE_SHARE * _STATUS_INTERVAL_S:
+                    return
 
     async def quit(self) -> None:
         await self.child.send_line("quit")

@@ -1,12 +1,13 @@
 """Generates what precedes the measurements: every wristband is issued, and then the far zones have no contact.
 
-Those hours pass in simulated time. The real ledger posts the sales, and acknowledgements and heartbeats follow their
-real schedules, so the backlog has the entries of a real one.
+Those hours pass in simulated time. The real ledger posts the sales and publishes their standing updates. Those,
+acknowledgements and heartbeats follow their real schedules, so the backlog has the entries of a real one.
 """
 
 from __future__ import annotations
 
 import shutil
+from collections import Counter
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass, replace
@@ -16,6 +17,7 @@ from typing import Final
 
 import trio
 
+from gateway.settlement.standings import StandingPublisher
 from mesh.bench.authors import Commit, write_commits
 from mesh.bench.festival.acknowledgements import Acknowledger
 from mesh.bench.festival.clones.crowd import Crowd
@@ -26,10 +28,13 @@ from mesh.bench.festival.programs import open_programs
 from mesh.bench.festival.stores import DeviceStores
 from mesh.bench.festival.trading import Wristband
 from mesh.bench.festival.venue import CONFIG, Placement, Venue, create_festival_venue
+from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Lane, Role
+from mesh.core.log_flags import is_standings_log
 from mesh.demo.event import ANY_PORT, LOOPBACK
-from mesh.limits import AMOUNT_MINOR_MAX
+from mesh.limits import AMOUNT_MINOR_MAX, STANDINGS_INTERVAL_S
 from mesh.payments.formats.offline_limits import ConfiguredLimits
+from mesh.shell.identity.signers import LogSigner
 from mesh.shell.storage.store import REPLICA_FILE, BatchStore, Durability
 from mesh.shell.system.runtime import unix_ms
 
@@ -96,6 +101,7 @@ async def _build_checkpoints(directory: FestivalDirectory) -> None:
     async with open_programs(directory) as programs:
         server = await programs.server(SERVER, "--phone-uplink-listen", ANY_PORT)
         await server.first("ready")
+        await server.until_idle()  # Its gateway fetches the standing updates from its ledger.
         await server.quit()
 
 
@@ -110,6 +116,9 @@ class _Evening:
         server = venue.devices[SERVER]
         self._acknowledger = Acknowledger(self._crowd.journal, server, server, ledger.epoch)
         self._stores = DeviceStores({server: directory.device(SERVER)})
+        self._publisher = StandingPublisher(ledger.ledger, server.certificate, LogSigner(server.key), rng.randbytes)
+        self._collected = Counter[bytes]()
+        """The number of entries in `_commits`, by standings log."""
         self._commits: list[tuple[Lane, Commit]] = []
 
     def play(self) -> History:
@@ -130,7 +139,24 @@ class _Evening:
             self._deliver()
             self._acknowledger.run_round()
             self._deliver()
+            if (seconds - 1 - second) % STANDINGS_INTERVAL_S == 0:
+                self._publish_standings()
+        self._collect_standings()
+
+    def _publish_standings(self) -> None:
         self._ledger.flush()
+        while self._publisher.prepare():
+            pass
+        self._publisher.publish(self._crowd.journal.time_ms)
+
+    def _collect_standings(self) -> None:
+        """Add the new updates to `_commits`. The publisher writes only to the ledger."""
+        ledger = self._ledger.ledger
+        for chain in ledger.chains():
+            if is_standings_log(parse_genesis(chain.entries[0], ledger.root)):
+                for seq in range(self._collected[chain.log_id], len(chain.entries)):
+                    self._commits.append((Lane.CONTROL, Commit(chain.log_id, seq, [chain.entries[seq]])))
+                self._collected[chain.log_id] = len(chain.entries)
 
     def _deliver(self) -> None:
         for author, log, commit in self._crowd.take_signed():

@@ -97,6 +97,7 @@ async def _open_festival(
     async with open_programs(directory) as programs, trio.open_nursery() as nursery:
         server = await programs.server(SERVER, "--phone-uplink-listen", ANY_PORT, "--phones", ANY_PORT)
         await server.first("ready")
+        await server.until_idle()
         address = parse_upstream((await server.first("ledger"))["address"])
         sales = LiveSales(crowd, SettlementClient(load_identity(directory.device(CARRIER)), address))
         nursery.start_soon(sales.run)

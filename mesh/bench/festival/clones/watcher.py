@@ -18,8 +18,9 @@ from mesh.bench.festival.trading import Wristband
 from mesh.core.chain import split_batch
 from mesh.core.entry import Entry, decode_entry
 from mesh.core.kinds import Kind
+from mesh.payments.entries.standings import decode_standing, decode_standing_update
 from mesh.payments.entries.tap_body import decode_tap
-from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.entries.wristband_record import RECORD_BYTES, WRISTBAND_ID_BYTES, decode_record
 from mesh.shell.storage.store import REPLICA_FILE
 
 _POLL_S: Final = 0.1
@@ -29,8 +30,8 @@ _NEW_BATCHES: Final = "SELECT number, last_seq - first_seq + 1, entries FROM run
 class StoreWatcher:
     def __init__(self, bar: Path) -> None:
         self._uri = f"{(bar / REPLICA_FILE).absolute().as_uri()}?mode=ro"
-        self._arrivals = defaultdict[bytes, list[tuple[int, float]]](list)
-        """By wristband: the seq of each record that the bar has learnt of, and when."""
+        self._arrivals = defaultdict[bytes, list[tuple[range, float]]](list)
+        """By wristband: the seqs that an entry shows to be outdated, and when it arrived."""
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Note what arrives from now on, until cancelled."""
@@ -42,20 +43,23 @@ class StoreWatcher:
                 for number, count, blob in store.execute(_NEW_BATCHES, (newest,)).fetchall():
                     newest = number
                     for entry in map(decode_entry, split_batch(count, blob)):
-                        for card, seq in _records_in(entry):
-                            self._arrivals[card].append((seq, trio.current_time()))
+                        for card, seqs in _outdated_by(entry):
+                            self._arrivals[card].append((seqs, trio.current_time()))
 
     async def until_exposed(self, copy: Wristband) -> float:
-        """Wait until the bar knows of a later record of this wristband, and return the time at which it arrived."""
+        """Wait until the bar stores an entry that exposes this copy, and return the time at which it arrived."""
         while True:
-            for seq, arrived_s in self._arrivals[copy.card]:
-                if seq > copy.seq:
+            for seqs, arrived_s in self._arrivals[copy.card]:
+                if copy.seq in seqs:
                     return arrived_s
             await trio.sleep(_POLL_S)
 
 
-def _records_in(entry: Entry) -> Iterator[tuple[bytes, int]]:
-    """Yield the wristband and the seq of each record that an entry tells of."""
+def _outdated_by(entry: Entry) -> Iterator[tuple[bytes, range]]:
+    """Yield wristbands, each with the seqs that the entry shows to be outdated. Generated histories never fork."""
     if entry.kind == Kind.TAP:
         record = decode_record(decode_tap(entry.body).written[:RECORD_BYTES])
-        yield record.card, record.seq
+        yield record.card, range(record.seq - 1, record.seq)
+    elif entry.kind == Kind.STANDINGS:
+        for row in decode_standing_update(entry.body).rows:
+            yield row[:WRISTBAND_ID_BYTES], range(decode_standing(row[WRISTBAND_ID_BYTES:]).seq)

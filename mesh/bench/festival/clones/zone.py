@@ -17,7 +17,10 @@ from reader.chips.image import blank_image, save_image
 from reader.wristbands.refusal import DeclineReason
 
 _REASONS_FOR_COPY: Final = {
-    reason.value for reason in (DeclineReason.OLDER_STATE, DeclineReason.CHECK_REFUSED, DeclineReason.CHECK_UNANSWERED)
+    DeclineReason.OLDER_STATE.value,
+    DeclineReason.COPY.value,
+    DeclineReason.CHECK_REFUSED.value,
+    DeclineReason.CHECK_UNANSWERED.value,
 }
 """A copy buys far less than the offline limits allow, so only its outdated record can cause an online check."""
 _IDLE_S: Final = 6.0
