@@ -167,7 +167,9 @@ class _Festival:
     async def _measure_connected(self, zones: list[Zone], *, was_cut_off: bool) -> Figures:
         phases = self._phases(zones)
         figures = await phases.catch_up(self.history.copies) if was_cut_off else {}
-        return figures | await phases.drain() | await phases.quiet() | await phases.busy()
+        if idle := await phases.drain():  # Otherwise the window would measure the backlog.
+            figures |= idle | await phases.quiet()
+        return figures | await phases.busy()
 
     def _phases(self, zones: list[Zone]) -> Phases:
         return Phases(self.server, zones, self.crowd, self.sales, self.scale)
