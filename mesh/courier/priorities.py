@@ -14,7 +14,7 @@ A range of a log travels in the first :class:`Tier` that has it. Within a tier, 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import Final, TypeAlias
 
 from mesh.core.lineage import log_order
@@ -47,7 +47,7 @@ class _Needs:
     def __init__(self, logs: Snapshot, destination: Destination) -> None:
         self._logs, self._destination = logs, destination
         self._check_seqs = _awaited_checks(logs, destination)
-        self._later_entries = _count_later_entries(logs)
+        self._later_entries = _count_later_entries(logs, {logs[log_id].author for log_id in destination.missing})
 
     def queues(self) -> dict[Tier, list[Queue]]:
         grouped: dict[Tier, dict[int, list[LogSnapshot]]] = {tier: {} for tier in Tier}
@@ -151,9 +151,9 @@ def _awaited_checks(logs: Snapshot, destination: Destination) -> dict[bytes, set
     return seqs
 
 
-def _count_later_entries(logs: Snapshot) -> dict[bytes, int]:
-    """Return, for each money log, the number of entries in its author's newer money logs."""
-    money = (log for log in logs.values() if log.tier is Tier.TAPS)
+def _count_later_entries(logs: Snapshot, authors: Container[int]) -> dict[bytes, int]:
+    """Return, for each money log of these authors, the number of entries in its author's newer money logs."""
+    money = (log for log in logs.values() if log.tier is Tier.TAPS and log.author in authors)
     by_author: Counter[int] = Counter()
     later_entries = {}
     for log in sorted(money, key=lambda log: log_order(log.state.genesis), reverse=True):
