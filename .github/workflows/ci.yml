@@ -76,5 +76,7 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      # The quick start boots machines with systemd-nspawn, which needs more of the host than a container has.
-      - run: .ci/run ${{ matrix.shard }} --ignore=tests/system/test_quick_start.py
+      # These tests boot machines with systemd-nspawn, which needs more of the host than a container has.
+      - run: >-
+          .ci/run ${{ matrix.shard }}
+          --ignore=tests/system/test_quick_start.py --ignore=tests/system/test_tethering.py

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final
 
-from reader.board import power_cuts, radios
+from reader.board import power_cuts, radios, tethering
 from reader.board.machine import Machine, deploy_file
 
 FILE: Final = "/etc/NetworkManager/conf.d/tapmesh.conf"
@@ -45,7 +45,8 @@ _SECTIONS: Final[Mapping[Profile, Mapping[str, Mapping[str, str]]]] = {
 _REPORTS: Final[Mapping[Profile, str]] = {
     Profile.BOARD: (
         "NetworkManager now keeps links up without a DHCP server, retries Wi-Fi for ever, and switches Wi-Fi power "
-        f"saving off ({FILE}). 'sudo tapmesh board setup --network-settings none' undoes this."
+        f"saving off ({FILE}). It prefers a tethered phone for the internet. "
+        "'sudo tapmesh board setup --network-settings none' undoes this."
     ),
     Profile.LAPTOP: (
         f"NetworkManager now keeps this laptop's links up without a DHCP server ({FILE}). Its Wi-Fi settings are "
@@ -82,7 +83,9 @@ def install(machine: Machine, profile: Profile | None = None) -> None:
                 _restart_waiting_links(machine)
     if profile is not Profile.BOARD:
         machine.disable([RETRY_TIMER])
+        tethering.uninstall(machine)
         return
+    tethering.install(machine)
     power_cuts.back_up_netplan_profiles(machine)
     machine.start(RETRY_TIMER)
     for radio in radios.radios(machine):  # NetworkManager does it only when it connects.
@@ -103,6 +106,7 @@ def restore_laptop(machine: Machine) -> None:
     is_personal = profile is Profile.LAPTOP or (profile is Profile.BOARD and machine.is_laptop())
     if is_personal and machine.path(FILE).exists():
         machine.disable([RETRY_TIMER])
+        tethering.uninstall(machine)
         machine.remove(FILE)
         machine.run_optional("nmcli", "general", "reload", "conf")
         machine.say(f"Removed {FILE}, so this laptop waits for DHCP as it did before.")

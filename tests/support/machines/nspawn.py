@@ -29,6 +29,7 @@ from tests.support.processes.daemons import Daemon
 NEEDED = ("systemd-nspawn", "mmdebstrap", "apt-get", "findmnt", "dnsmasq")
 USER = "organiser"
 SWITCH = "switch"
+DHCP_RANGE = "10.88.1.1,10.88.1.99,1h"
 SERIAL_PORT = "ttyUSB0"
 SERIAL_ID = "usb-1a86_USB_Serial-if00-port0"
 DIALOUT_GID = 20
@@ -203,16 +204,20 @@ def _booted_init(cgroup):
 
 
 @contextmanager
-def router(neighbour):
-    """Run a DHCP server on a machine's switch during the block. It offers no route and no internet."""
-    host, log = neighbour.network.host("router", SWITCH), neighbour.directory.with_name("router.log")
-    options = ["--port=0", "--no-ping", "--dhcp-range=10.88.1.1,10.88.1.99,1h", "--dhcp-option=option:router"]
+def dhcp_server(host, log, *options):
+    """Run dnsmasq on a host during the block."""
     files = ["--conf-file=/dev/null", "--leasefile-ro", "--pid-file=", "--log-facility=-"]
     dnsmasq = [*host.namespace.inside, shutil.which("dnsmasq")]
-    command = [*dnsmasq, "--keep-in-foreground", "--user=root", *options, *files]
+    command = [*dnsmasq, "--keep-in-foreground", "--user=root", "--no-ping", *options, *files]
     with Daemon(command, log, as_root=True) as server:
         wait_until(lambda: "DHCP, IP range" in log.read_text(), log.read_text)
         yield server
+
+
+def router(neighbour):
+    """Run a DHCP server on a machine's switch during the block. It offers no route and no internet."""
+    host, log = neighbour.network.host("router", SWITCH), neighbour.directory.with_name("router.log")
+    return dhcp_server(host, log, "--port=0", f"--dhcp-range={DHCP_RANGE}", "--dhcp-option=option:router")
 
 
 @contextmanager

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from reader.board import access_point, links, mesh_radio
+from reader.board import access_point, links, mesh_radio, tethering
 from reader.board.doctor import check_links
 from tests.support.hardware.board import READER, FakeBoard, PowerCut, running_office
 from tests.support.paths import TREE
@@ -67,6 +67,18 @@ def test_board_gets_the_settings_once_and_can_decline_them(board):
     assert "loses every address" in diagnose(board)[0][1]
 
 
+def test_tethering_is_added_once_and_by_an_upgrade_and_goes_with_the_boards_settings(bar):
+    bar.tapmesh("setup")
+    assert bar.commands.count(f"nmcli connection load {tethering.FILE}") == 1
+    bar.path(tethering.FILE).unlink()
+    bar.tapmesh("repair")
+    assert bar.path(tethering.FILE).stat().st_mode & 0o777 == 0o600, (
+        "NetworkManager ignores a file that others can read"
+    )
+    bar.tapmesh("setup", "--network-settings", "laptop")
+    assert not bar.path(tethering.FILE).exists()
+
+
 def test_only_links_without_a_lease_are_restarted(board):
     board.outputs["nmcli --get-values DEVICE,TYPE,STATE device status"] = (
         "eth0:ethernet:connected\neth1:ethernet:disconnected\neth2:ethernet:unavailable\n"
@@ -95,6 +107,7 @@ def test_laptop_with_a_boards_settings_gets_its_own_back_too(board):
     assert links.RETRY_TIMER in board.enabled
     board.tapmesh("retire")
     assert not board.path(links.FILE).exists() and not board.enabled and "wlan1" in board.interfaces()
+    assert not board.path(tethering.FILE).exists()
 
 
 def test_doctor_names_what_overrides_the_settings(bar):

@@ -12,7 +12,7 @@ from mesh.office.join_codes import open_office
 from mesh.payments.formats.join import DeviceAssignment
 from mesh.payments.service.settings import MACHINE_FILE_VARIABLE, read_settings
 from mesh.shell.system.lock import lock_directory
-from reader.board import access_point, kiosk
+from reader.board import access_point, kiosk, tethering
 from reader.board.plan import CLOCK_UNIT
 from reader.board.setup import FISCAL_KEY_FILE
 from tests.support.hardware.board import ORDERS, READER, FakeBoard, PowerCut, running_office
@@ -228,7 +228,7 @@ def test_netplan_profile_gets_a_private_copy_that_outlives_it(bar, command, stat
     bar.tapmesh(command)
     bar.remove(source)
     bar.tapmesh(command)
-    (copy,) = bar.path("/etc/NetworkManager/system-connections").iterdir()
+    (copy,) = set(bar.path("/etc/NetworkManager/system-connections").iterdir()) - {bar.path(tethering.FILE)}
     assert copy.read_text() == "[connection]\nuuid=1234\n[wifi-security]\npsk=secret\n"
     assert copy.stat().st_mode & 0o777 == 0o600
 
