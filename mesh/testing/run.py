@@ -7,7 +7,7 @@ liveness phase), and then checks the invariants.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from mesh.payments.entries.rules import RULES_LATEST
@@ -60,6 +60,8 @@ class SimulationResult:
     """The version of the accounting rules at the end."""
     initial_rules: int = RULES_LATEST
     """The version at the start, which is lower if a manager raised it."""
+    updates: dict[str, int] = field(default_factory=dict)
+    """Counts about standing updates (docs/CHECKS.md, "updates-agree")."""
 
     @property
     def holds(self) -> bool:
@@ -205,4 +207,5 @@ def collect_result(world: World) -> SimulationResult:
         copies=round(sum(world.truth.sent.values()) / accepted, 3) if accepted else 0.0,
         rules=world.truth.rules,
         initial_rules=world.initial_rules,
+        updates=dict(sorted(world.standings_oracle.counts.items())),
     )

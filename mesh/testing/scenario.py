@@ -164,6 +164,8 @@ class ZoneConfig:
     up_s: tuple[float, float] = (0.0, 0.0)
     down_s: tuple[float, float] = (0.0, 0.0)
     """Alternating uptime and downtime of the access point. Zeros mean that it stays up."""
+    metered: bool = False
+    """True if, until the faults are healed, its gateways download standing updates but not other zones' sales."""
 
 
 @dataclass(frozen=True, slots=True)

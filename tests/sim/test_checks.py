@@ -27,6 +27,7 @@ from mesh.limits import (
     WANTS_IN_FLIGHT_PER_LINK_MAX,
 )
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.settlement.standings import StandingsView
 from mesh.replication.frontier import Branch, Segment
 from mesh.testing.invariants.checks import CHECKERS, Invariant, check_invariants
 from mesh.testing.run import play
@@ -330,6 +331,11 @@ def path_was_not_used(world):
     world.truth.unreached.append(f"{seller(world).name} can reach office, but lacks entries that it has")
 
 
+def device_lost_its_updates(world: World) -> None:
+    views = world.office.process.views
+    views.standings = StandingsView(views.trust)
+
+
 BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
     (sends_before_its_disk_has_it, {Invariant.DURABLE_BEFORE_VISIBLE}),
     (loses_the_newest_entry_of_a_log, {Invariant.NOTHING_ACKNOWLEDGED_IS_LOST, Invariant.CONVERGENCE}),
@@ -342,10 +348,10 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
     (ledger_posts_a_cent_too_much, {Invariant.MONEY_CONSERVED}),
     (settlement_service_stays_down, {Invariant.MONEY_CONSERVED}),
     (device_did_not_prove_a_conflict, {Invariant.CONFLICTS_SURFACED}),
-    (honest_wristband_is_blocked, {Invariant.NOBODY_FRAMED}),
+    (honest_wristband_is_blocked, {Invariant.NOBODY_FRAMED, Invariant.UPDATES_AGREE}),
     (honest_log_is_untrusted_everywhere, {Invariant.NOBODY_FRAMED}),
     (honest_device_blames_another, {Invariant.NOBODY_FRAMED}),
-    (device_lost_its_views, {Invariant.CONVERGENCE}),
+    (device_lost_its_views, {Invariant.CONVERGENCE, Invariant.UPDATES_AGREE}),
     (every_entry_was_sent_ten_times, {Invariant.REDUNDANCY}),
     (outbox_was_over_its_bound, {Invariant.BOUNDED}),
     (more_logs_were_served_than_may_be_asked_for, {Invariant.BOUNDED}),
@@ -370,6 +376,7 @@ BREAKS: Final[list[tuple[Break, set[Invariant]]]] = [
     (path_was_not_used, {Invariant.REACHABILITY}),
     (new_sale_was_never_acknowledged, {Invariant.LIVENESS}),
     (night_was_reported_complete_too_early, {Invariant.NIGHT_COMPLETE}),
+    (device_lost_its_updates, {Invariant.UPDATES_AGREE}),
 ]
 
 

@@ -21,6 +21,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord
 from mesh.replication.frontier import Segment
 from mesh.testing.adversaries.base import AdversaryProcess
 from mesh.testing.scenario import Adversary
+from mesh.testing.virtual.authority import EnrolledDevice, derive_seed
 from reader.card import seal
 
 SWINDLES_EVERY_S: Final = (2.0, 6.0)
@@ -28,6 +29,13 @@ AMOUNT_MAX: Final = 2_000
 SECOND_BRANCH_DELAY_S: Final = (5.0, 25.0)
 DETACHED_GAP: Final = 500
 """The minimum distance in seq between the log's head and a detached segment."""
+SKIPPED_WRITES: Final = 1_000
+
+
+def invent_later_record(record: WristbandRecord, device: EnrolledDevice) -> bytes:
+    """Return a signed record of the same wristband that claims to be many writes later."""
+    seq, parent = record.seq + SKIPPED_WRITES, derive_seed(record.encode())[:8]
+    return seal(replace(record, seq=seq, allowance_seq=seq, parent=parent, reader=key_id(device.public_key)), device)
 
 
 class Swindler(AdversaryProcess):
@@ -43,6 +51,7 @@ class Swindler(AdversaryProcess):
             self._void_foreign_sale,
             self._void_twice,
             self._wrong_balance,
+            self._skip_ahead,
             self._one_id_for_two_writes,
             self._one_write_under_two_ids,
             self._non_canonical_tap,
@@ -159,6 +168,11 @@ class Swindler(AdversaryProcess):
         """Sign a sale that debits the account but leaves the wristband's balance unchanged."""
         balance = decode_record(before.written[:RECORD_BYTES]).balance
         self._sign_taps(self._make_tap(before, Operation.SALE, self.attack_rng.randint(1, AMOUNT_MAX), balance))
+
+    def _skip_ahead(self, before: TapBody) -> None:
+        """Sign a sale that reads an invented record, whose seq is far beyond the wristband's."""
+        record = decode_record(before.written[:RECORD_BYTES])
+        self._sign_taps(self._make_sale(replace(before, written=invent_later_record(record, self.enrolled))))
 
     def _one_id_for_two_writes(self, before: TapBody) -> None:
         first, second = self._make_sale(before), self._make_sale(before)

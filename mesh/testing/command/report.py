@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from typing import Any, Final
@@ -106,6 +107,7 @@ def _format_run(outcome: SimulationResult, real_s: float) -> Iterator[str]:
     declined = _format_counts({_DECLINE_NAMES.get(code, code): n for code, n in outcome.declined.items()})
     yield f"  orders      {outcome.paid} paid; declined: {declined}; unfinished: {outcome.open_taps}"
     yield f"  wristbands  {outcome.cards_copied} cloned, rolled back or lost, {outcome.conflicts} with a double spend"
+    yield f"  updates     {_format_counts(outcome.updates)}"
     yield f"  faults      {_format_counts(outcome.fired)}"
     yield f"  trace       {outcome.trace_hash}, {outcome.events} events"
 
@@ -121,6 +123,8 @@ def _format_sweep(report: SimReport) -> Iterator[str]:
     paid, entries = sum(result.paid for result in outcomes), sum(result.entries for result in outcomes)
     conflicts = sum(result.conflicts for result in outcomes)
     yield f"  {paid:,} orders paid, {entries:,} entries, {conflicts:,} wristbands with a double spend"
+    updates = sum((Counter(result.updates) for result in outcomes), Counter[str]())
+    yield f"  standing updates: {_format_counts(dict(sorted(updates.items())))}"
     upgraded = sum(result.initial_rules != result.rules for result in outcomes)
     upgrades = f", raised from an earlier one in {upgraded} of {len(results)} runs" if upgraded else ""
     yield f"  rules version {report.scenario.rules}{upgrades}"

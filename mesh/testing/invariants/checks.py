@@ -15,6 +15,7 @@ from typing import Final
 from gateway.settlement.accounting.ledger import Account
 from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Operation
+from mesh.core.log_flags import is_standings_log
 from mesh.limits import BRANCHES_PER_LOG_MAX, LOGS_MAX, OPEN_INTENTS_MAX, OUTBOX_BYTES_MAX, WANTS_IN_FLIGHT_PER_LINK_MAX
 from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.views.wristbands.account import find_conflicts
@@ -23,6 +24,7 @@ from mesh.testing.invariants.audit import audit, is_signed_by_author
 from mesh.testing.invariants.balances import check_balances
 from mesh.testing.invariants.registers import check_registers
 from mesh.testing.invariants.settlement import check_settlement
+from mesh.testing.invariants.standings import check_standings
 from mesh.testing.venue_sim.device import SimDevice
 from mesh.testing.venue_sim.world import World, digest_without
 from mesh.testing.venue_sim.wristband import wristband_id_of
@@ -56,6 +58,7 @@ class Invariant(Enum):
     REACHABILITY = "reachability"
     LIVENESS = "liveness"
     NIGHT_COMPLETE = "night-complete"
+    UPDATES_AGREE = "updates-agree"
 
 
 @dataclass(frozen=True, slots=True)
@@ -360,7 +363,8 @@ def _check_rules_enforced(world: World) -> Iterator[str]:
     for device in running_devices(world)[:1]:
         assert device.process is not None
         for log in device.process.node.frontier.logs.values():
-            if log.genesis.certificate.der not in enrolled:
+            is_services = is_standings_log(log.genesis) and log.genesis.certificate.der in world.settlement.identities
+            if log.genesis.certificate.der not in enrolled and not is_services:
                 yield f"{device.name} stores a log whose author was never enrolled"
     for name in world.truth.sold_to_forged:
         yield f"{name} approved a forged wristband record"
@@ -447,6 +451,7 @@ CHECKERS: Final[dict[Invariant, Callable[[World], Iterator[str]]]] = {
     Invariant.REACHABILITY: lambda world: iter(world.truth.unreached),
     Invariant.LIVENESS: _check_liveness,
     Invariant.NIGHT_COMPLETE: lambda world: iter(sorted(world.truth.false_verdicts)),
+    Invariant.UPDATES_AGREE: check_standings,
 }
 
 

@@ -33,6 +33,7 @@ from reader.tap.machine import ORDER_TIMEOUT_S, TapState
 from reader.tap.phases import Armed
 from reader.tap.ports import JournalTransaction, ReaderIdentity
 from reader.tap.venue_views import VenueViews
+from reader.wristbands.refusal import DeclineReason
 
 READ_S: Final = (0.015, 0.040)
 WRITE_S: Final = (0.020, 0.060)
@@ -70,7 +71,9 @@ class SimCheckout:
         self._card_terminal = card_terminal
         self._card_responses: deque[tuple[ChargeResponse, int]] = deque()
         """Queued bank card terminal responses, each with its request number."""
-        venue = self._venue = VenueViews(process.views, process.name_of, self._now_us, lambda: bool(process.links))
+        venue = self._venue = VenueViews(
+            process.views, process.name_of, self._now_us, lambda: bool(process.links), is_metered=process.is_metered
+        )
         process.on_remote_batch = venue.on_batch_received
         identity = ReaderIdentity(process.enrolled.certificate, process.enrolled, process.views.trust)
         own, logs = process.storage.own, [process.node.frontier.logs[log_id] for log_id in process.own_logs]
@@ -85,6 +88,8 @@ class SimCheckout:
         self._activation = 0
         """Incremented when a wristband arrives or leaves, to invalidate reads in progress."""
         self._writing: _PendingWrite | None = None
+        self._is_outdated = False
+        """True if a standing update calls the last record that was read outdated."""
         self._busy = False
         self._inbox: deque[events.Event] = deque()
         process.append_genesis(Lane.MONEY)
@@ -138,7 +143,9 @@ class SimCheckout:
             if not self._process.alive or activation != self._activation:
                 return
             self._verify_acknowledgements(band)
-            self._post(self._checkout.read(band.content, band.serial, b"", started_us))
+            event = self._checkout.read(band.content, band.serial, b"", started_us)
+            self._is_outdated = event.presented.settlement.presumed_verdict is not None
+            self._post(event)
 
         self._clock.after(self._rng.uniform(*READ_S), read)
 
@@ -163,6 +170,11 @@ class SimCheckout:
         writing, self._writing = self._writing, None
         if writing is not None:
             writing.band.tear(writing.slot, writing.data, self._rng.randint(0, len(writing.data)))
+            self._record_write(writing)
+
+    def _record_write(self, writing: _PendingWrite) -> None:
+        if writing.band.slots[writing.slot] == writing.data != BLANK_SLOT:
+            self._process.world.on_chip_written(writing.data)
 
     # -- Events and effects ----------------------------------------------------------------------------------------
 
@@ -191,9 +203,14 @@ class SimCheckout:
             if not isinstance(effect, events.Show):
                 self._start_effect(effect)
                 return
-            self._on_screen(effect.screen)
+            self._show(effect.screen)
             self._checkout.complete_action()
         self._busy = False
+
+    def _show(self, screen: events.Screen) -> None:
+        if self._is_outdated and _is_failed_check(screen):
+            self._process.world.on_declined_by_update()
+        self._on_screen(screen)
 
     def _on_card_response(self, request: int, response: ChargeResponse) -> None:
         if self._process.alive:
@@ -255,6 +272,7 @@ class SimCheckout:
             if self._writing is writing:
                 self._writing = None
                 band.write(slot, data)
+                self._record_write(writing)
                 if more:
                     self._write_slot(slot, more)
                 else:
@@ -274,6 +292,13 @@ class SimCheckout:
             )
 
         self._clock.after(self._rng.uniform(*READ_BACK_S), finish)
+
+
+def _is_failed_check(screen: events.Screen) -> bool:
+    """A tap gets as far as an online check only if the device's own logs have nothing against the record."""
+    if isinstance(screen, events.Red):
+        return screen.refusal.reason in {DeclineReason.CHECK_REFUSED, DeclineReason.CHECK_UNANSWERED}
+    return isinstance(screen, events.Amber) and screen.notice is events.TapNotice.CHECK_UNANSWERED
 
 
 def stored_intents(own: MemoryStore) -> list[OpenIntent]:

@@ -69,6 +69,14 @@ class ProcessEnvironment(Protocol):
         """Record that a wristband is about to pay, or be refunded, part of an order."""
         ...
 
+    def on_chip_written(self, data: bytes) -> None:
+        """Record that a slot of a wristband holds this complete record, even if the reader will never know."""
+        ...
+
+    def on_declined_by_update(self) -> None:
+        """Record that a bar declined a record that only a standing update showed to be outdated."""
+        ...
+
     def on_batch_stored(self, device: str, batch: EntryBatch, *, is_own: bool) -> None:
         """Record that a device committed its own entries or accepted new ones from a peer."""
         ...
@@ -117,6 +125,8 @@ class SimProcess:
         self.accepted = 0
         """The number of new entries received."""
         self.clock_offset_ms = 0
+        self.is_metered = False
+        """The device setting `metered`, under which an uplink omits other zones' sales."""
         self.on_remote_batch: Callable[[EntryBatch], None] = lambda batch: None
         """Called for each newly received batch."""
         self.signer = InMemorySigner(enrolled)

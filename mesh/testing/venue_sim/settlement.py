@@ -30,7 +30,7 @@ from gateway.settlement.api.epochs import DuplicateService, SuccessionHandler
 from gateway.settlement.api.service import build_acknowledgement, build_batch, find_bad_signatures, sign_decision
 from gateway.settlement.sqlite_store import SqliteLedger
 from gateway.settlement.storage.backups import back_up
-from mesh.core.chain import split_batch
+from mesh.core.chain import EntryBatch, split_batch
 from mesh.core.entry import decode_entry
 from mesh.core.kinds import Kind, Lane
 from mesh.core.log_flags import is_acknowledgement_log
@@ -49,6 +49,7 @@ from mesh.replication.events import BatchImported, RevocationImported
 from mesh.replication.frontier import LogState
 from mesh.testing.disk import Disk, DiskVfs, Fate, simulated_disk
 from mesh.testing.venue_sim.process import SimProcess
+from mesh.testing.venue_sim.standings import SimPublisher
 from mesh.testing.venue_sim.uplink_forger import UplinkForger
 from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.clock import VirtualClock
@@ -77,6 +78,10 @@ class SimSettlementService:
         self.power_cuts = 0
         self.on_power_cut: Callable[[], None] = lambda: None
         """Called when a requested power cut takes effect."""
+        self.on_update_signed: Callable[[EntryBatch, SqliteLedger], None] = lambda batch, ledger: None
+        """Called with the entries of the service's standings logs, just before the ledger stores them."""
+        self.identities: set[bytes] = set()
+        """The DER certificates under which the service has run."""
         self.starts = 0
         self._backups = 0
         self._rng = rng
@@ -104,12 +109,27 @@ class SimSettlementService:
             root = self.enrolled.venue.root
             self.ledger = SqliteLedger(self._path, root, vfs=vfs, random_bytes=self._rng.randbytes)
             self.starts += 1
+            self.identities.add(self.enrolled.certificate.der)
             self._epochs = SuccessionHandler(self.ledger, self.enrolled.certificate)
+            self._start_publisher(self.ledger)
             self._verify_soon()
+
+    def _start_publisher(self, ledger: SqliteLedger) -> None:
+        def on_signed(batch: EntryBatch) -> None:
+            self.on_update_signed(batch, ledger)
+
+        async def publish() -> None:
+            try:
+                await self.publisher.run(self._verify_soon)
+            except StorageError:
+                self._lose_power()
+
+        self.publisher = SimPublisher(self.clock, ledger, self.enrolled, self._rng.randbytes, on_signed)
+        run_coroutine(publish(), lambda: self.ledger is ledger, lambda _: None)
 
     def close(self) -> None:
         if self.ledger is not None:
-            self.ledger.close()
+            self._stop()
         self._resources.close()
 
     def back_up(self) -> Path:
@@ -175,6 +195,7 @@ class SimSettlementService:
             if outcome.code is settlement_api.BatchStatus.ACCEPTED and outcome.stored:
                 self._record_settled(split_batch(batch.count, batch.blob))
         self._verify_soon()
+        self.publisher.on_ledger_changed()
         accepted = [
             batch.log_id
             for batch, o in zip(batches, outcomes, strict=True)
@@ -271,7 +292,10 @@ class SimSettlementService:
             return
         try:
             while (work := self.ledger.next_unverified(VERIFY_ENTRIES_PER_STEP_MAX)) is not None:
-                self.ledger.mark_verified(work, find_bad_signatures(work.first_seq, work.entries, work.log_key))
+                bad_seqs = find_bad_signatures(work.first_seq, work.entries, work.log_key)
+                self.ledger.mark_verified(work, bad_seqs)
+                if bad_seqs:
+                    self.publisher.on_ledger_changed()
         except StorageError:
             self._lose_power()
 
@@ -300,7 +324,9 @@ class SimGateway:
         uplink, publish = SimUplink(self, settlement), partial(self._append, Kind.SUCCESSION)
         epochs = EpochTracker(process.views, process.root, uplink.succession, publish, lambda: self._clock.now)
         self.serial = process.enrolled.certificate.serial
-        downloader = Downloader(process.node, process.root, uplink, self._store, lambda: self._clock.now)
+        downloader = Downloader(
+            process.node, process.root, uplink, self._store, lambda: self._clock.now, metered=process.is_metered
+        )
         self.sender = Replicator(
             self, uplink, process.root, rng, self._on_notice, lambda: self._clock.now, downloader=downloader
         )
@@ -331,6 +357,14 @@ class SimGateway:
     def remaining(self) -> int:
         """Count the entries to upload and to download, and the statements to relay."""
         return self.sender.remaining() + self.sender.downloader.planner.remaining() + self.sender.statements.pending
+
+    def has_all_updates(self) -> bool:
+        """Return True if the service has published all that is due, and this device has it."""
+        ledger, frontier = self._settlement.ledger, self._process.node.frontier
+        if ledger is None or not self._settlement.publisher.is_idle:
+            return False
+        heads = ledger.standings.published_logs(self._settlement.enrolled.certificate.serial)
+        return not any(frontier.missing_entries(log_id, seq) for log_id, seq in heads.items())
 
     async def _store(self, imported: BatchImported) -> None:
         self._process.post(imported)

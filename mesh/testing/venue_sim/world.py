@@ -36,6 +36,7 @@ from mesh.testing.venue_sim.limit_oracle import find_limit_violation
 from mesh.testing.venue_sim.phones import SimChunkServer, SimPhone
 from mesh.testing.venue_sim.process import SimProcess
 from mesh.testing.venue_sim.settlement import SimGateway, SimSettlementService
+from mesh.testing.venue_sim.standings_oracle import StandingsOracle
 from mesh.testing.virtual.authority import EnrolledDevice, VenueAuthority
 from mesh.testing.virtual.clock import VirtualClock
 from mesh.testing.virtual.memo import shared_decoding
@@ -77,6 +78,7 @@ class World:
         """The number of times that each kind of fault, action and adversary took effect."""
         self.network = SimNetwork(self.clock, self.make_rng("network"), scenario.network, scenario.backbone)
         self.uplink_down = False
+        self._metered_zones = {zone.name for zone in scenario.zones if zone.metered}
         self.is_healed = False
         """True once the safety phase is over and no more faults are injected."""
         self.observers: list[Callable[[str, EntryBatch, bool], None]] = []
@@ -92,6 +94,7 @@ class World:
         if directory is None:
             directory = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="tapmesh-sim-")))
         self.authority = VenueAuthority(f"{scenario.name} {seed}")
+        self.standings_oracle = StandingsOracle(self.authority.root)
         self.devices: dict[str, SimDevice] = {}
         self.gateways: dict[str, SimGateway] = {}
         self.all_gateways: list[SimGateway] = []
@@ -104,15 +107,7 @@ class World:
         self._spares += [
             self.authority.device(f"spare till {index + 1}", Role.READER, Role.TILL) for index in range(swaps)
         ]
-        self.settlement = SimSettlementService(
-            self.clock,
-            self.make_rng("settlement"),
-            service,
-            directory,
-            power_cuts=Fault.SETTLEMENT_POWER_CUT.value in scenario.faults,
-        )
-        self.settlement.on_power_cut = lambda: self.fired.update([Fault.SETTLEMENT_POWER_CUT.value])
-        self._resources.callback(self.settlement.close)
+        self.settlement = self._start_settlement(service, directory)
         self.clock.after(INTERN_CLEAR_S, self._clear_interned)
         self.adversaries = [
             (Adversary(kind), self._enrol_adversary(kind, index))
@@ -125,6 +120,17 @@ class World:
         self.bootstrap = BootstrapLog(self.office.enrolled, scenario, enrolled, service, rules=self.initial_rules)
         for device in self.devices.values():
             self.bootstrap.install_on(device)
+        for batch in self.bootstrap.batches:
+            self.standings_oracle.logs.add(batch, is_signed=True)
+
+    def _start_settlement(self, service: EnrolledDevice, directory: Path) -> SimSettlementService:
+        power_cuts = Fault.SETTLEMENT_POWER_CUT.value in self.scenario.faults
+        rng = self.make_rng("settlement")
+        settlement = SimSettlementService(self.clock, rng, service, directory, power_cuts=power_cuts)
+        settlement.on_power_cut = lambda: self.fired.update([Fault.SETTLEMENT_POWER_CUT.value])
+        settlement.on_update_signed = self.standings_oracle.on_signed
+        self._resources.callback(settlement.close)
+        return settlement
 
     def _clear_interned(self) -> None:
         """Periodically clear the views' intern table, so that objects no longer in use are freed."""
@@ -205,6 +211,7 @@ class World:
         process = device.program(self, device.enrolled, device.storage, device.zone_name, device.rng)
         process.name = device.name
         process.clock_offset_ms = device.clock_offset_ms
+        process.is_metered = device.zone in self._metered_zones
         return process
 
     def on_booted(self, device: SimDevice) -> None:
@@ -260,6 +267,12 @@ class World:
         self.trace.note(self.clock.now_us, device.name, f"shows {type(screen).__name__}")
         if self.people is not None:
             self.people.on_screen(device, screen)
+
+    def on_chip_written(self, data: bytes) -> None:
+        self.standings_oracle.on_chip_written(decode_record(data[:RECORD_BYTES]))
+
+    def on_declined_by_update(self) -> None:
+        self.standings_oracle.counts["declined"] += 1
 
     def on_partial_payment(self, intent: Intent) -> None:
         self.truth.partial_payments[intent.tap_id] = intent
@@ -331,6 +344,7 @@ class World:
                 self.truth.sent_before_durable.append((device, to))
 
     def on_batch_stored(self, device: str, batch: EntryBatch, *, is_own: bool) -> None:
+        self.standings_oracle.logs.add(batch, is_signed=is_own)
         for observer in self.observers:
             observer(device, batch, is_own)
 
@@ -404,7 +418,15 @@ class World:
         for connection in list(self.network.connections):
             if any(end.silent for end in connection.ends):
                 self.network.reset(connection)
+        self._stop_metering()
         self.network_changed()
+
+    def _stop_metering(self) -> None:
+        """Restart the metered gateways without that setting, so that their zones can converge."""
+        self._metered_zones.clear()
+        for device in map(self.devices.__getitem__, list(self.gateways)):
+            if device.process is not None and device.process.is_metered:
+                device.restart()
 
     def has_converged(self) -> bool:
         """Return True if all honest devices are up and idle with identical logs, and everything is settled."""
@@ -415,7 +437,7 @@ class World:
             return False
         if len(self.digests(honest)) != 1:
             return False
-        return all(gateway.remaining() == 0 for gateway in self.running_gateways())
+        return all(gateway.remaining() == 0 and gateway.has_all_updates() for gateway in self.running_gateways())
 
     def running_gateways(self) -> list[SimGateway]:
         return [

@@ -9,13 +9,15 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
+from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement_api import OfferedBatch, SuccessionRequest
-from mesh.core.chain import EntryBatch, encode_batch
+from mesh.core.chain import EntryBatch, encode_batch, parse_genesis
 from mesh.core.kinds import Kind
 from mesh.core.log_flags import is_acknowledgement_log
 from mesh.payments.views.wristbands.view import InternPool
 from mesh.replication.events import BatchImported
 from mesh.testing.venue_sim.settlement import SimSettlementService
+from mesh.testing.venue_sim.standings_oracle import StandingsOracle
 from mesh.testing.virtual.authority import EnrolledDevice
 from mesh.testing.virtual.clock import VirtualClock
 from mesh.testing.virtual.trace import Trace
@@ -42,12 +44,15 @@ class Network:
         """The devices that are on a network, which lost and stopped ones are not."""
         self.has_uplink = True
         self._written: defaultdict[bytes, list[EntryBatch]] = defaultdict(list)
+        self.standings_oracle = StandingsOracle(service.venue.root)
         self._start_ledger(service, seed, directory)
 
     def _start_ledger(self, service: EnrolledDevice, seed: int, directory: Path) -> None:
         self._forwarded: dict[bytes, int] = {}
         self._acknowledgements_since = self._checks_since = 0
         self.service = SimSettlementService(self.clock, random.Random(seed), service, directory, power_cuts=False)
+        self.service.on_update_signed = self._on_update_signed
+        self._to_download: list[EntryBatch] = []
         assert self.service.ledger is not None
         self.ledger = self.service.ledger
 
@@ -74,6 +79,12 @@ class Network:
     def on_batch_stored(self, device: str, batch: EntryBatch, *, is_own: bool) -> None:
         if is_own:
             self._written[batch.log_id].append(batch)
+            self.standings_oracle.logs.add(batch, is_signed=True)
+
+    def _on_update_signed(self, batch: EntryBatch, ledger: VenueLedger) -> None:
+        self.standings_oracle.on_signed(batch, ledger)
+        self._written[batch.log_id].append(batch)
+        self._to_download.append(batch)
 
     def on_conflict_proven(self, device: str, conflict: object) -> None:
         pass
@@ -86,8 +97,17 @@ class Network:
 
     def sync(self) -> None:
         """Exchange entries within each zone, and with the ledger, until nothing is new."""
+        self._download_updates()
         while sum(self.deliver(one, peer) for one in self.stations for peer in self.peers(one)) + self._forward():
             pass
+
+    def _download_updates(self) -> None:
+        while self.has_uplink and self._to_download:
+            batch = self._to_download.pop(0)
+            genesis = parse_genesis(self._written[batch.log_id][0].entries[0], self.ledger.root)
+            self.gateway.process.post(BatchImported(genesis, batch))
+            self.gateway.flush()
+            self._forwarded[batch.log_id] = batch.last_seq
 
     def deliver(self, sender: Station, receiver: Station, only: Container[bytes] | None = None) -> int:
         """Give the receiver all that the sender has, or `only` the logs with these ids. Count the batches."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 from collections.abc import Iterable
 from functools import cache
 from typing import Any, Final
@@ -14,6 +15,7 @@ from gateway.office.commands.exposure import exposure
 from gateway.settlement.accounting.authorisation import decide_reissue
 from gateway.settlement.accounting.drawers import register_drawers
 from gateway.settlement.reports.summary import closing_summary, replica_summary
+from mesh.limits import STANDINGS_INTERVAL_S
 from mesh.office.payouts.planning import event_config
 from mesh.office.tickets.books import Fate, TicketBooks
 from mesh.office.tickets.exposure import ticket_exposure
@@ -138,6 +140,17 @@ def check_wristbands(festival: Festival) -> None:
             screen = venue.readers[-1].preview(person.chips[0])
             is_blocked = isinstance(screen, Red) and screen.refusal.reason in _BLOCKED
             festival.require(not is_blocked, Assertion.GUEST_SERVED, f"{person.name}'s only wristband is blocked")
+
+
+def check_updates(festival: Festival) -> None:
+    """Report the wrong updates so far. Once the next one is out, the updates must agree with the office's logs."""
+    venue, oracle = festival.venue, festival.venue.standings_oracle
+    venue.sync()
+    venue.wait(2 * STANDINGS_INTERVAL_S)
+    updates = oracle.bar_with_updates_only(venue.ledger, random.Random(0))
+    for message in (*oracle.violations, *oracle.compare(updates, venue.office.cards, oracle.wristbands())):
+        festival.require(False, Assertion.UPDATES_AGREE, message)
+    oracle.violations.clear()
 
 
 def _check_totals(festival: Festival) -> None:

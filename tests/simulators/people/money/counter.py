@@ -11,6 +11,7 @@ from mesh.limits import CHECK_TIMEOUT_S
 from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sale import NONCE_BYTES, LineKind
+from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.testing.venue_sim.wristband import SimWristband, wristband_id_of
 from reader.card import BLANK_SLOT
 from reader.orders.intent import Intent
@@ -178,6 +179,8 @@ class Counters:
     def present(self, station: Station, person: Person, chip: Chip, tear: Tear | None = None) -> list[Screen]:
         read, earlier = chip.state, chip.last_deal
         screens = station.present(chip, tear)
+        if chip.state != read:
+            self._venue.standings_oracle.on_chip_written(decode_record(chip.state.data[:RECORD_BYTES]))
         if station in self._venue.readers:
             moment, deal = self._truth.knowledge.add(station.name), earlier
             while deal is not None:

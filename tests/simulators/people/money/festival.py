@@ -63,6 +63,7 @@ class Assertion(IntEnum):
     JOURNAL_TRUE = auto()
     FRAUD_UNREWARDED = auto()
     ALLOWANCE_KEPT = auto()
+    UPDATES_AGREE = auto()
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")

@@ -145,6 +145,7 @@ def play(festival: Festival, history: History) -> Outcome:
                 return Outcome(festival.story, festival.violations)
         closing.gather(festival)
         festival.locate_deals()
+        checks.check_updates(festival)
         checks.check_wristbands(festival)
         checks.check_guest_page(festival)
         closing.settle(festival)
@@ -156,8 +157,10 @@ def play(festival: Festival, history: History) -> Outcome:
         crew.check_allowances(festival)
         frauds.check_rewards(festival, tolerance)
         journal.check_journal(festival, tolerance, books, statements)
+        checks.check_updates(festival)
     unprovable = tolerance.unproven(deal for guest in festival.truth.guests for deal in guest.deals)
     features = coverage.reached(festival.venue.office) | ({"unprovable taps"} if unprovable else set())
+    features |= {f"standing updates: {name}" for name in festival.venue.standings_oracle.counts}
     return Outcome(festival.story, festival.violations, dict.fromkeys(features, 1))
 
 
