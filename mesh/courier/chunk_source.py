@@ -33,6 +33,8 @@ class ChunkSource:
         self._device, self._policy = device, policy
         self.index = ChunkIndex(policy.amount_at_risk)
         self._one_plan = trio.CapacityLimiter(1)
+        self._one_small_job = trio.CapacityLimiter(1)
+        """For summaries and the rounds of a relay. A walk's load can take seconds to plan, and a check cannot wait."""
         self._admission_version = device.node.admission_version
 
     async def snapshot(self, include: Callable[[LogState], bool] = lambda log: True) -> Snapshot:
@@ -47,13 +49,14 @@ class ChunkSource:
         return logs
 
     async def summary(self, logs: Snapshot, bytes_max: int) -> bytes:
-        return await trio.to_thread.run_sync(lambda: Frontiers(logs).summary(bytes_max), limiter=self._one_plan)
+        return await trio.to_thread.run_sync(lambda: Frontiers(logs).summary(bytes_max), limiter=self._one_small_job)
 
     async def plan(self, state: DeviceState, phone: Inventory) -> VisitPlan:
         if self._admission_version != self._device.node.admission_version:  # A new cutoff may keep what was refused.
             self._admission_version = self._device.node.admission_version
             self.index.forget_received()
-        return await self._in_background(lambda stores: plan_visit(state, phone, self.index, stores))
+        limiter = self._one_small_job if phone.is_metered else self._one_plan
+        return await self._in_background(lambda stores: plan_visit(state, phone, self.index, stores), limiter)
 
     async def is_stored(self, name: ChunkName) -> bool:
         """Return True if the device needs no upload of the chunk."""
@@ -77,7 +80,7 @@ class ChunkSource:
     async def _read(self, name: ChunkName, work: Callable[[Stores], _Result]) -> _Result:
         return await self._device.read_store(name.log_id, lambda store: work(lambda log_id: store))
 
-    async def _in_background(self, work: Callable[[Stores], _Result]) -> _Result:
+    async def _in_background(self, work: Callable[[Stores], _Result], limiter: trio.CapacityLimiter) -> _Result:
         """Run `work` in a thread. It has its own connections, so that peers and the prover need not wait for it."""
         device, pause_at = self._device, 0.0
 
@@ -98,4 +101,4 @@ class ChunkSource:
 
                 return work(store_of)
 
-        return await trio.to_thread.run_sync(run, limiter=self._one_plan)
+        return await trio.to_thread.run_sync(run, limiter=limiter)

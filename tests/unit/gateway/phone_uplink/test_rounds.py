@@ -1,13 +1,17 @@
 """A phone's mobile data follows the zone that it serves, and nothing that a guest waits for queues behind bulk."""
 
 import json
+import threading
 from functools import partial
 
 import pytest
+import trio
 
 from gateway.phone_uplink import server
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import LogFlag
+from mesh.courier import chunk_source
+from mesh.courier.exchange import plan_visit
 from mesh.courier.parcels import parse_chunk_name
 from mesh.courier.priorities import DETACHED_MAX
 from mesh.limits import BRANCHES_PER_LOG_MAX, CHECK_TIMEOUT_S
@@ -24,9 +28,10 @@ from mesh.payments.formats.acknowledgement_batch import (
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest, CheckResponse, CheckVerdict, sign_check_response
 from mesh.payments.formats.succession import sign_succession
-from tests.support.couriers.site import CASH_SALE, Office
+from tests.support.couriers.site import CASH_SALE, Office, Phone
 from tests.support.couriers.uplink import Rounds, relay, running_uplink
 from tests.support.couriers.zones import UNKNOWN_KIND, Authors, has_entry, store
+from tests.support.deadline import DEADLINE_S
 from tests.support.factory import LogWriter
 
 ROUND_BYTES = 12_000
@@ -345,6 +350,27 @@ async def test_check_travels_alone_in_both_directions(festival, round_bytes):
     assert [name[:32] for name, _ in down["parcels"]] == [festival.control.log_id.hex()]
     assert festival.bar.device.views.checks.answer(*GUEST).verdict is CheckVerdict.ALLOWED
     assert not (await festival.event.near.run())["checking"]
+
+
+async def test_check_does_not_wait_while_the_bar_plans_a_walk(festival, monkeypatch):
+    is_planning, may_finish = trio.Event(), threading.Event()
+
+    def plan_slowly(device, phone, *rest):
+        if not phone.is_metered:
+            trio.from_thread.run_sync(is_planning.set)
+            assert may_finish.wait(DEADLINE_S)
+        return plan_visit(device, phone, *rest)
+
+    monkeypatch.setattr(chunk_source, "plan_visit", plan_slowly)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(Phone().exchange, festival.bar)
+        await is_planning.wait()
+        await festival.request_check()
+        await festival.relay(round_bytes=ROUND_BYTES)
+        festival.answer_check()
+        await festival.relay(round_bytes=ROUND_BYTES)
+        assert festival.bar.device.views.checks.answer(*GUEST)
+        may_finish.set()
 
 
 async def test_unanswered_check_stops_holding_back_the_backlog(festival):
