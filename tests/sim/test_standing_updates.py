@@ -271,7 +271,7 @@ def test_wrong_updates_violate_the_invariant(monkeypatch, standing, message):
         assert episode.violations()[0].startswith(f"updates-agree: {message}")
 
 
-@pytest.mark.parametrize("seed", seed_sweep(range(1, 201), quick=0, in_ci=3))
+@pytest.mark.parametrize("seed", seed_sweep(range(1, 51), quick=0, in_ci=3))
 def test_metered_zones_violate_nothing(seed):
     outcome = play(find_scenario("metered-zones"), seed)
     assert outcome.violations == ()

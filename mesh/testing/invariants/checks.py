@@ -229,10 +229,16 @@ def _check_double_spends_detected(world: World, view: WristbandsView, in_conflic
     for (first, second), band_id in world.truth.double_spent.items():
         if band_id not in in_conflict and {first, second} <= valid:
             yield f"wristband {band_id.hex()} was double-spent without detection"
-        elif not {first, second} - world.truth.refunded_in_ledger <= valid and not _lost_with_a_device(
+        missing = {first, second} - world.truth.refunded_in_ledger - valid
+        if not all(_is_revoked_since(world, tap_id) for tap_id in missing) and not _lost_with_a_device(
             world, first, second
         ):
             yield f"wristband {band_id.hex()} was double-spent, but one of the two taps is not debited"
+
+
+def _is_revoked_since(world: World, tap_id: bytes) -> bool:
+    """Return True if the tap's device was revoked later. The cutoff then excludes what the office had not received."""
+    return world.devices[world.truth.paid[tap_id].device].certificate.serial in world.truth.revoked
 
 
 def _lost_with_a_device(world: World, *tap_ids: bytes) -> bool:

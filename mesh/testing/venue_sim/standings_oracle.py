@@ -164,5 +164,13 @@ def _is_on_unlogged_branch(chip: ChipRecord, view: WristbandsView) -> bool:
     valid = {tap.written for tap in view.account(chip.card).counted}
     if any(chip.digest.startswith(written) or is_parent(chip.record.parent, written) for written in valid):
         return False
-    logged = (decode_record(written) for tap, written in view.taps(chip.card) if tap.operation != MOVED_AWAY)
-    return any(record.seq == chip.seq and record != chip.record for record in logged)
+    return any(seq == chip.seq and not chip.digest.startswith(other) for seq, other in _logged_records(view, chip.card))
+
+
+def _logged_records(view: WristbandsView, card: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the seq and the hash prefix of each record that a tap read or wrote."""
+    for tap, written in view.taps(card):
+        if tap.operation != MOVED_AWAY:
+            seq = decode_record(written).seq
+            yield seq - 1, tap.consumed
+            yield seq, tap.written
