@@ -58,12 +58,17 @@ class Offer:
 
     chunk: Chunk
     amount: Amount
-    is_urgent: bool
+    tier: Tier
     is_open: bool
     replaces: Sequence[ChunkName]
     """Shorter chunks that the phone can delete once it has this one."""
     settled_minor: int = 0
     """The part of an open chunk's money that is already settled."""
+
+    @property
+    def rank(self) -> int:
+        """Lower ranks travel first, in both directions. From unsettled money on, whether a chunk is open decides."""
+        return min(self.tier, Tier.UNSETTLED).value
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,10 +172,10 @@ def _fit_round(
 ) -> list[tuple[Tier, Chunk]]:
     """Return the downloads for one response on a slow link. The phone can use none until all have arrived.
 
-    Online checks are therefore always included, and nothing less urgent travels with them.
+    Online checks are always included. They take no room from the rest, because other zones may make them without pause.
     """
     checks = [(tier, chunk) for tier, chunk in downloads if tier is Tier.CHECKS]
-    others = [(tier, chunk) for tier, chunk in downloads if not checks or tier < Tier.CHECKS]
+    others = [(tier, chunk) for tier, chunk in downloads if tier is not Tier.CHECKS]
     selected = []
     room_bytes = round_bytes
     for tier, chunk in others:
@@ -207,18 +212,18 @@ def _describe_downloads(
     index: ChunkIndex,
     stores: Stores,
 ) -> list[Offer]:
-    """Return the offers. Unsettled money starts with the log that has the most."""
+    """Return the offers by rank. Unsettled money starts with the log that has the most."""
     offers: list[Offer] = []
     open_minor: Counter[bytes] = Counter()
     for tier, chunk in downloads:
         settled, unsettled = index.split_amount(stores, logs[chunk.name.log_id], chunk.name)
-        is_urgent, is_open = tier is Tier.URGENT, bool(unsettled)
+        is_open = bool(unsettled)
         settled_minor = settled.total if is_open else 0
         replaced = replaces.get(chunk.name, ())  # A shortened chunk replaces nothing.
-        offers.append(Offer(chunk, settled + unsettled, is_urgent, is_open, replaced, settled_minor))
-        if tier is Tier.UNSETTLED:
+        offers.append(Offer(chunk, settled + unsettled, tier, is_open, replaced, settled_minor))
+        if tier in (Tier.NEWEST_TAPS, Tier.UNSETTLED):
             open_minor[chunk.name.log_id] += unsettled.total
-    return sorted(offers, key=lambda offer: (not offer.is_urgent, -open_minor[offer.chunk.name.log_id] * offer.is_open))
+    return sorted(offers, key=lambda offer: (offer.rank, -open_minor[offer.chunk.name.log_id] * offer.is_open))
 
 
 def read_servable(index: ChunkIndex, stores: Stores, log: LogState, name: ChunkName) -> list[bytes] | None:

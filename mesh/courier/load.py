@@ -142,14 +142,12 @@ class Load:
         """Cover a queue's ranges with carried or new chunks, until one does not fit."""
         for log, segment in queue:
             seq = segment.first_seq
-            # A register's newest sales may be unsettled money, which the plan must report as such.
-            is_unsettled = tier is Tier.NEWEST_TAPS and segment.last_seq > log.settled_seq
-            own_tier = Tier.UNSETTLED if is_unsettled else tier
+            is_unsettled = tier in (Tier.NEWEST_TAPS, Tier.UNSETTLED) and segment.last_seq > log.settled_seq
             while seq <= segment.last_seq:
                 room_before = self._room_bytes
-                last_seq = self._cover(own_tier, log, Segment(segment.branch, seq, segment.last_seq))
+                last_seq = self._cover(tier, log, Segment(segment.branch, seq, segment.last_seq))
                 if last_seq is None:
-                    self.leaves_unsettled |= own_tier is Tier.UNSETTLED
+                    self.leaves_unsettled |= is_unsettled
                     return
                 if self._room_bytes != room_before:
                     yield room_before - self._room_bytes

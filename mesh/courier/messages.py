@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from mesh.courier.exchange import Offer, VisitPlan
 from mesh.courier.load import LOAD_BYTES_MAX
 from mesh.courier.parcels import BadParcel, ChunkName, parse_chunk_name
-from mesh.courier.snapshot import Snapshot
+from mesh.courier.snapshot import Snapshot, Tier
 from mesh.courier.summaries import SUMMARIES_PER_PHONE_MAX
 from mesh.limits import TIME_MS_MAX, ZONE_CHARS_MAX
 from mesh.shell.system.output import Json
@@ -124,7 +124,8 @@ def _describe_offer(offer: Offer, logs: Snapshot) -> dict[str, Json]:
         "safe_minor": offer.settled_minor,
         "since": offer.amount.oldest_ms,
         "open": offer.is_open,
-        "urgent": offer.is_urgent,
+        "urgent": offer.tier is Tier.URGENT,
+        "rank": offer.rank,
         "replaces": [str(replaced) for replaced in offer.replaces],
         **({"order": list(order)} if (order := logs[name.log_id].order) else {}),
     }

@@ -141,7 +141,9 @@ async function executePlan(plan) {
 // A device asks again for what it has no room for yet. Sending that again is not progress.
 const isFirstSend = (key) => !visit.sent.has(key) && Boolean(visit.sent.add(key));
 
-const byUrgency = (a, b) => Boolean(b.urgent) - Boolean(a.urgent) || (a.order && b.order ? byOrder(a, b) : Boolean(b.open) - Boolean(a.open));
+// An older release gives no `rank`, and only tells the first from the last.
+const rankOf = (chunk) => chunk.rank ?? (chunk.urgent ? 1 : 5);
+const byUrgency = (a, b) => rankOf(a) - rankOf(b) || (a.order && b.order ? byOrder(a, b) : Boolean(b.open) - Boolean(a.open));
 // The receiver cannot sort logs that it has never seen.
 const byOrder = (a, b) => a.order[0] - b.order[0] || a.order[1] - b.order[1] || byRange(parseName(a.name), parseName(b.name));
 
@@ -180,10 +182,10 @@ async function download(offer) {
 }
 
 // Returns false if there is no room. `gate` is true if the parcel came from a device that forwards it.
-async function storeOffer({ name, bytes, bar, minor, safeMinor, since, open, urgent, order, replaces = [] }, parcel, gate) {
+async function storeOffer({ name, bytes, bar, minor, safeMinor, since, open, urgent, rank, order, replaces = [] }, parcel, gate) {
   const replacesCargo = [name, ...replaces].some((other) => carried.has(other) && isCargo(carried.get(other)));
   const spare = (!open || gate) && !replacesCargo;
-  if (!await storeChunk({ venue, name, bytes, bar, minor, safeMinor, since, open, urgent, order, spare, gate, taken: Date.now() }, parcel)) return false;
+  if (!await storeChunk({ venue, name, bytes, bar, minor, safeMinor, since, open, urgent, rank, order, spare, gate, taken: Date.now() }, parcel)) return false;
   if (open && !spare) delivered.clear();
   await deleteChunks(replaces);
   return true;

@@ -58,6 +58,23 @@ def test_delivery_uploads_before_it_downloads(page):
     assert run_round(page)["zones"] == 0
 
 
+def test_updates_and_newest_sales_are_uploaded_before_history(page):
+    offers = {
+        "settled history": {"rank": 5},
+        "unsettled, from an older release": {"open": True},
+        "newest sales": {"rank": 4},
+        "standing updates": {"rank": 3},
+        "revocation, from an older release": {"urgent": True},
+    }
+    names = [f"{LOG}.{seq}.{seq}.{'0' * 16}" for seq in range(len(offers))]
+    for name, offer in zip(names, offers.values(), strict=True):
+        page.run(f"storeOffer({json.dumps({'name': name, 'minor': 0} | offer)}, new ArrayBuffer(9), false)")
+    page.run("globalThis.sent = []; send = async (method, path) => { sent.push(path); return new ArrayBuffer(0); }")
+    page.run("here = { place: 'Tent', zone: 'forest', summaries: true }; visit = { sent: new Set() }")
+    page.run(f"executePlan({json.dumps({'want': names, 'take': [], 'drop': [], 'safe': []})})")
+    assert page.run("sent")[: len(names)] == [f"/parcel/{name}" for name in reversed(names)]
+
+
 def test_round_size_follows_the_link(page):
     def sizes_at(bytes_per_s, count):
         step = f"size.record([['', {{ byteLength: size.bytes }}]], (1000 * size.bytes) / {bytes_per_s}), size.bytes"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Final
 
@@ -48,6 +49,8 @@ _SCRIPTS: Final = (
     "phone_uplink.js",
 )
 _LISTEN_RETRY_S: Final = 5.0
+_CHECK_ROUND_BYTES: Final = 2000
+"""While a guest waits for an online check, a round uploads at most this much beside it."""
 _KEY_ALERT: Final = Alert(
     "bundle key",
     "the encryption key for couriers needs replacing: phones may need extra trips, and cannot deliver to older devices",
@@ -238,8 +241,9 @@ class PhoneServer(Endpoints):
         fields["state"] = self._bar_state()
         logs = await self.chunks.snapshot()
         fields["challenge"] = self._relays.challenge(trio.current_time())
-        fields["checking"] = self._open_checks.is_any_awaited(logs, trio.current_time())
-        plan, progress = await self._plan_relay(logs, request.inventory)
+        fields["checking"] = is_checking = self._open_checks.is_any_awaited(logs, trio.current_time())
+        inventory = replace(request.inventory, round_bytes=_CHECK_ROUND_BYTES) if is_checking else request.inventory
+        plan, progress = await self._plan_relay(logs, inventory)
         return await self._encode_round(request, fields | progress, plan, await self._summarise(logs))
 
     async def _receive_round(self, request: RoundRequest) -> dict[str, Json]:

@@ -236,9 +236,9 @@ class SimPhone:
         )
         self._next_transfer(session, server, plan)
 
-    def _urgency(self, name: ChunkName) -> tuple[bool, bool]:
+    def _urgency(self, name: ChunkName) -> tuple[int, bool]:
         carried = self._chunks[name]
-        return not carried.offer.is_urgent, not carried.is_unsettled
+        return carried.offer.rank, not carried.is_unsettled
 
     # -- Transfers ---------------------------------------------------------------------------------------------------
 

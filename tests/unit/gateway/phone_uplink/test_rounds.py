@@ -335,21 +335,34 @@ async def test_entry_that_exceeds_a_round_still_arrives(festival):
 
 
 @metered_or_not
-@pytest.mark.parametrize("round_bytes", [1, 100_000])
-async def test_check_travels_alone_in_both_directions(festival, round_bytes):
+async def test_check_overtakes_a_backlog_in_both_directions(festival):
     festival.sell_elsewhere(20)
     festival.publish_standings(50)
-    await festival.bar.sell()
+    for _ in range(40):
+        await festival.bar.sell()
     await festival.request_check()
-    up, _ = await relay(festival.event, round_bytes=round_bytes)
-    assert [name[:32] for name, _ in up["parcels"]] == [(await festival.bar.device.open_lane(Lane.CONTROL)).hex()]
-    assert up["checking"] and up["more"]
+    up, _ = await relay(festival.event, round_bytes=100_000)
+    assert up["parcels"][0][0].startswith((await festival.bar.device.open_lane(Lane.CONTROL)).hex())
+    assert up["checking"] and up["more"] and parcel_bytes(up) < 3500
 
+    festival.publish_standings(50)
     festival.answer_check()
-    down = await festival.relay(round_bytes=round_bytes)
-    assert [name[:32] for name, _ in down["parcels"]] == [festival.control.log_id.hex()]
+    down = await festival.relay(round_bytes=2000)
+    assert len(down["parcels"]) == 2, "the response, and one standing update"
     assert festival.bar.device.views.checks.answer(*GUEST).verdict is CheckVerdict.ALLOWED
     assert not (await festival.event.near.run())["checking"]
+
+
+@metered_or_not
+async def test_checks_of_other_zones_do_not_starve_the_updates(festival):
+    elsewhere = LogWriter(festival.registers[0].device, Lane.CONTROL, number=1)
+    store(festival.gateway, elsewhere)
+    for guest in range(3):
+        request = CheckRequest(bytes([guest]) * 8, bytes(32), Limit.CEILING)
+        festival.append(elsewhere, Kind.CHECK_REQUEST, request.encode())
+        festival.publish_standings()
+        await festival.relay(round_bytes=ROUND_BYTES)
+        assert festival.bar.has((festival.standings.log_id, festival.standings.head_seq))
 
 
 async def test_check_does_not_wait_while_the_bar_plans_a_walk(festival, monkeypatch):

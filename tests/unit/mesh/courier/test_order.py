@@ -119,6 +119,21 @@ async def test_phone_gets_checks_and_updates_before_its_summaries_have_arrived(s
     assert order_of(await plan(site, is_informed=False), bar, standings, configuration) == [bar, standings]
 
 
+async def test_unsettled_history_follows_the_updates_and_every_registers_newest_sales(site):
+    rich, poor = site.log("rich", 100, settled=False), site.log("poor", 20, settled=False)
+    settled, standings = site.log("settled", 3), standings_log(site, 3)
+    names = {log.log_id: log for log in (rich, poor, settled, standings)}
+    chunks = [chunk.name for chunk in await plan(site) if chunk.name.log_id in names]
+    assert [(names[name.log_id], name.last_seq) for name in chunks] == [
+        (standings, 3),
+        (rich, 100),
+        (poor, 20),
+        (settled, 3),
+        (rich, 87),
+        (poor, 7),
+    ]
+
+
 async def test_history_of_updates_does_not_displace_unsettled_money(site):
     standings, sales = standings_log(site, 1500), site.log("bar", 600, settled=False)
     assert sum(map(len, standings.entries)) > BUDGET > sum(map(len, sales.entries)) > BUDGET / 2
