@@ -73,21 +73,26 @@ class PhoneAdmission:
         finally:
             self._in_progress[serial, route] -= 1
 
-    async def pay_for_request(self, serial: int, body_bytes: int) -> None:
-        """Wait until the body may be read."""
-        async with self.turn(serial):
+    async def pay_for_request(self, serial: int, body_bytes: int) -> float:
+        """Wait until the body may be read, and return the seconds that took."""
+        async with self.turn(serial) as queued_s:
             self._charge(serial, _REQUEST_COST_S + body_bytes / _BYTES_PER_COST_S)
+        return queued_s
 
     @asynccontextmanager
-    async def turn(self, serial: int) -> AsyncIterator[None]:
-        """Run one block at a time. The whole process's time is charged, so phones give way to a busy ledger."""
+    async def turn(self, serial: int) -> AsyncIterator[float]:
+        """Run one block at a time, and yield the seconds that it has waited in line.
+
+        The whole process's time is charged, so phones give way to a busy ledger.
+        """
+        arrived_s = trio.current_time()
         async with self._turn:
             if self._is_overdrawn(serial):  # By a request that was ahead in the line.
                 raise RateLimited
             await trio.sleep_until(self._overall.available_at_s)
             started_s = self._processor_time_s()
             try:
-                yield
+                yield trio.current_time() - arrived_s
             finally:
                 self._charge(serial, self._processor_time_s() - started_s)
 

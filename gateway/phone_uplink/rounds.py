@@ -9,6 +9,7 @@ from gateway.phone_uplink.metered_zones import MeteredZones, may_be_relayed
 from mesh.courier.exchange import DeviceState, VisitPlan
 from mesh.courier.messages import InventoryRequest
 from mesh.courier.rounds import RoundRequest
+from mesh.courier.snapshot import Snapshot
 from mesh.courier.summaries import Summary, refresh_summary
 from mesh.payments.courier.metered import MeteredNeeds, parse_needs
 from mesh.payments.courier.server import PhoneServer
@@ -70,7 +71,7 @@ class GatewayRounds(PhoneServer):
 
     async def _plan_transfers(self, state: DeviceState, request: InventoryRequest) -> tuple[VisitPlan, dict[str, Json]]:
         logs = await self._metered_zones.mark_acknowledgements(state.logs, self._list_needs(request))
-        return await super()._plan_transfers(replace(state, logs=logs), request)
+        return await super()._plan_transfers(replace(state, logs=_without_open_checks(logs)), request)
 
     def _read_summary(self, summary_id: str, zone: str) -> Summary:
         summary = super()._read_summary(summary_id, zone)
@@ -81,3 +82,11 @@ class GatewayRounds(PhoneServer):
         """Return the needs of the metered devices among a phone's summaries."""
         parsed = (parse_needs(self._summaries.get(summary_id) or b"") for summary_id in request.summaries)
         return [needs for needs in parsed if needs is not None]
+
+
+def _without_open_checks(logs: Snapshot) -> Snapshot:
+    """Give unanswered requests no priority. They have reached a gateway, so nobody waits for them to travel on."""
+    return {
+        log_id: replace(log, check=None) if log.check and log.check.response is None else log
+        for log_id, log in logs.items()
+    }

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from functools import partial
 from http import HTTPStatus
 from typing import Final
 
@@ -37,6 +38,12 @@ _PREFLIGHT_HEADERS: Final = {
 }
 
 
+@dataclass(slots=True)
+class _Connection:
+    queued_s: float = 0.0
+    """How long the current request waited in line before its body was read."""
+
+
 class UplinkServer:
     """The public endpoint of one running gateway."""
 
@@ -47,17 +54,18 @@ class UplinkServer:
         self._limit = ConnectionLimit(_CONNECTIONS_MAX)
 
     async def handle_connection(self, stream: trio.abc.Stream) -> None:
+        connection = _Connection()
         await serve_client(
             stream,
-            self._respond,
+            partial(self._respond, connection),
             _refuse,
             body_bytes_max=ROUND_REQUEST_BYTES_MAX,
             limit=self._limit,
-            reserve=self._admit,
+            reserve=partial(self._admit, connection),
         )
 
     @asynccontextmanager
-    async def _admit(self, request: Request, body_bytes: int) -> AsyncIterator[None]:
+    async def _admit(self, connection: _Connection, request: Request, body_bytes: int) -> AsyncIterator[None]:
         """Check a request before its body is read.
 
         A request that is not charged to a device ends its connection, so the pacing of connections limits those.
@@ -74,7 +82,7 @@ class UplinkServer:
             raise BodyRefused(_refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the body exceeds {bytes_max} bytes"))
         try:
             with self._admission.admit(serial, request.path):
-                await self._admission.pay_for_request(serial, body_bytes)
+                connection.queued_s = await self._admission.pay_for_request(serial, body_bytes)
                 yield
         except RateLimited as error:
             raise BodyRefused(_refuse(HTTPStatus.TOO_MANY_REQUESTS, str(error))) from error
@@ -91,12 +99,12 @@ class UplinkServer:
                 raise BodyRefused(_refuse(HTTPStatus.FORBIDDEN, reason))
         return issuer.serial
 
-    async def _respond(self, request: Request) -> Response:
+    async def _respond(self, connection: _Connection, request: Request) -> Response:
         if request.path == "/wait":
             return await self._wait(request.body.decode("latin-1"))
-        async with self._admission.turn(self._authenticate(request)):
+        async with self._admission.turn(self._authenticate(request)) as queued_s:
             try:
-                return await self._run_round(request.body)
+                return await self._run_round(request.body, connection.queued_s + queued_s)
             except PeerError as error:
                 return _refuse(HTTPStatus.BAD_REQUEST, str(error))
 
@@ -108,9 +116,9 @@ class UplinkServer:
         fields = self._describe() | {"venue": self._device.root.venue_id.hex(), "state": state}
         return Response(HTTPStatus.OK, JSON, json.dumps(fields).encode("ascii"), headers=_HEADERS)
 
-    async def _run_round(self, body: bytes) -> Response:
+    async def _run_round(self, body: bytes, queued_s: float) -> Response:
         request = await trio.to_thread.run_sync(parse_round, body)
-        fields = self._describe()
+        fields = self._describe() | {"queued_ms": round(1000 * queued_s)}
         if request.challenge and fields["forwards"]:
             fields["proof"] = issue_pass(self._device.identity, request.challenge)
         body = await self._rounds.run_round(request, fields)

@@ -34,7 +34,7 @@ class ChunkSource:
         self.index = ChunkIndex(policy.amount_at_risk)
         self._one_plan = trio.CapacityLimiter(1)
         self._one_small_job = trio.CapacityLimiter(1)
-        """For summaries and the rounds of a relay. A walk's load can take seconds to plan, and a check cannot wait."""
+        """For summaries and rounds over mobile data. A walk's load can take seconds to plan, and a check cannot wait."""
         self._admission_version = device.node.admission_version
 
     async def snapshot(self, include: Callable[[LogState], bool] = lambda log: True) -> Snapshot:
@@ -55,7 +55,7 @@ class ChunkSource:
         if self._admission_version != self._device.node.admission_version:  # A new cutoff may keep what was refused.
             self._admission_version = self._device.node.admission_version
             self.index.forget_received()
-        limiter = self._one_small_job if phone.is_metered else self._one_plan
+        limiter = self._one_small_job if phone.is_remote else self._one_plan
         return await self._in_background(lambda stores: plan_visit(state, phone, self.index, stores), limiter)
 
     async def is_stored(self, name: ChunkName) -> bool:

@@ -23,7 +23,7 @@ from mesh.replication.node import Node
 
 ROUND_BYTES_MAX: Final = 1_500_000
 """A plan lists downloads up to this size, because summing up their money means decoding them."""
-_METERED_ROUNDS: Final = 4
+_REMOTE_ROUNDS: Final = 4
 """Over mobile data a round is one response, which nothing urgent can overtake. So it has only a part of the budget."""
 
 
@@ -34,7 +34,7 @@ class Inventory:
     names: Collection[ChunkName]
     summaries: Sequence[Summary] = ()
     budget_bytes: int = LOAD_BYTES_MAX
-    is_metered: bool = False
+    is_remote: bool = False
     """True if the chunks travel over mobile data. The phone then gets only what one of its summaries lacks."""
     round_bytes: int | None = None
     """The size of a round that suits the link of a relaying phone. Chunks are cut to fit."""
@@ -101,7 +101,7 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
         carried=carried,
         stored=stored,
         budget_bytes=phone.budget_bytes,
-        is_metered=phone.is_metered,
+        is_remote=phone.is_remote,
     )
     if device.can_encrypt:
         load.fill(*_destinations(device, phone, index, stores), offer_keys=device.has_rotated)
@@ -114,7 +114,7 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
     else:
         kept = select_chunks({*carried, *(chunk.name for _, chunk in downloads)} - unneeded, logs)
     downloads = [(tier, chunk) for tier, chunk in downloads if chunk.name in kept]
-    round_bytes = min(ROUND_BYTES_MAX, phone.budget_bytes // _METERED_ROUNDS) if phone.is_metered else ROUND_BYTES_MAX
+    round_bytes = min(ROUND_BYTES_MAX, phone.budget_bytes // _REMOTE_ROUNDS) if phone.is_remote else ROUND_BYTES_MAX
     if phone.round_bytes is None:
         this_round = list(_first_downloads(downloads, round_bytes))
     else:
@@ -130,7 +130,7 @@ def plan_visit(device: DeviceState, phone: Inventory, index: ChunkIndex, stores:
         ),
         take=_describe_downloads(logs, this_round, load.replaces, index, stores),
         drop=sorted(carried - kept),
-        has_more=this_round != downloads or not is_informed,
+        has_more=set(this_round) != set(downloads) or not is_informed,
         leaves_unsettled=load.leaves_unsettled,
         settled={name for name in money if is_settled(logs, name) or (name in parts and not parts[name][1])},
         partly_settled={name: settled.total for name, (settled, rest) in parts.items() if rest},
@@ -145,8 +145,8 @@ def _destinations(
     The latter are further devices of a zone, which have probably caught up with their peers, and a device that the
     phone has yet to meet, which may lack everything.
     """
-    if phone.is_metered:
-        return list(_metered_destinations(device.logs, phone.summaries, index, stores)), []
+    if phone.is_remote:
+        return list(_remote_destinations(device.logs, phone.summaries, index, stores)), []
     frontiers, zones = Frontiers(device.logs), {device.zone}
     known: list[Destination] = []
     others: list[Destination] = []
@@ -157,7 +157,7 @@ def _destinations(
     return known, [*others, frontiers.compare(b"", index, stores)]
 
 
-def _metered_destinations(
+def _remote_destinations(
     logs: Snapshot, summaries: Iterable[Summary], index: ChunkIndex, stores: Stores
 ) -> Iterator[Destination]:
     frontiers = Frontiers(logs)

@@ -34,7 +34,7 @@ SPARE_SHARE: Final = 1 / 3
 _SHORT_ENTRIES: Final = 32
 """A shorter chunk is replaced when its log grows, and so is one that is less than twice as long as the new entries."""
 _BULK_TIERS: Final = (Tier.NEWEST_TAPS, Tier.UNSETTLED, Tier.TELEMETRY, Tier.TAPS, Tier.SUSPECT)
-_METERED_ORDER: Final = (*(tier for tier in Tier if tier not in _BULK_TIERS), *_BULK_TIERS)
+_REMOTE_ORDER: Final = (*(tier for tier in Tier if tier not in _BULK_TIERS), *_BULK_TIERS)
 """A festival can sell faster than a slow link carries, and that must not hold up acknowledgements or online checks."""
 _SPARE_TIERS: Final = tuple(tier for tier in Tier if tier > Tier.UNSETTLED and tier is not Tier.OLDER_STANDINGS)
 """Most zones have the history of the standing updates, so it is the last guess, made only if no zone is known."""
@@ -54,7 +54,7 @@ class _Part:
 class Load:
     """The selection for one phone, which has the chunks `carried`. This device has those in `stored` too.
 
-    A phone that `is_metered` pays for its data, so no new chunk repeats entries that it has.
+    A phone that `is_remote` pays for its data, so no new chunk repeats entries that it has.
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class Load:
         carried: Collection[ChunkName],
         stored: Collection[ChunkName],
         budget_bytes: int,
-        is_metered: bool = False,
+        is_remote: bool = False,
     ) -> None:
         self.selected: dict[ChunkName, int] = {}
         """The bytes charged for each chunk of the load."""
@@ -78,7 +78,7 @@ class Load:
         """True if unsettled money did not fit."""
         self._logs, self._index, self._stores = logs, index, stores
         self._carried, self._stored = carried, stored
-        self._is_metered = is_metered
+        self._is_remote = is_remote
         self._room_bytes = budget_bytes
         self._spare_bytes_max = int(budget_bytes * SPARE_SHARE)
         self._standings_bytes_max = int(budget_bytes * STANDINGS_SHARE)
@@ -98,7 +98,7 @@ class Load:
         first, second = ([queues_by_tier(self._logs, each) for each in group] for group in (known, others))
         key_recipients = [*known, *others] if offer_keys else []
         stages: list[_Steps] = []
-        for tier in _METERED_ORDER if self._is_metered else Tier:
+        for tier in _REMOTE_ORDER if self._is_remote else Tier:
             destinations = first + second if tier <= Tier.UNSETTLED else first
             stages.append(chain(self._add_key_chunks(tier, key_recipients), self._add_tier(tier, destinations)))
         spare_tiers = _SPARE_TIERS if known else (*_SPARE_TIERS, Tier.OLDER_STANDINGS)
@@ -182,7 +182,7 @@ class Load:
         first_seq, lowest = segment.first_seq, log.state.branches[segment.branch].from_seq
         before = {part.segment.last_seq + 1: part.segment.first_seq for part in parts if part.name in self._stored}
         while (start := before.get(first_seq)) is not None and start // CELL_ENTRIES == first_seq // CELL_ENTRIES:
-            if self._is_metered or first_seq - start >= max(_SHORT_ENTRIES, 2 * (segment.last_seq + 1 - first_seq)):
+            if self._is_remote or first_seq - start >= max(_SHORT_ENTRIES, 2 * (segment.last_seq + 1 - first_seq)):
                 break
             first_seq = start
 

@@ -46,13 +46,17 @@ def find_browser() -> str:
     return found
 
 
-async def browse(program: str, address: str, profile: Path, size: tuple[int, int] = (390, 844)) -> None:
-    """Keep the page open in a headless browser until cancelled. `size` is the window's, in pixels."""
+def headless_options(profile: Path) -> list[str]:
     options = ["--headless", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-sync"]
     options.append("--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup")  # Hidden pages that are slow to load.
     if user_id() == 0:
         options.append("--no-sandbox")  # Chromium's sandbox does not run as root.
-    command = [program, *options, f"--user-data-dir={profile}", f"--window-size={size[0]},{size[1]}", address]
+    return [*options, f"--user-data-dir={profile}"]
+
+
+async def browse(program: str, address: str, profile: Path, size: tuple[int, int] = (390, 844)) -> None:
+    """Keep the page open in a headless browser until cancelled. `size` is the window's, in pixels."""
+    command = [program, *headless_options(profile), f"--window-size={size[0]},{size[1]}", address]
     process = await trio.lowlevel.open_process(
         command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE
     )

@@ -88,6 +88,17 @@ def test_round_size_follows_the_link(page):
     assert page.run("size.record([], 50), size.bytes") == 12_000, "an idle link may have slowed down"
 
 
+@pytest.mark.parametrize(("queued_ms", "size"), [(0, 4000), (5500, 24_000)], ids=["slow link", "busy gateway"])
+def test_only_the_links_time_shrinks_a_round(page, queued_ms, size):
+    page.run("""
+      globalThis.task = new Relay();
+      const run = ledgerRounds.run;
+      ledgerRounds.run = (...request) => { performance.now = () => 1e6 + 6000; return run(...request); };
+    """)
+    run_round(page, ledger={"parcels": [["name", {"byteLength": 12_000}]], "queued_ms": queued_ms})
+    assert page.run("task.roundSize.bytes") == size
+
+
 def test_open_check_keeps_the_link_free_and_is_not_paced(page):
     page.run("globalThis.task = new Relay(); task.pacedUntil = 2e6")
     backlog = {"more": True}

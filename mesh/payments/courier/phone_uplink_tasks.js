@@ -182,7 +182,8 @@ class Relay extends UplinkTask {
     const inventory = { ...RELAY_INVENTORY, challenge: up.challenge, round_bytes: roundBytes };
     const startedAt = performance.now();
     const down = await this.callLedger(inventory, [describe(barRounds, this.refusedByBar)], up.parcels);
-    this.roundSize.record([...up.parcels, ...down.parcels], performance.now() - startedAt);
+    // The wait at a busy gateway says nothing about the link, and smaller rounds would only lengthen it.
+    this.roundSize.record([...up.parcels, ...down.parcels], performance.now() - startedAt - (down.queued_ms ?? 0));
     if (down.metered && down.forwards) {
       this.idleMs = this.idleMsMax; // Both sides report all that is worth a round.
     } else if (down.state !== this.ledger.state) {

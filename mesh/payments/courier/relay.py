@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Final
 
 from mesh.core.chain import Genesis
@@ -52,11 +52,12 @@ class OpenChecks:
         self._seen_s: dict[tuple[bytes, int], float] = {}
         """When each unanswered request was first seen, by its log and seq."""
 
-    def is_any_awaited(self, logs: Snapshot, now_s: float) -> bool:
+    def is_any_awaited(self, logs: Snapshot, site: Container[int], now_s: float) -> bool:
+        """`site` has the serials of the devices whose guests count."""
         requests = (
             (log_id, log.check.request_seq)
             for log_id, log in logs.items()
-            if log.check is not None and log.check.response is None and not log.is_suspect
+            if log.check is not None and log.check.response is None and log.author in site and not log.is_suspect
         )
         self._seen_s = {request: self._seen_s.get(request, now_s) for request in requests}
         return any(now_s < seen_s + CHECK_TIMEOUT_S for seen_s in self._seen_s.values())

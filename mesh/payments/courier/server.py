@@ -10,6 +10,7 @@ from typing import Final
 
 import trio
 
+from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Kind, Lane, Role
 from mesh.courier.endpoints import Endpoints, json_response, status_of
 from mesh.courier.exchange import DeviceState, VisitPlan
@@ -152,11 +153,14 @@ class PhoneServer(Endpoints):
         now_s = trio.current_time()
         if device.site.reaches_ledger(now_s):
             return True
-        members = [device.certificate, *(log.device for log in device.site.find_members(now_s))]
+        members = self._list_site(now_s)
         if not any(Role.GATEWAY in member.roles for member in members):
             return False
         with device.views.changing:
             return all(carrier in members for carrier in find_carriers(device.views))
+
+    def _list_site(self, now_s: float) -> list[DeviceCertificate]:
+        return [self._device.certificate, *(log.device for log in self._device.site.find_members(now_s))]
 
     async def _summarise(self, logs: Snapshot) -> bytes:
         needs = find_needs(self._device.certificate.serial, logs).encode() if self._is_metered else b""
@@ -240,8 +244,10 @@ class PhoneServer(Endpoints):
         # The state is older than the plan, so that no change goes unnoticed.
         fields["state"] = self._bar_state()
         logs = await self.chunks.snapshot()
-        fields["challenge"] = self._relays.challenge(trio.current_time())
-        fields["checking"] = is_checking = self._open_checks.is_any_awaited(logs, trio.current_time())
+        now_s = trio.current_time()
+        fields["challenge"] = self._relays.challenge(now_s)
+        site = {member.serial for member in self._list_site(now_s)}
+        fields["checking"] = is_checking = self._open_checks.is_any_awaited(logs, site, now_s)
         inventory = replace(request.inventory, round_bytes=_CHECK_ROUND_BYTES) if is_checking else request.inventory
         plan, progress = await self._plan_relay(logs, inventory)
         return await self._encode_round(request, fields | progress, plan, await self._summarise(logs))

@@ -237,7 +237,7 @@ def _check_double_spends_detected(world: World, view: WristbandsView, in_conflic
 
 
 def _is_revoked_since(world: World, tap_id: bytes) -> bool:
-    """Return True if the tap's device was revoked later. The cutoff then excludes what the office had not received."""
+    """Return True if the tap's device was revoked later. `counted-rightly` checks which of its taps still count."""
     return world.devices[world.truth.paid[tap_id].device].certificate.serial in world.truth.revoked
 
 
@@ -369,8 +369,8 @@ def _check_rules_enforced(world: World) -> Iterator[str]:
     for device in running_devices(world)[:1]:
         assert device.process is not None
         for log in device.process.node.frontier.logs.values():
-            is_services = is_standings_log(log.genesis) and log.genesis.certificate.der in world.settlement.identities
-            if log.genesis.certificate.der not in enrolled and not is_services:
+            is_ledger_log = is_standings_log(log.genesis) and log.genesis.certificate.der in world.settlement.identities
+            if log.genesis.certificate.der not in enrolled and not is_ledger_log:
                 yield f"{device.name} stores a log whose author was never enrolled"
     for name in world.truth.sold_to_forged:
         yield f"{name} approved a forged wristband record"

@@ -14,13 +14,11 @@ import trio
 
 from mesh.bench.festival.programs import InvalidMeasurement
 from mesh.demo.event import LOOPBACK
+from mesh.demo.phone import headless_options
 from mesh.demo.processes import STOP_S_MAX, waiting_for
-from mesh.shell.system.process import user_id
 
 _OPTIONS: Final = (
-    *("--headless", "--disable-gpu", "--no-first-run", "--no-startup-window", "--remote-debugging-pipe"),
-    *("--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-proxy-server"),
-    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
+    *("--no-startup-window", "--remote-debugging-pipe", "--disable-component-update", "--no-proxy-server"),
     f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {LOOPBACK}",
     "--ignore-certificate-errors",  # The reverse proxy's is self-signed.
 )
@@ -91,9 +89,7 @@ class Phone:
 
 @asynccontextmanager
 async def open_browser(program: str, profile: Path) -> AsyncIterator[Browser]:
-    command = [*_WITH_PIPE, program, *_OPTIONS, f"--user-data-dir={profile}"]
-    if user_id() == 0:
-        command.append("--no-sandbox")  # Chromium's sandbox does not run as root.
+    command = [*_WITH_PIPE, program, *headless_options(profile), *_OPTIONS]
     process = await trio.lowlevel.open_process(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert process.stdio is not None
     try:

@@ -58,3 +58,11 @@ async def test_long_polls_exhaust_only_their_own_device_and_route():
         polls.enter_context(admission.admit(2, "/wait"))
     with admission.admit(1, "/wait"):
         await trio.lowlevel.checkpoint()
+
+
+async def test_request_learns_how_long_it_waited_in_line(autojump_clock):
+    admission = PhoneAdmission(trio.current_time)
+    async with admission.turn(1) as queued_s:
+        await trio.sleep(1.5)
+    assert queued_s == 0
+    assert await admission.pay_for_request(2, 0) == pytest.approx(2)

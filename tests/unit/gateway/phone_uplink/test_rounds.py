@@ -354,15 +354,23 @@ async def test_check_overtakes_a_backlog_in_both_directions(festival):
 
 
 @metered_or_not
-async def test_checks_of_other_zones_do_not_starve_the_updates(festival):
-    elsewhere = LogWriter(festival.registers[0].device, Lane.CONTROL, number=1)
-    store(festival.gateway, elsewhere)
-    for guest in range(3):
-        request = CheckRequest(bytes([guest]) * 8, bytes(32), Limit.CEILING)
-        festival.append(elsewhere, Kind.CHECK_REQUEST, request.encode())
-        festival.publish_standings()
-        await festival.relay(round_bytes=ROUND_BYTES)
-        assert festival.bar.has((festival.standings.log_id, festival.standings.head_seq))
+async def test_checks_of_other_zones_neither_overtake_the_updates_nor_slow_the_relay(festival):
+    for guest, register in enumerate(festival.registers):
+        log = LogWriter(register.device, Lane.CONTROL, number=1)
+        log.append(Kind.CHECK_REQUEST, CheckRequest(bytes([guest]) * 8, bytes(32), Limit.CEILING).encode())
+        store(festival.gateway, log)
+    festival.publish_standings()
+    assert parcel_bytes(await festival.relay(round_bytes=ROUND_BYTES)) <= ROUND_BYTES
+    assert festival.bar.has((festival.standings.log_id, 1))
+    await festival.catch_up()
+    assert festival.bar.has((log.log_id, 1)) and not (await festival.event.near.run())["checking"]
+
+
+async def test_round_with_a_check_has_no_more_if_everything_fitted(festival):
+    await festival.bar.sell()
+    await festival.request_check()
+    up, _ = await relay(festival.event, round_bytes=ROUND_BYTES)
+    assert len(up["parcels"]) > 1 and not up["more"]
 
 
 async def test_check_does_not_wait_while_the_bar_plans_a_walk(festival, monkeypatch):
@@ -391,7 +399,7 @@ async def test_unanswered_check_stops_holding_back_the_backlog(festival):
     device = festival.bar.device
     policy = PaymentPolicy(device.views, keys=None)
     logs = {log_id: policy.classify(log, is_suspect=False) for log_id, log in device.node.frontier.logs.items()}
-    is_awaited = partial(OpenChecks().is_any_awaited, logs)
+    is_awaited = partial(OpenChecks().is_any_awaited, logs, {device.certificate.serial})
     assert [is_awaited(now_s) for now_s in (0, CHECK_TIMEOUT_S - 1, CHECK_TIMEOUT_S)] == [True, True, False]
 
 

@@ -16,7 +16,7 @@ from tests.support.couriers.site import Office, Phone
 from tests.support.couriers.zones import BUDGET, Site, has_entry, store
 from tests.support.factory import NOON_MS, Venue
 
-by_any_phone = pytest.mark.parametrize("is_metered", [False, True], ids=["walking", "relaying"])
+by_any_phone = pytest.mark.parametrize("is_remote", [False, True], ids=["walking", "relaying"])
 with_or_without_ledger = pytest.mark.parametrize("settled", [True, False], ids=["settled", "no ledger"])
 
 
@@ -31,12 +31,12 @@ def source_of(place):
     return ChunkSource(place.device, PaymentPolicy(place.device.views, keys=None))
 
 
-async def plan(site, *, budget=BUDGET, is_metered=False, is_informed=True):
+async def plan(site, *, budget=BUDGET, is_remote=False, is_informed=True):
     """Return the names that `near` offers to an empty phone for `far`."""
     near, far = source_of(site.near), source_of(site.far)
     text = await far.summary(await far.snapshot(), SUMMARY_BYTES_MAX) if is_informed else None
     state = DeviceState(await near.snapshot(), "near", can_encrypt=True, has_rotated=False)
-    visit = await near.plan(state, Inventory((), [Summary("far", text)], budget, is_metered))
+    visit = await near.plan(state, Inventory((), [Summary("far", text)], budget, is_remote))
     return [offer.chunk for offer in visit.take]
 
 
@@ -82,7 +82,7 @@ def answer_check(site, log, wristband):
 
 
 @by_any_phone
-async def test_updates_follow_revocations_and_checks_and_precede_the_rest(site, is_metered):
+async def test_updates_follow_revocations_and_checks_and_precede_the_rest(site, is_remote):
     proof, gateway = control_log(site, "prover", 0), control_log(site, "gateway", 600)
     append(site, proof, Kind.DOUBLE_SPEND, b"proof")
     bar, standings = control_log(site, "bar", 3, Role.READER), standings_log(site, 40)
@@ -94,7 +94,7 @@ async def test_updates_follow_revocations_and_checks_and_precede_the_rest(site, 
         control_log(site, "manager", 3, Role.MANAGER),
         site.log("stage", 3),
     )
-    chunks = await plan(site, is_metered=is_metered)
+    chunks = await plan(site, is_remote=is_remote)
     assert order_of(chunks, proof, gateway, standings, *rest)[:3] == [proof, gateway, standings]
     response, update = (chunk.name for chunk in chunks[1:3])
     assert (response.first_seq, response.last_seq) == (601, 601), "the gateway's history does not come along"
@@ -107,7 +107,7 @@ async def test_only_checks_that_somebody_waits_for_precede_the_updates(site):
     request_check(site, waiting, 1)
     request_check(site, served, 2)
     answer_check(site, gateway, 2)
-    chunks = await plan(site, is_metered=True)
+    chunks = await plan(site, is_remote=True)
     assert order_of(chunks, gateway, standings, waiting, served)[:2] == [waiting, standings]
     assert chunks[0].name.first_seq == 0, "a gateway forwards only what is attached"
 
@@ -147,12 +147,12 @@ async def test_history_of_updates_is_not_carried_to_a_zone_that_has_it(site):
     chunks = await plan(site)
     cell_bytes = max(chunk.size_bytes for chunk in chunks if chunk.name.log_id == standings.log_id)
     assert size_of(chunks, standings) <= STANDINGS_SHARE * BUDGET + cell_bytes
-    assert size_of(await plan(site, is_metered=True), standings) == 0
+    assert size_of(await plan(site, is_remote=True), standings) == 0
 
 
 async def test_relay_brings_all_updates_newest_first_in_small_chunks(site):
     standings, names = standings_log(site, 600), []
-    while delivered := await deliver(site, [standings], is_metered=True):
+    while delivered := await deliver(site, [standings], is_remote=True):
         names += delivered
     assert site.far.has((standings.log_id, 600))
     assert names == sorted(names, key=lambda name: -name.first_seq)
@@ -161,19 +161,19 @@ async def test_relay_brings_all_updates_newest_first_in_small_chunks(site):
 
 @by_any_phone
 @with_or_without_ledger
-async def test_newest_sales_of_200_registers_precede_history_across_rounds(site, is_metered, settled):
+async def test_newest_sales_of_200_registers_precede_history_across_rounds(site, is_remote, settled):
     registers = [site.log(f"bar {number}", 2 * NEWEST_ENTRIES, settled=settled) for number in range(200)]
     heartbeats = site.log("bar 0", 100, lane=Lane.TELEMETRY)
-    budget = 2 * BUDGET if is_metered else BUDGET
+    budget = 2 * BUDGET if is_remote else BUDGET
     rounds = []
     while not all(has_entry(site.far, log, log.head_seq) for log in registers):
-        rounds.append(await deliver(site, [*registers, heartbeats], budget=budget, is_metered=is_metered))
+        rounds.append(await deliver(site, [*registers, heartbeats], budget=budget, is_remote=is_remote))
         assert rounds[-1] and len(rounds) < 20
     assert len(rounds) > 2
     for names in rounds[:-1]:
         newest = [name for name in names if name.first_seq == NEWEST_ENTRIES]
         # On foot, the tiers below keep their share of each load.
-        assert names == newest if is_metered else len(newest) > len(names) / 2
+        assert names == newest if is_remote else len(newest) > len(names) / 2
 
 
 async def test_busy_registers_take_turns_on_a_link_that_cannot_keep_up(site):
@@ -182,7 +182,7 @@ async def test_busy_registers_take_turns_on_a_link_that_cannot_keep_up(site):
     for _ in range(6):
         for log in registers:
             site.grow(log, NEWEST_ENTRIES)
-        names = await deliver(site, registers, budget=20_000, is_metered=True)
+        names = await deliver(site, registers, budget=20_000, is_remote=True)
         assert len(names) < 4
         served |= {name.log_id for name in names}
     assert served == {log.log_id for log in registers}
@@ -191,7 +191,7 @@ async def test_busy_registers_take_turns_on_a_link_that_cannot_keep_up(site):
 async def test_history_continues_with_the_registers_that_have_had_least(site):
     registers = [site.log(f"bar {number}", 300) for number in range(4)]
     while not any(has_entry(site.far, log, 1) for log in registers):
-        assert await deliver(site, registers, is_metered=True)
+        assert await deliver(site, registers, is_remote=True)
     assert all(has_entry(site.far, log, 128) for log in registers)
 
 
@@ -200,7 +200,7 @@ async def test_newest_sales_span_a_restart_whatever_the_clock_says(site, settled
     first = site.log("bar", 200, settled=settled)
     second = site.log("bar", 200, settled=settled, device=first.device, known=[first], time_ms=NOON_MS - 1000)
     third = site.log("bar", 2, settled=settled, device=first.device, known=[first, second], time_ms=NOON_MS - 2000)
-    names = await deliver(site, (first, second, third), budget=12_000, is_metered=True)
+    names = await deliver(site, (first, second, third), budget=12_000, is_remote=True)
     ranges = {(name.log_id, name.first_seq, name.last_seq) for name in names}
     assert ranges == {(third.log_id, 0, 2), (second.log_id, 192, 200)}
 
