@@ -34,7 +34,7 @@ class ChunkSource:
         self.index = ChunkIndex(policy.amount_at_risk)
         self._one_plan = trio.CapacityLimiter(1)
         self._one_small_job = trio.CapacityLimiter(1)
-        """For summaries and rounds over mobile data. A walk's load can take seconds to plan, and a check cannot wait."""
+        """For summaries and rounds over mobile data. Planning a walk can take seconds, and a check cannot wait."""
         self._admission_version = device.node.admission_version
 
     async def snapshot(self, include: Callable[[LogState], bool] = lambda log: True) -> Snapshot:
