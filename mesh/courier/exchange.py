@@ -176,7 +176,7 @@ def _fit_round(
     """
     checks = [(tier, chunk) for tier, chunk in downloads if tier is Tier.CHECKS]
     others = [(tier, chunk) for tier, chunk in downloads if tier is not Tier.CHECKS]
-    selected = []
+    selected: list[tuple[Tier, Chunk]] = []
     room_bytes = round_bytes
     for tier, chunk in others:
         if chunk.size_bytes > room_bytes:
@@ -186,7 +186,7 @@ def _fit_round(
             break
         selected.append((tier, chunk))
         room_bytes -= chunk.size_bytes
-    return selected + checks
+    return [*selected, *checks]
 
 
 def _shorten(logs: Snapshot, chunk: Chunk, bytes_max: int, index: ChunkIndex, stores: Stores) -> Chunk:

@@ -85,6 +85,7 @@ async function visitDevice() {
   if (!visit.isSynced) render();
   if (!visit.hasRetriedWrites) await retryWrites();
   visit.hasRetriedWrites = true;
+  if (mustPostponePlan()) return POLL_CONNECTED_MS;
   if (device.state === state && device.forwards === visit.forwards && performance.now() - visit.plannedAt < REPLAN_MS) return POLL_CONNECTED_MS;
 
   const started = performance.now(), plan = await sendInventory(), planMs = performance.now() - started;

@@ -25,6 +25,7 @@ function countMissing(member, { log, first, last }) {
 const isMissing = (range) => summaries.some((member) => countMissing(member, range));
 const isVital = (chunk) => Boolean(chunk.urgent) || isMissing(parseName(chunk.name));
 const onPlan = (plan) => deleteChunks(plan.drop);
+const mustPostponePlan = () => false;
 const annotateOffer = (offer) => offer;
 const isCargo = (chunk) => chunk.open;
 

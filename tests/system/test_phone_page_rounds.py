@@ -92,11 +92,19 @@ def test_round_size_follows_the_link(page):
 def test_only_the_links_time_shrinks_a_round(page, queued_ms, size):
     page.run("""
       globalThis.task = new Relay();
-      const run = ledgerRounds.run;
-      ledgerRounds.run = (...request) => { performance.now = () => 1e6 + 6000; return run(...request); };
+      const respond = ledgerRounds.run;
+      ledgerRounds.run = (...request) => { performance.now = () => 1e6 + 6000; return respond(...request); };
     """)
     run_round(page, ledger={"parcels": [["name", {"byteLength": 12_000}]], "queued_ms": queued_ms})
     assert page.run("task.roundSize.bytes") == size
+
+
+def test_load_for_walking_waits_for_a_check_unless_the_relay_has_failed(page):
+    page.run("globalThis.task = uplinkTask = new Relay()")
+    for is_checking in (False, True):
+        run_round(page, bar={"checking": is_checking})
+        assert page.run("mustPostponePlan()") is is_checking
+    assert page.run("task.error = new Error('away'); mustPostponePlan()") is False
 
 
 def test_open_check_keeps_the_link_free_and_is_not_paced(page):

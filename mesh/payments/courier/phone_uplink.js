@@ -42,6 +42,9 @@ async function runUplink() {
   }
 }
 
+// Planning a walk's load takes the bar's processor, which the rounds of an online check need first.
+const mustPostponePlan = () => Boolean(uplinkTask?.isChecking && !uplinkTask.error);
+
 const isRelaying = () => Boolean(uplinkTask?.reachesLedger && here?.uplink?.relayed);
 
 // Returns the status that replaces a walk to the ledger, if any. Other zones still need their visits.

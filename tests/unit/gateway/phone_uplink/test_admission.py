@@ -6,7 +6,7 @@ from contextlib import ExitStack
 import pytest
 import trio
 
-from gateway.phone_uplink.admission import REQUESTS_PER_DEVICE_MAX, PhoneAdmission, RateLimited
+from gateway.phone_uplink.admission import OVERALL_BURST_S, REQUESTS_PER_DEVICE_MAX, PhoneAdmission, RateLimited
 
 HONEST = 0
 
@@ -43,7 +43,7 @@ async def test_one_poster_yields_a_tenth_of_the_processor(autojump_clock):
 
 async def test_many_posters_yield_a_quarter_and_only_slow_the_others(autojump_clock):
     used_s = await flood(range(1, 6), round_s=0.5)
-    assert 245 < used_s.total() < 255
+    assert 245 < used_s.total() - OVERALL_BURST_S < 254
     assert used_s[HONEST] > 0.66  # At worst it waits for five rounds and their pauses, which is 10 s.
 
 
@@ -63,6 +63,6 @@ async def test_long_polls_exhaust_only_their_own_device_and_route():
 async def test_request_learns_how_long_it_waited_in_line(autojump_clock):
     admission = PhoneAdmission(trio.current_time)
     async with admission.turn(1) as queued_s:
-        await trio.sleep(1.5)
+        await trio.sleep(2 * OVERALL_BURST_S)
     assert queued_s == 0
-    assert await admission.pay_for_request(2, 0) == pytest.approx(2)
+    assert await admission.pay_for_request(2, 0) == pytest.approx(4 * OVERALL_BURST_S)

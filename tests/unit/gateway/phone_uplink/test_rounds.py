@@ -377,7 +377,7 @@ async def test_check_does_not_wait_while_the_bar_plans_a_walk(festival, monkeypa
     is_planning, may_finish = trio.Event(), threading.Event()
 
     def plan_slowly(device, phone, *rest):
-        if not phone.is_metered:
+        if not phone.is_remote:
             trio.from_thread.run_sync(is_planning.set)
             assert may_finish.wait(DEADLINE_S)
         return plan_visit(device, phone, *rest)
