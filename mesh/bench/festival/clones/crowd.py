@@ -117,6 +117,7 @@ class LiveSales:
         for _, _, commit in self._crowd.take_signed():
             logs[commit.log_id] += commit.entries
         if not logs:
+            await self._ledger.close()  # The ledger would drop an idle connection, and so fail the next upload.
             return
         batches = [OfferedBatch(log_id, len(entries), encode_batch(entries)) for log_id, entries in logs.items()]
         for result in (await self._ledger.post_runs(batches)).outcomes:
