@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -24,8 +24,6 @@ TIMEOUT_S: Final = 1800.0
 """Ends a measurement that hangs. A rebuild at full size on a busy machine must fit."""
 _STATUS_INTERVAL_S: Final = 1.0
 _IDLE_CORE_SHARE: Final = 0.05
-_LOW_PRIORITY: Final = 10
-"""That of the command `nice`."""
 _ORDER: Final = "sale 1.00"
 _OUTCOME: Final = event("green", "red")
 _MEASURING_PARENT: Final = f"""
@@ -65,12 +63,6 @@ class Program:
         status = dict(line.split(":", 1) for line in (proc / "status").read_text().splitlines())
         peak_mb = round(int(status["VmHWM"].split()[0]) * 1024 / 1e6)
         return Usage(ticks / os.sysconf("SC_CLK_TCK"), round(trio.current_time() - self.started_at, 2), peak_mb)
-
-    def lower_priority(self) -> None:
-        """Let the other programs use the cores first. On Linux, each thread has a priority of its own."""
-        for thread in Path("/proc", str(self.child.process.pid), "task").iterdir():
-            with suppress(ProcessLookupError):
-                os.setpriority(os.PRIO_PROCESS, int(thread.name), _LOW_PRIORITY)
 
     async def until(self, matches: LineMatcher, description: str, *, since: int = 0) -> dict[str, Any]:
         """Wait for the first matching event at or after the output line `since`."""

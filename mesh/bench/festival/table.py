@@ -57,6 +57,8 @@ def _connected_zone_lines(row: Row, path: str) -> Iterator[Line]:
     yield Line(row, "  64 kbit/s, 30 sales/s: copy declined, p50 / max", _DECLINE_DELAYS, delay_target)
     yield Line(row, "  duration of that tap", "{decline_tap_s:.1f} s")
     yield Line(row, "  online checks on that link, and the slowest", _CHECKS, check_target)
+    if row is Row.CLONE_TEN_PHONES:
+        yield Line(row, "  the same in all zones at the same time", _CHECKS.replace("{check", "{rush_check"))
     yield Line(row, "  server's share of a core at 3, 30 sales/s", _SERVER_SHARES)
     if is_metered:
         yield Line(row, "  after 3 hours: until every copy is declined", _CATCH_UP, "1 MB")

@@ -22,7 +22,7 @@ _OPTIONS: Final = (
     f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {LOOPBACK}",
     "--ignore-certificate-errors",  # The reverse proxy's is self-signed.
 )
-_WITH_PIPE: Final = ("sh", "-c", 'exec nice "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1', "sh")
+_WITH_PIPE: Final = ("sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1', "sh")
 """The DevTools pipe is on descriptors 3 and 4."""
 _POLL_S: Final = 0.25
 

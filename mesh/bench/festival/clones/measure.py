@@ -1,7 +1,4 @@
-"""Runs the clone rows: a real Server, the crowd's live sales, and real bars at the end of each row's path.
-
-Ten bars and their phones fill two cores. They run at a low priority, because a real server does not wait for them.
-"""
+"""Runs the clone rows: a real Server, the crowd's live sales, and real bars at the end of each row's path."""
 
 from __future__ import annotations
 
@@ -183,7 +180,6 @@ class _Festival:
     async def _open_zone(self, name: str, link: Link, *options: str) -> Zone:
         path = self.programs.directory.device(name)
         bar, watcher = await self.programs.reader(name, *options), StoreWatcher(path)
-        bar.lower_priority()
         await self.nursery.start(watcher.run)
         return Zone(bar, link, watcher, path.with_suffix(".wristband"))
 

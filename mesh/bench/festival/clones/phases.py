@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from itertools import chain, cycle, islice
 from statistics import median
 from typing import Final, TypeVar
 
@@ -100,7 +101,7 @@ class Phases:
         while len(self.sales.settled) == first:  # noqa: ASYNC110 - only on an overloaded machine
             await trio.sleep(1)
         figures = {"busy_server_percent": _core_percent(before, self.server.usage())}
-        return figures | await self._follow_sales(first) | await self._check_online()
+        return figures | await self._follow_sales(first) | await self._check_in_turn() | await self._check_at_once()
 
     async def _follow_sales(self, first: int) -> Figures:
         sales = self.sales.settled[first:]
@@ -121,20 +122,24 @@ class Phases:
             "decline_tap_s": round(max(tap_s for _, tap_s in results), 1),
         }
 
-    async def _check_online(self) -> Figures:
-        async def check(zone: Zone) -> list[tuple[bool, float]]:
-            guests = [self.crowd.take_guest(_CHECKED_MINOR) for _ in range(_CHECKS)]
-            return [await zone.time_sale(guest, _CHECKED_MINOR) for guest in guests]
+    async def _check_in_turn(self) -> Figures:
+        """Make one check after the other, at least one in each zone."""
+        turns = islice(cycle(self.zones), max(_CHECKS, len(self.zones)))
+        return _describe_checks([await self._check(zone) for zone in turns])
 
-        results = await self._in_every_zone(check)
+    async def _check_at_once(self) -> Figures:
+        """Make checks without pause in all zones. Ten bars and their phones then need more than two cores."""
+
+        async def check(zone: Zone) -> list[tuple[bool, float]]:
+            return [await self._check(zone) for _ in range(_CHECKS)]
+
+        results = await self._in_every_zone(check) if len(self.zones) > 1 else None
         if results is None:
             return {}
-        outcomes = [outcome for result in results for outcome in result]
-        return {
-            "checks": len(outcomes),
-            "checks_passed": sum(has_paid for has_paid, _ in outcomes),
-            "check_max_s": round(max(seconds for _, seconds in outcomes), 1),
-        }
+        return {f"rush_{key}": value for key, value in _describe_checks(list(chain(*results))).items()}
+
+    async def _check(self, zone: Zone) -> tuple[bool, float]:
+        return await zone.time_sale(self.crowd.take_guest(_CHECKED_MINOR), _CHECKED_MINOR)
 
     async def _in_every_zone(self, action: Callable[[Zone], Awaitable[_Result]]) -> list[_Result] | None:
         """Run an action in all zones at once. Return the results in any order, or None if one takes too long."""
@@ -152,6 +157,14 @@ class Phases:
 
     def _scaled(self, window_s: int) -> float:
         return max(_WINDOW_S_MIN, self.scale * window_s)
+
+
+def _describe_checks(outcomes: Sequence[tuple[bool, float]]) -> Figures:
+    return {
+        "checks": len(outcomes),
+        "checks_passed": sum(has_paid for has_paid, _ in outcomes),
+        "check_max_s": round(max(seconds for _, seconds in outcomes), 1),
+    }
 
 
 def _core_percent(before: Usage, after: Usage) -> float:
