@@ -60,7 +60,7 @@ async function postToLedger(route, body, signal, processingMs = MOBILE_TIMEOUT_M
 // The figures are rounded up from docs/PERFORMANCE.md.
 function describeDataUse() {
   if (!here?.uplink?.needed) return "";
-  if (here.metered) return _("At this bar, expect about 3 MB an hour, plus its own sales.");
+  if (here.metered) return _("At this bar, expect about 3 MB an hour, and more when it is busy.");
   return _("At this bar, a large event can use 50 MB an hour or more.");
 }
 
