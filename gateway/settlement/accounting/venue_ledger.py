@@ -169,6 +169,10 @@ class VenueLedger:
         """Return the heads of all logs, or as many as fit in one response."""
         return heads_that_fit(self._logs.by_id.values())
 
+    def uploaded_heads(self) -> list[LogHeads]:
+        """Like :meth:`heads`, for the logs that :meth:`totals` counts."""
+        return heads_that_fit(log for log in self._logs.by_id.values() if not is_standings_log(log.genesis))
+
     def manager_heads(self) -> list[LogHeads]:
         """Return the heads of the logs in which managers record decisions, also those of revoked managers."""
         return heads_that_fit(log for log in self._logs.by_id.values() if is_decision_log(log.genesis))

@@ -38,7 +38,7 @@ def ledger_report(ledger: VenueLedger) -> dict[str, object]:
         "balanced": totals.balanced,
         "heads": [
             {"log": log.log_id.hex(), "heads": [{"seq": head.seq, "id": head.id.hex()} for head in log.heads]}
-            for log in ledger.heads()
+            for log in ledger.uploaded_heads()
         ],
         "at_risk_minor": risk.at_risk_minor,
         "lost_minor": risk.lost_minor,

@@ -110,6 +110,7 @@ def test_updates_change_neither_the_ledgers_totals_nor_its_acknowledgements(even
     before = event.ledger.totals(), event.ledger.changes(0, 100).heads, event.ledger.count_uploaded_entries()
     assert event.publish() == 1
     assert (event.ledger.totals(), event.ledger.changes(0, 100).heads, event.ledger.count_uploaded_entries()) == before
+    assert len(event.ledger.uploaded_heads()) == event.ledger.totals().logs == len(event.ledger.heads()) - 1
 
 
 def test_many_wristbands_take_several_entries(event):
