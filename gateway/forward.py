@@ -19,7 +19,8 @@ lost cursor only causes a resend, and several gateways may upload the same entri
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -218,10 +219,18 @@ class Forwarder:
         ]
         for key in stale:
             del self._cursors[key]
+        if not self._ignores_heads:
+            self._drop_cursors_of_lost_forks(heads)
         if is_new_epoch:
             self._refused.clear()
         self._epoch, self._heads = answer.epoch, {} if self._ignores_heads else heads
         return bool(stale)
+
+    def _drop_cursors_of_lost_forks(self, heads: Mapping[bytes, Sequence[Position]]) -> None:
+        """A restore can lose one branch of a fork while another is as long, so that no seq shows the loss."""
+        branches = Counter(log_id for log_id, _ in self._cursors)
+        lost = {log_id for log_id, count in branches.items() if count > max(1, len(heads.get(log_id, ())))}
+        self._cursors = {key: cursor for key, cursor in self._cursors.items() if key[0] not in lost}
 
     def on_listed(self, log_id: bytes, heads: tuple[Position, ...]) -> None:
         """Record the service's new heads of one log, from which a log that arrives later gets its cursor."""
