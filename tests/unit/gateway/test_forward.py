@@ -158,6 +158,19 @@ def test_service_is_resent_exactly_the_entries_that_it_lost(epoch, surviving, lo
     assert restored.stored == service.stored
 
 
+@pytest.mark.parametrize("length", [8, 12])
+def test_lost_branch_is_resent_although_the_other_is_as_long(length):
+    service, restored = Service(), Service()
+    one = chain("a", 12)
+    chains = [one, chain("a", length, branch=1, shared=one, shared_length=5)]
+    forwarder = connected(service)
+    forward_all(forwarder, service, chains)
+    forward_all(connected(restored), restored, [one])
+    forwarder.compared(restored.heads())
+    assert forward_all(forwarder, restored, chains) == length - 5
+    assert restored.stored == service.stored
+
+
 @given(st.integers(1, 60), st.integers(1, 60), st.data())
 def test_both_branches_of_a_fork_arrive_whatever_the_service_held_before(length, other_length, data):
     one = chain("a", length)
