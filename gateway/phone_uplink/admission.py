@@ -23,7 +23,7 @@ DEVICE_SHARE: Final = 0.1
 OVERALL_SHARE: Final = 0.25
 DEVICE_BURST_S: Final = 2.0
 OVERALL_BURST_S: Final = 5.0
-"""Enough for ten zones to make a few online checks at the same time."""
+"""Guests wait for the rounds of online checks, and those of several zones can coincide."""
 REQUESTS_PER_DEVICE_MAX: Final = 4
 """Requests in progress, for each route."""
 _REQUEST_COST_S: Final = 0.005

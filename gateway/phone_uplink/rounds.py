@@ -28,9 +28,18 @@ class GatewayRounds(PhoneServer):
         """Return a value that changes when there is something to download for the phone that has `known_state`."""
         return self._metered_zones.current_state(known_state) or self._changes.current()
 
-    async def run_round(self, request: RoundRequest, fields: dict[str, Json]) -> bytes:
-        """Return the response to `POST /round`, with `fields`."""
-        fields = fields | await self._receive_round(request)
+    def awaits_check(self, request: RoundRequest) -> bool:
+        """Return True if a round has brought the request of an online check, and the ledger has yet to respond."""
+        views = self._device.views
+        with views.changing:
+            for name in request.parcels:
+                seq, subject = views.priority_entries.newest_request(name.log_id) or (-1, b"")
+                if name.first_seq <= seq <= name.last_seq and views.priority_entries.response_to(subject) is None:
+                    return True
+        return False
+
+    async def finish_round(self, request: RoundRequest, fields: dict[str, Json]) -> bytes:
+        """Return the response to a round that :meth:`receive_round` has stored, with `fields`."""
         return await (self._relay(request, fields) if request.challenge else self._deliver(request, fields))
 
     async def _deliver(self, request: RoundRequest, fields: dict[str, Json]) -> bytes:

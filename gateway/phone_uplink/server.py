@@ -14,7 +14,7 @@ import trio
 
 from gateway.phone_uplink.admission import PhoneAdmission, RateLimited, is_turned_on
 from gateway.phone_uplink.rounds import GatewayRounds
-from mesh.courier.rounds import ROUND_CONTENT_TYPE, ROUND_REQUEST_BYTES_MAX, parse_round
+from mesh.courier.rounds import ROUND_CONTENT_TYPE, ROUND_REQUEST_BYTES_MAX, RoundRequest, parse_round
 from mesh.errors import PeerError
 from mesh.payments.courier.passes import BadPass, issue_pass, verify_pass
 from mesh.payments.service.program import Program
@@ -27,6 +27,9 @@ from mesh.web.server import serve_client
 
 WAIT_S: Final = 50.0
 _WAIT_POLL_S: Final = 0.2
+CHECK_WAIT_S: Final = 3.0
+"""After this, a round leaves without its check's response, in time for a later round to fetch it."""
+_CHECK_POLL_S: Final = 0.05
 _CONNECTIONS_MAX: Final = 128
 _BODY_BYTES_MAX: Final = {("GET", "/wait"): 0, ("POST", "/wait"): 64, ("POST", "/round"): ROUND_REQUEST_BYTES_MAX}
 # Any origin will do, because the pass is not a cookie. Phones pay for each further header.
@@ -102,11 +105,12 @@ class UplinkServer:
     async def _respond(self, connection: _Connection, request: Request) -> Response:
         if request.path == "/wait":
             return await self._wait(request.body.decode("latin-1"))
-        async with self._admission.turn(self._authenticate(request)) as queued_s:
-            try:
-                return await self._run_round(request.body, connection.queued_s + queued_s)
-            except PeerError as error:
-                return _refuse(HTTPStatus.BAD_REQUEST, str(error))
+        try:
+            return await self._run_round(self._authenticate(request), request.body, connection.queued_s)
+        except RateLimited:
+            raise  # `_admit` responds with 429.
+        except PeerError as error:
+            return _refuse(HTTPStatus.BAD_REQUEST, str(error))
 
     async def _wait(self, known_state: str) -> Response:
         with trio.move_on_after(WAIT_S):
@@ -116,12 +120,31 @@ class UplinkServer:
         fields = self._describe() | {"venue": self._device.root.venue_id.hex(), "state": state}
         return Response(HTTPStatus.OK, JSON, json.dumps(fields).encode("ascii"), headers=_HEADERS)
 
-    async def _run_round(self, body: bytes, queued_s: float) -> Response:
-        request = await trio.to_thread.run_sync(parse_round, body)
-        fields = self._describe() | {"queued_ms": round(1000 * queued_s)}
+    async def _run_round(self, serial: int, body: bytes, queued_s: float) -> Response:
+        async with self._admission.turn(serial) as first_wait_s:
+            queued_s += first_wait_s
+            request = await trio.to_thread.run_sync(parse_round, body)
+            received = await self._rounds.receive_round(request)
+            if not (request.challenge and self._describe()["forwards"] and self._rounds.awaits_check(request)):
+                return await self._finish_round(request, received, queued_s)
+        # The ledger responds sooner than the phone could poll and make another round. Other phones go on meanwhile.
+        queued_s += await self._wait_for_check(request)
+        async with self._admission.turn(serial) as second_wait_s:
+            return await self._finish_round(request, received, queued_s + second_wait_s)
+
+    async def _wait_for_check(self, request: RoundRequest) -> float:
+        """Wait briefly for the response to a round's online check, and return the seconds that took."""
+        started_s = trio.current_time()
+        with trio.move_on_after(CHECK_WAIT_S):
+            while self._rounds.awaits_check(request):  # noqa: ASYNC110  (no change is signalled)
+                await trio.sleep(_CHECK_POLL_S)
+        return trio.current_time() - started_s
+
+    async def _finish_round(self, request: RoundRequest, received: dict[str, Json], queued_s: float) -> Response:
+        fields = self._describe() | received | {"queued_ms": round(1000 * queued_s)}
         if request.challenge and fields["forwards"]:
             fields["proof"] = issue_pass(self._device.identity, request.challenge)
-        body = await self._rounds.run_round(request, fields)
+        body = await self._rounds.finish_round(request, fields)
         return Response(HTTPStatus.OK, ROUND_CONTENT_TYPE, body, headers=_HEADERS)
 
     def _describe(self) -> dict[str, Json]:

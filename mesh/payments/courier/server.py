@@ -240,7 +240,7 @@ class PhoneServer(Endpoints):
 
     async def _run_bar_round(self, request: RoundRequest) -> bytes:
         """Return a bar's response to `POST /round`."""
-        fields = await self._receive_round(request)
+        fields = await self.receive_round(request)
         # The state is older than the plan, so that no change goes unnoticed.
         fields["state"] = self._bar_state()
         logs = await self.chunks.snapshot()
@@ -252,7 +252,7 @@ class PhoneServer(Endpoints):
         plan, progress = await self._plan_relay(logs, inventory)
         return await self._encode_round(request, fields | progress, plan, await self._summarise(logs))
 
-    async def _receive_round(self, request: RoundRequest) -> dict[str, Json]:
+    async def receive_round(self, request: RoundRequest) -> dict[str, Json]:
         """Store a round's parcels and summaries, and return the response's fields about them."""
         rejected: list[Json] = []
         for name, parcel in request.parcels.items():

@@ -1,6 +1,7 @@
 """A phone's mobile data follows the zone that it serves, and nothing that a guest waits for queues behind bulk."""
 
 import json
+import math
 import threading
 from functools import partial
 
@@ -113,6 +114,7 @@ class Festival:
 @pytest.fixture
 async def festival(request, tmp_path, monkeypatch):
     monkeypatch.setattr(server, "WAIT_S", 0)  # A long poll then returns the present state.
+    monkeypatch.setattr(server, "CHECK_WAIT_S", 0)
     office = await Office(tmp_path / "office").create("bar")
     await change_settings(office.directory, SettingsChange(typed={"phone_uplink": "example.org"}))
     await office.enrol("gateway", Role.GATEWAY)
@@ -351,6 +353,29 @@ async def test_check_overtakes_a_backlog_in_both_directions(festival):
     assert len(down["parcels"]) == 2, "the response, and one standing update"
     assert festival.bar.device.views.checks.answer(*GUEST).verdict is CheckVerdict.ALLOWED
     assert not (await festival.event.near.run())["checking"]
+
+
+@metered_or_not
+async def test_check_is_answered_in_the_round_that_brings_it_and_holds_up_no_other_phone(festival, monkeypatch):
+    monkeypatch.setattr(server, "CHECK_WAIT_S", math.inf)
+    await festival.request_check()
+    control_log = await festival.bar.device.open_lane(Lane.CONTROL)
+    with trio.fail_after(DEADLINE_S):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(festival.relay)
+            while not festival.gateway.device.views.priority_entries.newest_request(control_log):
+                await Rounds(festival.event.public).run(challenge="00")
+            await Rounds(festival.event.public).run(challenge="00")
+            festival.answer_check()
+    assert festival.bar.device.views.checks.answer(*GUEST).verdict is CheckVerdict.ALLOWED
+
+
+async def test_check_does_not_wait_for_a_ledger_that_is_down(festival, monkeypatch):
+    monkeypatch.setattr(server, "CHECK_WAIT_S", math.inf)
+    festival.gateway.device.uplinks.clear()
+    await festival.request_check()
+    with trio.fail_after(DEADLINE_S):
+        assert not (await festival.relay())["forwards"]
 
 
 @metered_or_not
