@@ -22,7 +22,8 @@ const failureStatus = () => ({ word: _("Sync failed"), say: sentences(_("Stay he
 function syncStatus() {
   // A round lists all uploads, but only the next downloads.
   const isCounted = transfers[0]?.direction === "upload" || (transfers.length && !visit.hasMore);
-  const remaining = isCounted && _("About {size} MB left.", { size: megabytes(transfers) });
+  const size = megabytes(transfers);
+  const remaining = isCounted && Number(size) > 0 && _("About {size} MB left.", { size });
   return { word: _("Syncing: stay here"), sum: "", say: sentences(_("Exchanging updates with {place}.", { place: here.place }), remaining) };
 }
 

@@ -104,19 +104,20 @@ def _mesh(status: StatusDocument) -> Iterator[str]:
         authors = truncate(", ".join(item["devices"]), _SOURCES_CHARS)
         yield f"Phone {item['phone'][:4]} picked up sales from {authors} {age} ago"
     for item in status.get("upstreams") or ():
-        yield from _upstream(item)
+        yield from _upstream(item, is_relayed=bool(status.get("relayed")))
     yield from _unfinished(status.get("stopped", _NO_STOPPED_READERS))
     yield from _money_at_risk(status["own"], running=status["running"])
     if "fiscal" in status:
         yield _fiscal(status["fiscal"])
 
 
-def _upstream(item: StatusDocument) -> Iterator[str]:
+def _upstream(item: StatusDocument, *, is_relayed: bool) -> Iterator[str]:
     refused = f", {len(item['refused'])} refused" if item["refused"] else ""
     if (carrier := item.get("standby")) is not None:
         yield f"Upstream on standby{carrier and f' for {printable(carrier)}'}: {item['upstream']}"
         return
-    state = "" if item["reached"] else " NOT REACHED"
+    unreached = " not reached directly" if is_relayed else " NOT REACHED"
+    state = "" if item["reached"] else unreached
     yield f"Upstream{state}: {item['remaining']:,} to upload{refused}, {item['upstream']}"
     if item.get("trouble"):
         yield from _wrapped("  ", item["trouble"])

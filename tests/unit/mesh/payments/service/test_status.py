@@ -398,6 +398,13 @@ def test_device_without_peers_is_not_called_up_to_date():
 # -- The command ---------------------------------------------------------------------------------------------------
 
 
+def test_relayed_bar_is_not_called_both_connected_and_unreached():
+    upstream = {"upstream": "https://example.org", "reached": False, "remaining": 0, "refused": []}
+    for is_relayed in (False, True):
+        text = "\n".join(format_status(NIGHT | {"relayed": is_relayed, "upstreams": [upstream]}))
+        assert ("NOT REACHED" in text) is not is_relayed
+
+
 def run_status(*arguments):
     result = CliRunner().invoke(main, ["status", *map(str, arguments)])
     return result.exit_code, " ".join(result.output.split())
