@@ -128,3 +128,38 @@ def test_metered_till_does_not_reissue_what_was_spent_at_another_site(tmp_path):
         run_ok(WRISTBAND, "new", tmp_path / "band")
         outcome = till.tap(f"reissue {lost}")
         assert (outcome["event"], outcome["reason"]) == ("red", "not_in_the_books")
+
+
+def test_metered_zone_needs_no_courier_for_a_replaced_or_copied_wristband(tmp_path):
+    def night():
+        return json.loads(run(TAPMESH, "night", till.directory, "--json").stdout)
+
+    def lacking():
+        backlogs = night()["backlogs"]
+        return {backlog["zone"]: sorted(update["type"] for update in backlog["updates"]) for backlog in backlogs}
+
+    office = create_office(tmp_path / "office")
+    with ExitStack() as stack:
+        service = stack.enter_context(start_settlement(enrol(office, "ledger", "settlement")))
+        till, truck, bar = (Reader(enrol(office, name, "reader", "till"), stack) for name in ("Till", "Truck", "Bar"))
+        upstream = f"--upstream={service.until('ready')['address']}"
+        till.start(upstream, "--zone=main")
+        bar.start(upstream, "--zone=beach", "--metered")
+        truck.start("--zone=main")
+        for image in ("lost", "new", "original"):
+            run_ok(WRISTBAND, "new", tmp_path / image)
+        eventually(lambda: "beach" in {device["presence"]["zone"] for device in night()["devices"]})
+        bar.program.kill()
+
+        lost = till.tap("topup 50", "lost")["card"]
+        assert till.tap(f"reissue {lost}", "new")["event"] == "green"
+        assert till.tap("topup 50", "original")["event"] == "green"
+        shutil.copy(tmp_path / "original", tmp_path / "copy")
+        assert till.tap("sale 5", "original")["event"] == truck.tap("sale 5", "copy")["event"] == "green"
+        truck.program.kill()
+        truck.start(upstream, "--zone=main")
+        eventually(lambda: lacking() == {"beach": ["block", "reissue"]})
+
+        bar.start(upstream, "--zone=beach", "--metered")
+        eventually(lambda: lacking() == {})
+        assert [bar.tap("sale 1", image)["event"] for image in ("lost", "copy")] == ["red", "red"]

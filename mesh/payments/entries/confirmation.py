@@ -33,6 +33,11 @@ def access_point_id(telemetry_log_id: bytes) -> int:
     return int.from_bytes(hashlib.sha256(b"tapmesh/access-point/" + telemetry_log_id).digest()[:UPDATE_ID_BYTES])
 
 
+def standing_id(row: bytes) -> int:
+    """Return the id that a register confirms when this row of a standing update makes it decline a wristband."""
+    return int.from_bytes(hashlib.sha256(b"tapmesh/standing/" + row).digest()[:UPDATE_ID_BYTES])
+
+
 def pack_ids(ids: Iterable[int]) -> bytes:
     return b"".join(update_id.to_bytes(UPDATE_ID_BYTES) for update_id in sorted(ids))
 

@@ -12,8 +12,8 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.limits import CONFIRMATION_DEVICES_MAX, CONFIRMATION_UPDATES_MAX
 from mesh.payments.device.heartbeat_schedule import QUOTA_SHARE_MAX
-from mesh.payments.entries.confirmation import access_point_id, encode_confirmation
-from mesh.payments.entries.wristband_record import key_id
+from mesh.payments.entries.confirmation import access_point_id, encode_confirmation, standing_id
+from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES, key_id
 from mesh.payments.running.device import Device
 from mesh.payments.running.notices import TicketLoadedTwice
 from mesh.payments.service.heartbeats import append_telemetry
@@ -69,23 +69,31 @@ def _access_point_ids(device: Device) -> set[int]:
     return {own_id for own_id in ids if not views.confirmations.has_confirmed(device.certificate, own_id)}
 
 
+def _standing_ids(device: Device, updates: Sequence[UrgentUpdate]) -> set[int]:
+    """Return the ids of the standings by which the device declines wristbands whose taps it lacks."""
+    known = {update.card for update in updates if update.standing_id is not None}
+    return {standing_id(row) for row in device.views.standings.blocking_rows() if row[:WRISTBAND_ID_BYTES] not in known}
+
+
 async def confirm_updates(device: Device, updates: Sequence[UrgentUpdate]) -> None:
     """Append a CONFIRMATION entry if it says something new. Peers are included, because older releases write none.
 
-    It covers the urgent `updates` and the lists. Wristband keys are confirmed only by the device that decrypted them.
+    It covers the urgent `updates` and the lists. A device confirms wristband keys and standings only for itself: a peer
+    that stores their entries may be unable to read them.
     """
     with device.views.changing:
-        keys = device.chip_keyring.confirmation_ids()
+        understood = device.chip_keyring.confirmation_ids() | _standing_ids(device, updates)
         announcements = _access_point_ids(device)
         updates = [*updates, *device.views.list_updates.current()]
     is_revoked = device.certificate.serial in device.trust.revocations
-    if not (updates or keys or announcements) or is_revoked or device.usage(Lane.TELEMETRY).share >= QUOTA_SHARE_MAX:
+    has_ids = updates or understood or announcements
+    if not has_ids or is_revoked or device.usage(Lane.TELEMETRY).share >= QUOTA_SHARE_MAX:
         return
     own, update_ids = key_id(device.certificate.log_key), {update.id for update in updates}
     peers = [bar for bar in (key_id(bar.log_key) for bar in bars_in_sync(device)) if bar != own]
     with device.views.changing:
         unconfirmed = device.views.confirmations.unconfirmed
-        own_ids = update_ids | keys if device.certificate.roles & SELLING else set()
+        own_ids = update_ids | understood if device.certificate.roles & SELLING else set()
         new = unconfirmed(own_ids | announcements, [own])
         new |= unconfirmed(update_ids, peers)
     if new:

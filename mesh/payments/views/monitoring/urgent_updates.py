@@ -18,7 +18,7 @@ from mesh.core.fork import check_fork_proof
 from mesh.core.kinds import Kind, Role
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.payments.entries.confirmation import UPDATE_ID_BYTES
+from mesh.payments.entries.confirmation import UPDATE_ID_BYTES, standing_id
 from mesh.payments.entries.fields import BODY, KIND, SEQ
 from mesh.payments.entries.tap_body import decode_abort
 from mesh.payments.entries.tap_validation import TapValidation, VoidOrReissue
@@ -28,6 +28,7 @@ from mesh.payments.views.tickets.credit import SignedLoad
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.blocks import BlocksView
 from mesh.payments.views.wristbands.decisions import blocking_conflicts
+from mesh.payments.views.wristbands.outdated import derive_blocked_standing
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.view import WristbandsView
 
@@ -63,6 +64,8 @@ class UrgentUpdate:
     card: bytes | None = None
     """The wristband that it blocks."""
     ticket: bytes | None = None
+    standing_id: int | None = None
+    """The id of the standing update that has the same effect at a register as the entries."""
 
     @property
     def is_urgent(self) -> bool:
@@ -167,13 +170,16 @@ class UrgentUpdatesView:
 
     def evaluate(self, card: bytes) -> None:
         account, taps = self._cards.account(card), [tap for tap, _ in self._cards.taps(card)]
+        blocking = blocking_conflicts(account)
+        substitute = standing_id(card + derive_blocked_standing(blocking).encode())
 
         def update(type_: UpdateType, fact: bytes, evidence: Iterable[Transaction]) -> UrgentUpdate:
             entries = {(self._cards.ref(card, tap).log_id, tap.seq) for tap in evidence}
-            return UrgentUpdate(int.from_bytes(update_key(type_, card + fact)), type_, tuple(sorted(entries)), card)
+            update_id = int.from_bytes(update_key(type_, card + fact))
+            return UrgentUpdate(update_id, type_, tuple(sorted(entries)), card, standing_id=substitute)
 
         updates = [update(UpdateType.REISSUE, tap.entry_id, [tap]) for tap in outgoing_reissues(account)]
-        for fork in blocking_conflicts(account):
+        for fork in blocking:
             proof = [tap for tap in fork.facts if tap in account.counted and tap.consumed == fork.consumed]
             # Without two valid taps of one record, only the wristband's whole history shows the fork.
             updates.append(update(UpdateType.BLOCK, fork.consumed, proof if len(proof) > 1 else taps))

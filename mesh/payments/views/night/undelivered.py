@@ -1,6 +1,8 @@
 """The zones and bars that are not known to have an urgent update. Phones and the night report share these rules.
 
 * Only *open* bars count: those that may still sell in the newest night.
+* A bar needs no taps of a replaced or copied wristband if a standing update already makes it decline that. A metered
+  zone never gets those taps.
 * A zone lacks an update while none of its open bars is known to have it. After that, its network does the rest.
 * A bar whose zone is unknown may be in any configured zone of which no bar is known.
 """
@@ -133,10 +135,13 @@ def _find_among(
     lost_ids = {update.id for update in updates if update.type is UpdateType.LOST}
     upgraded = {bar.serial: bar for bar in bars if not ignores_blocks(views, bar)}
     lacking: defaultdict[int, list[DeviceCertificate]] = defaultdict(list)
-    for bar, update_ids in views.confirmations.unconfirmed({update.id for update in updates}, asked).items():
+    standing_ids = {update.id: update.standing_id for update in updates}
+    for bar, update_ids in views.confirmations.unconfirmed(standing_ids.keys(), asked).items():
         needed_ids = update_ids if asked[bar].serial in upgraded else update_ids - lost_ids
         for update_id in needed_ids:
-            lacking[update_id].append(asked[bar])
+            standing_id = standing_ids[update_id]
+            if standing_id is None or not views.confirmations.has_confirmed(asked[bar], standing_id):
+                lacking[update_id].append(asked[bar])
 
     config, members = views.venue.document(), _count_by_zone(bars, zones)
     upgraded_members = _count_by_zone(upgraded.values(), zones)

@@ -13,11 +13,12 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.core.tables import Table, Tables
 from mesh.errors import PeerError
-from mesh.payments.entries.standings import Standing, decode_standing, decode_standing_update
-from mesh.payments.entries.wristband_record import WRISTBAND_ID_BYTES, key_id
+from mesh.payments.entries.standings import Standing, StandingState, decode_standing, decode_standing_update
+from mesh.payments.entries.wristband_record import KEY_ID_BYTES, WRISTBAND_ID_BYTES, key_id
 from mesh.replication.trust import TrustView
 
 _NUMBER_BYTES: Final = 8
+_BLOCKING_STATES: Final = frozenset({StandingState.REPLACED, StandingState.HELD})
 
 
 class StandingsView:
@@ -30,6 +31,8 @@ class StandingsView:
         """The number and the encoded standing, by wristband id and the service's key id. The greatest is the latest."""
         self._numbers: Table[int] = tables.open("standing numbers", cached=True)
         """The highest number, by the service's key id."""
+        self._blocking: Table[bool] = tables.open("blocking standings")
+        """Each row that blocks a whole wristband, followed by the service's key id. Later rows remove none."""
         self._services: dict[int, bytes] = {}
         """Key ids by serial."""
 
@@ -55,6 +58,8 @@ class StandingsView:
             # Most updates arrive in order. They read nothing from the checkpoint, and so do not delay a tap.
             if is_newest or value > (self._latest.get(key) or b""):
                 self._latest[key] = value
+            if row[WRISTBAND_ID_BYTES] in _BLOCKING_STATES:
+                self._blocking[row + service] = True
 
     def highest_number(self, service: DeviceCertificate) -> int:
         """Return the number of a service's latest update, or 0."""
@@ -69,6 +74,11 @@ class StandingsView:
         """Return a wristband's standing according to each unrevoked service."""
         serials = (serial for serial in sorted(self._services) if serial not in self._trust.revocations)
         return [self.published_by(serial, card) for serial in serials]
+
+    def blocking_rows(self) -> list[bytes]:
+        """Return each row with which an unrevoked service has ever called a wristband replaced or blocked."""
+        services = {service for serial, service in self._services.items() if serial not in self._trust.revocations}
+        return [key[:-KEY_ID_BYTES] for key in self._blocking if key[-KEY_ID_BYTES:] in services]
 
     def wristbands(self) -> set[bytes]:
         """Return the ids of the wristbands that any update names."""

@@ -34,11 +34,8 @@ def derive_standing(
         taps: The part of its history that counts against a record (:func:`.uncorroborated.corroborated_history`).
         read: Called only if the history has a gap or a fork.
     """
-    if blocking:
-        forked = blocking[0].consumed or BLANK  # Two reissues of one account need not have consumed the same record.
-        return Standing(StandingState.HELD, record=forked[:RECORD_PREFIX_BYTES])
-    if any(tap.operation == MOVED_AWAY for tap in taps):
-        return Standing(StandingState.REPLACED)
+    if blocking or any(tap.operation == MOVED_AWAY for tap in taps):
+        return derive_blocked_standing(blocking)
     rejected = rejected_records(account)
     chain = _follow_chain([tap for tap in taps if tap.written not in rejected], read)
     passed = {tap.consumed for tap in chain}
@@ -55,6 +52,14 @@ def derive_standing(
     current = chain[-1].written if chain else BLANK
     newest_spent = tuple(spent)[-STANDING_SPENT_MAX:]
     return Standing(StandingState.CURRENT, len(chain), current[:RECORD_PREFIX_BYTES], newest_spent)
+
+
+def derive_blocked_standing(blocking: Sequence[ConflictBranches]) -> Standing:
+    """Return the standing of a wristband that these double spends block, or else that was replaced."""
+    if not blocking:
+        return Standing(StandingState.REPLACED)
+    forked = blocking[0].consumed or BLANK  # Two reissues of one account need not have consumed the same record.
+    return Standing(StandingState.HELD, record=forked[:RECORD_PREFIX_BYTES])
 
 
 def _follow_chain(taps: Sequence[Transaction], read: ReadRecords) -> list[Transaction]:

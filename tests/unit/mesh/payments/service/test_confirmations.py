@@ -2,14 +2,20 @@
 
 from types import SimpleNamespace
 
+import pytest
 import trio
 
+from mesh.core.chain import parse_genesis
 from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.log_flags import LogFlag
+from mesh.payments.entries.confirmation import standing_id
+from mesh.payments.entries.standings import Standing, StandingState, StandingUpdate
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.device import open_device
-from mesh.payments.service.confirmations import run_confirmations
+from mesh.payments.service.confirmations import confirm_updates, run_confirmations
 from tests.support.devices.checkpoints import run_virtually, runtime
-from tests.support.factory import Venue
+from tests.support.factory import LogWriter, Venue
+from tests.support.replication.network import runs_of
 
 VENUE = Venue()
 BAR, PEER, LAGGING, STOLEN = (VENUE.device(name, Role.READER) for name in ("bar", "peer", "lagging", "stolen"))
@@ -38,5 +44,31 @@ def test_device_confirms_once_for_itself_and_for_each_peer_that_is_in_sync(tmp_p
             tasks.cancel_scope.cancel()
         async with open_device(directory, surroundings=runtime(10**6)) as restarted:
             assert unconfirmed(restarted) == []
+
+    run_virtually(scenario)
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_device_confirms_the_blocking_standings_of_an_unrevoked_ledger_only_for_itself(tmp_path, is_revoked):
+    ledger = VENUE.device("ledger", Role.SETTLEMENT)
+    rows = [bytes([state]) * 8 + Standing(state).encode() for state in StandingState]
+    log = LogWriter(ledger, Lane.CONTROL, flags=LogFlag.STANDINGS)
+    log.append(Kind.STANDINGS, StandingUpdate(1, rows).encode())
+
+    async def scenario():
+        directory = BAR.write_directory(tmp_path / "bar")
+        async with open_device(directory, surroundings=runtime(10**6)) as device:
+            peers = [SimpleNamespace(peer=PEER.certificate, in_step=True)]
+            device.node.status = lambda now_s: SimpleNamespace(peers=peers)
+            for batch in runs_of(log, 0):
+                device.views.fold(batch, parse_genesis(log.entries[0], VENUE.root), None)
+            if is_revoked:
+                await device.append(Lane.CONTROL, Kind.REVOCATION, VENUE.revocation(ledger))
+            await confirm_updates(device, [])
+            own, peer = (key_id(bar.certificate.log_key) for bar in (BAR, PEER))
+            current, *blocking = map(standing_id, rows)
+            every_id = {current, *blocking}
+            unconfirmed = device.views.confirmations.unconfirmed(every_id, [own, peer])
+            assert unconfirmed == {own: every_id if is_revoked else {current}, peer: every_id}
 
     run_virtually(scenario)

@@ -9,10 +9,11 @@ from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.revocation import parse_revocation
 from mesh.payments.entries.case_decision import CaseAction, CaseDecision
-from mesh.payments.entries.confirmation import encode_confirmation
+from mesh.payments.entries.confirmation import encode_confirmation, standing_id
 from mesh.payments.entries.heartbeat import Heartbeat
 from mesh.payments.entries.night import EVERY_NIGHT, CloseBody, WriteOffBody
 from mesh.payments.entries.night_mark import NightEvent, NightMark
+from mesh.payments.entries.standings import Standing, StandingState
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.views.config.automerge_document import make_initial_change
 from mesh.payments.views.device_views import DeviceViews
@@ -177,6 +178,30 @@ def test_zone_lacks_an_update_until_one_of_its_bars_is_confirmed():
     assert event.lacking() == ((), ["truck"])
     event.confirm(FOREST, TRUCK)
     assert event.lacking() == ((), [])
+
+
+@pytest.mark.parametrize("type_", [UpdateType.BLOCK, UpdateType.REISSUE])
+def test_bar_that_declines_a_wristband_by_its_standing_needs_no_taps(type_):
+    def confirm(author, bar, standing):
+        ids = [standing_id(event.wristband.card + standing.encode())]
+        body = encode_confirmation({key_id(bar.certificate.log_key): ids})
+        event.log(author, Lane.TELEMETRY).append(Kind.CONFIRMATION, body)
+
+    event = Event()
+    if type_ is UpdateType.BLOCK:
+        event.spend_twice()
+        event.updates()
+        (fork,) = event.views.cards.account(event.wristband.card).conflicts
+        standing = Standing(StandingState.HELD, record=fork.consumed[:2])
+    else:
+        standing = Standing(StandingState.REPLACED)
+        Wristband(VENUE, 2).reissue(event.log(TILL), event.wristband, 5000)
+    event.confirm(TILL)
+    confirm(FOREST, FOREST, Standing(StandingState.HELD, record=b"an"))  # of an earlier double spend
+    confirm(FOREST, TRUCK, standing)
+    assert event.lacking(type_) == (("forêt",), ["forest bar", "truck"])
+    confirm(FOREST, FOREST, standing)
+    assert event.lacking(type_) == ((), ["truck"])
 
 
 def test_revoked_device_needs_no_update_and_confirms_none():
