@@ -11,6 +11,7 @@ from mesh.office.manager import as_manager
 from mesh.office.payouts.planning import event_config
 from mesh.payments.views.config.override_pin import replacement_pin
 from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.wristbands.use_after_block import find_use_after_block
 
 routes = Routes()
 
@@ -19,10 +20,10 @@ def describe_block(views: DeviceViews, wristband: bytes) -> dict[str, object] | 
     """Return what `wristband_block.html` shows, or None if the wristband was never reported lost."""
     if not views.blocks.was_reported(wristband, views.cards):
         return None
-    in_force = views.blocks.in_force(wristband, views.cards)
-    blocked_ms = min((block.blocked_ms for block in in_force), default=None)
+    blocked_ms = views.blocks.blocked_ms(wristband, views.cards)
     return {
         "blocked_ms": blocked_ms,
+        "has_undecided_use": any(use.undecided for use in find_use_after_block(views.cards, wristband, blocked_ms)),
         "delivery": find_delivery(views, wristband),
         "pin": None if blocked_ms is None else replacement_pin(event_config(views).card_id_key, wristband, blocked_ms),
     }

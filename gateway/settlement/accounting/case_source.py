@@ -36,6 +36,9 @@ class LedgerCases:
     def has_gaps(self, card: bytes) -> bool:
         return self._accounts.history(card)[1].has_holes
 
+    def blocked_ms(self, card: bytes) -> None:
+        """No balance depends on a block, and the ledger drafts no decisions."""
+
     def genesis(self, log: int) -> Genesis:
         return self._geneses[log]
 

@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from gateway.settlement.accounting.takings import PlacedAdjustment
 from gateway.settlement.reports.sellers import Sellers
+from mesh.office.closing.cases import unreimbursed_after_blocks
 from mesh.office.closing.untrusted_sales import withheld_sales_minor
 from mesh.office.traders.lost_tills import LostTill
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
@@ -28,6 +29,7 @@ class Risk(StrEnum):
     REPLACEMENTS = "replacements"
     ALLOWANCES = "allowances"
     CASH_PAYOUTS = "cash_payouts"
+    BLOCKS = "blocks"
     REJECTED = "rejected"
     GUESSED = "guessed"
     CORRECTIONS = "corrections"
@@ -52,6 +54,7 @@ def find_risks(
         Risk.REPLACEMENTS: unpaid[Risk.REPLACEMENTS],
         Risk.ALLOWANCES: unpaid[Risk.ALLOWANCES],
         Risk.CASH_PAYOUTS: sum(charged_cash_minor(cards, card) for card in cards.case_candidates()),
+        Risk.BLOCKS: sum(unreimbursed_after_blocks(holdings).values()),
         Risk.REJECTED: sum(taps.rejected_minor(posted) for taps, posted in decided) + withheld_sales_minor(holdings),
         Risk.GUESSED: sum(abs(posted.sales_minor) for taps, posted in decided if taps.is_party_guessed),
         Risk.CORRECTIONS: cancelled_as_repeats_minor(holdings.views),

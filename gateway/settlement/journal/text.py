@@ -37,6 +37,7 @@ _RISK_LABELS: Final = {
     Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
     Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
     Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
+    Risk.BLOCKS: "Spent after a block and not reimbursed, if a finder spent it",
     Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
     Risk.GUESSED: "Sales and refunds whose seller is a guess",
     Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",

@@ -1,12 +1,27 @@
-"""The closing's rows for replaced and cloned wristbands (spec/cases.md, "Standard outcomes")."""
+"""The closing's rows for blocked, replaced and cloned wristbands (spec/cases.md, "Standard outcomes").
+
+Each row is a question of the case page with its preselected answer, so both ways sign the same entries. The logs cannot
+say who held a wristband, so the answers follow what the venue was told, and when:
+
+* Until a block or a replacement, spending is the guest's.
+* After it, the venue bears purchases. The guest bears cash, which is named as a risk.
+* Of a clone's histories, none is known to be the guest's. What is left after all of them is paid, and one further
+  decision reimburses the rest or refuses to.
+
+Suppose that a guest with 100.00 buys for 20.00 at a bar that is offline, and loses the wristband. A till moves 100.00
+to a new one, and a finder then buys for 30.00 and takes 50.00 in cash. The row charges the new wristband 70.00. It
+costs the venue 30.00, and may cost 50.00 more.
+"""
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import Final
 
 from mesh.core.kinds import Kind, Operation
+from mesh.core.text import format_list
 from mesh.office.cases import case_entries
 from mesh.office.closing.outcome import OPEN, Answers, Outcome
 from mesh.office.payouts.planning import event_config
@@ -21,10 +36,14 @@ from mesh.payments.views.wristbands.charges import ChargeDraft
 from mesh.payments.views.wristbands.late_cash import cash_in_charge_minor, charged_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
+from mesh.payments.views.wristbands.reimbursements import gross_debit
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
 from mesh.payments.views.wristbands.replacements import paid_again, replacements, with_successors
 from mesh.payments.views.wristbands.resolution import CannotResolve
+from mesh.payments.views.wristbands.use_after_block import UseAfterBlock, unreimbursed_after_block_minor
 from mesh.progress import track
+
+_REGISTERS_SHOWN: Final = 3
 
 
 def case_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
@@ -32,10 +51,18 @@ def case_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
     cards = holdings.views.cards
     drafter = _CaseDrafter(holdings, answers)
     # A charge passes along a guest's wristbands, so the oldest comes first.
-    candidates = sorted(cards.case_candidates(), key=lambda card: (len(cards.predecessors(card)), card))
+    in_doubt = {*cards.case_candidates(), *holdings.views.blocks.all_blocked(cards)}
+    candidates = sorted(in_doubt, key=lambda card: (len(cards.predecessors(card)), card))
     for card in track(candidates, "Checking cases"):
         yield from drafter.undo_repeated_reissue(card)
         yield from drafter.answer_questions(card)
+
+
+def unreimbursed_after_blocks(holdings: Holdings) -> dict[bytes, int]:
+    """Return what the owner of each blocked wristband still bears of the spending since."""
+    cards = holdings.views.cards
+    blocked = holdings.views.blocks.all_blocked(cards)
+    return {card: unreimbursed_after_block_minor(cards, card, blocked_ms) for card, blocked_ms in blocked.items()}
 
 
 class _CaseDrafter:
@@ -92,7 +119,9 @@ class _CaseDrafter:
         """Return a question's row, without its effect."""
         money = self._config.currency.format
         detail = "Its balance changed after it was replaced."
-        if question.case is not None:
+        if question.use is not None:
+            detail = self._describe_block(question.use)
+        elif question.case is not None:
             branches = (
                 f"{money(branch.spent_minor)} {_describe_use(branch)} at {branch.taps[0].device}"
                 for branch in question.case.branches
@@ -107,6 +136,15 @@ class _CaseDrafter:
             chosen=self._choose(question),
             entries=(),
         )
+
+    def _describe_block(self, use: UseAfterBlock) -> str:
+        money = self._config.currency.format
+        registers = sorted({self._source.genesis(tap.log).certificate.name for tap in use.undecided})
+        places = format_list(registers, _REGISTERS_SHOWN)
+        text = f"{money(gross_debit(use.undecided))} was spent at {places} after it was blocked as lost."
+        if use.cash_minor:
+            text += f" That includes {money(use.cash_minor)} in cash."
+        return f"{text} At most {money(self._config.caps.copy_minor)} is reimbursed."
 
     def undo_repeated_reissue(self, card: bytes) -> Iterator[Outcome]:
         """Cover the first replacement's overdraft with the money that an older till moved to a second one."""

@@ -6,6 +6,7 @@ is drafted, because outcomes depend on each other: a lost reader's sale can open
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -16,7 +17,7 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.messages import join
 from mesh.office.adjustments.plan import CannotAdjust
-from mesh.office.closing.cases import case_outcomes
+from mesh.office.closing.cases import case_outcomes, unreimbursed_after_blocks
 from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
 from mesh.office.closing.outcome import OPEN, Answers, Outcome
 from mesh.office.closing.taps import interrupted_tap_outcomes, missing_tap_outcomes
@@ -120,7 +121,7 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
         if planner.entry_count == drafted:
             break
     deferred = unreimbursed_clones(HeldCases(holdings))
-    outcomes = planner.finish(deferred)
+    outcomes = planner.finish(Counter(deferred) + Counter(unreimbursed_after_blocks(holdings)))
     suspects = {serial for outcome in outcomes for serial in outcome.suspects}
     early = advise("Cases, interrupted taps and ticket credit are settled later: ", join(". Also, ", awaited), ".")
     clones = {} if awaited else reimbursed | deferred

@@ -114,6 +114,8 @@ class Deal:
     seen: list[int] = field(default_factory=list)
     """The moments at which honest readers read its result, or a later one."""
     is_disputed: bool = False
+    is_after_report: bool = False
+    """True if the office knew of it at a closing, when the wristband had been reported lost before it."""
     is_guessed: bool = False
     """True if a manager had to give one verdict for it and for other taps, and no verdict was true of all."""
     night: int = 0
@@ -238,6 +240,16 @@ class Guest:
         disputed = (-total(deal for deal in self.thefts(band) if deal.is_disputed) for band in self.wristbands)
         return -total(deal for deal in self.deals if not deal.by_owner) - sum(min(cap, one) for one in disputed)
 
+    def bought_after_report(self, band: Wristband) -> int:
+        """Return what the holder of a blocked wristband bought, less the top-ups that were not paid out again."""
+        deals = [deal for deal in self.deals if deal.wristband is band and deal.is_after_report]
+        paid_in = max(0, total(deal for deal in deals if deal.flow is Flow.MONEY))
+        return max(0, -total(deal for deal in deals if deal.flow is Flow.GOODS) - paid_in)
+
+    def promised_by_blocks(self, cap: int) -> int:
+        """Return what the help desk's promise costs. It holds for whoever had the wristband, and never for cash."""
+        return sum(min(cap, self.bought_after_report(band)) for band in self.wristbands)
+
     def spent_of_forgeries(self) -> int:
         """Return the most that was spent of credits which a stolen till wrote to the guest's own wristband."""
         forged = [deal for deal in self.of(Flow.FORGERY) if deal.by_owner]
@@ -321,6 +333,8 @@ class Truth:
         """By register name, the moment at which the manager sent it to each bar."""
         self.stands_at: dict[str, str] = {}
         """The bar of each device, or its register's name if it is in none."""
+        self.reports: dict[int, int] = {}
+        """The moment at which each wristband was reported lost, by the time that the help desk's page shows."""
         self.is_manager_revoked = False
         self.cutoffs: dict[str, int] = {}
         """The last moment of each revoked device that the manager trusts."""

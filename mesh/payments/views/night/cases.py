@@ -58,6 +58,9 @@ class HeldCases:
         except _EntryNotStored:
             return True
 
+    def blocked_ms(self, card: bytes) -> int | None:
+        return self._holdings.views.blocks.blocked_ms(card, self._cards)
+
     def _record_consumed(self, transaction: Transaction) -> bytes:
         if (tap := self._load_tap(transaction)) is None:
             raise _EntryNotStored

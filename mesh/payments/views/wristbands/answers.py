@@ -12,12 +12,14 @@ from mesh.payments.views.wristbands.account import Basis, WristbandAccount
 from mesh.payments.views.wristbands.cases import Branch, CaseSource, DoubleSpendCase, build_case, select_branch
 from mesh.payments.views.wristbands.charges import ChargeDraft, draft_transfers
 from mesh.payments.views.wristbands.late_cash import LateCash, assess_late_cash
+from mesh.payments.views.wristbands.other_hands import choose_guest_branch
 from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.questions import Choice, Question, Topic, questions_of
 from mesh.payments.views.wristbands.reimbursements import reimbursable_minor
 from mesh.payments.views.wristbands.replaced_account import ReplacedAccount
 from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.resolution import CannotResolve, DecisionDraft, draft_closure, draft_decision
+from mesh.payments.views.wristbands.use_after_block import UseAfterBlock
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,8 @@ def draft_answer(source: CaseSource, question: Question, choice: str, config: Ve
         raise CannotResolve(f"choose one of the answers for {question.id}: {', '.join(question.options)}")
     if question.case is None:
         decision = None
+    elif question.use is not None:
+        decision = _decide_block(source, question.case, question.use, choice, config)
     elif question.topic is Topic.CLONE:
         decision = _decide_clone(source, question.case, choice, config)
     else:
@@ -72,6 +76,17 @@ def _reimbursable_minor(source: CaseSource, card: bytes, config: VenueConfig) ->
         return 0
     reimbursed = _add_charge(source, clones[0], Choice.REIMBURSE, credit, config)
     return reimbursed.guest_minor - _add_charge(source, clones[0], Choice.DEFER, None, config).guest_minor
+
+
+def _decide_block(
+    source: CaseSource, case: DoubleSpendCase, use: UseAfterBlock, choice: str, config: VenueConfig
+) -> DecisionDraft:
+    """Credit the finder's taps, and list the rest as the guest's. Earlier decisions about single taps stay."""
+    named = case.account.disputed.intersection(tap.written for tap in use.taps)
+    if choice != Choice.GUEST:
+        named |= use.finders_records(with_cash=choice == Choice.WITH_CASH) - _known_own_taps(case.account)
+    selection = choose_guest_branch(source, case, use.taps[0], named)
+    return draft_decision(source, case, CaseAction.CREDIT, selection.kept, config, selection.disputed)
 
 
 def _decide_clone(source: CaseSource, case: DoubleSpendCase, choice: str, config: VenueConfig) -> DecisionDraft:

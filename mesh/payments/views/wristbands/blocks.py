@@ -14,7 +14,7 @@ from mesh.errors import PeerError
 from mesh.payments.entries.wristband_block import WristbandBlock, decode_wristband_block
 from mesh.payments.formats.tap_labels import CONFIRMED_OWNER
 from mesh.payments.views.wristbands.reissues import outgoing_reissues
-from mesh.payments.views.wristbands.replacements import replacements
+from mesh.payments.views.wristbands.replacements import replacements, with_successors
 from mesh.payments.views.wristbands.witnesses import Wristbands
 from mesh.replication.trust import TrustView
 
@@ -47,6 +47,15 @@ class BlocksView:
         blocks = [block for member in _unconfirmed_chain(cards, wristband) for block in self.history(member)]
         lifted_ms = {block.blocked_ms for block in blocks if block.is_lifted}
         return [block for block in blocks if block.blocked_ms not in lifted_ms]
+
+    def blocked_ms(self, wristband: bytes, cards: Wristbands) -> int | None:
+        """Return the time of the earliest block in force, if any."""
+        return min((block.blocked_ms for block in self.in_force(wristband, cards)), default=None)
+
+    def all_blocked(self, cards: Wristbands) -> dict[bytes, int]:
+        """Return :meth:`blocked_ms` for every blocked wristband, in the order of their ids."""
+        candidates = sorted(with_successors(cards, self._entries, origin=b""))
+        return {card: time_ms for card in candidates if (time_ms := self.blocked_ms(card, cards)) is not None}
 
     def was_reported(self, wristband: bytes, cards: Wristbands) -> bool:
         return bool(self.history(wristband) or self.in_force(wristband, cards))

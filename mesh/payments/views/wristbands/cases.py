@@ -80,6 +80,10 @@ class CaseSource(Protocol):
         """Return True if entries of the wristband are missing (:mod:`.views.wristbands.missing_writes`)."""
         ...
 
+    def blocked_ms(self, card: bytes) -> int | None:
+        """Return since when the wristband is blocked as lost. None if it is not, or if this source ignores blocks."""
+        ...
+
     def genesis(self, log: int) -> Genesis: ...
 
     def entries_at(self, log: int, seq: int, last_seq: int | None = None) -> Iterable[Entry]:

@@ -16,12 +16,14 @@ from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.currency import Currency
+from mesh.payments.remedies import option
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAccount
 from mesh.payments.views.wristbands.adjustments import latest_adjustments
-from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, cases_of
+from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, branch_name, cases_of
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.preview import preview_balance
+from mesh.payments.views.wristbands.questions import ask_about_block
 from mesh.payments.views.wristbands.reissues import (
     REVIEW_SUBJECT,
     WAIVER_SUBJECT,
@@ -62,6 +64,13 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
         raise CannotResolve(f"wristband {wristband_number(card)} was not replaced. Give the old wristband's number")
     if awaits_unblock(source, replaced):
         raise CannotResolve("this wristband was replaced twice. First unblock one of the replacements")
+    if amount_minor is None and (question := ask_about_block(source, card)) and question.use:
+        first = branch_name(question.use.taps[0].written)
+        raise CannotResolve(
+            "this wristband was used after it was blocked as lost. First reimburse a finder's purchases",
+            option(f" with 'tapmesh cases resolve {wristband_number(card)} credit --from {first}'"),
+            ", or state the amount to charge",
+        )
     charge_minor = _choose_charge_minor(replaced, amount_minor, config.currency)
     return draft_transfers(
         source, replaced, config.currency, charge_minor=charge_minor, netted_minor=replaced.netted_minor

@@ -97,11 +97,17 @@ def select_dispute(
     named = _span(account, start, end)
     named_cases = match_cases(name, cases) if cases else []
     case = _find_case(named_cases, start, keep) or _open_case(source, card, account, start)
-    return _choose_guest_branch(source, replace(case, account=account), start, named, keep)
+    return choose_guest_branch(source, replace(case, account=account), start, named, keep)
 
 
-def _choose_guest_branch(
-    source: CaseSource, case: DoubleSpendCase, start: Transaction, named: frozenset[bytes], keep: str | None
+def case_before(source: CaseSource, card: bytes, start: Transaction) -> DoubleSpendCase:
+    """Return the case that forks directly before a tap, or draft one. Raise :class:`NoSuchCase` if that fails."""
+    forking = (case for case in cases_of(source, card) if case.conflict.consumed == start.consumed)
+    return next(forking, None) or _open_case(source, card, source.account(card), start)
+
+
+def choose_guest_branch(
+    source: CaseSource, case: DoubleSpendCase, start: Transaction, named: frozenset[bytes], keep: str | None = None
 ) -> Selection:
     """Decide about the case's other branches, given that the `named` taps from `start` on are disputed."""
     rest = [branch for branch in case.branches if start.written not in branch.records]

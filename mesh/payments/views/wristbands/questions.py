@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from mesh.payments.entries.case_decision import CaseAction
-from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, cases_of
+from mesh.payments.formats.rules_history import rules_of
+from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, NoSuchCase, cases_of
 from mesh.payments.views.wristbands.decisions import unblocking_decisions
 from mesh.payments.views.wristbands.late_cash import assess_late_cash, charged_cash_minor
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.other_hands import case_before
 from mesh.payments.views.wristbands.replacements import assess_replaced, replacements, with_successors
+from mesh.payments.views.wristbands.use_after_block import UseAfterBlock, find_use_after_block
 from mesh.payments.views.wristbands.witnesses import Wristbands
 
 
@@ -19,6 +23,7 @@ class Topic(StrEnum):
     """In the order of asking: each amount depends on the answers before it."""
 
     DOUBLE_REISSUE = "Wristbands that were replaced twice"
+    BLOCK = "Wristbands that were used after a block"
     REPLACEMENT = "Replaced wristbands"
     CLONE = "Cloned wristbands"
 
@@ -29,10 +34,16 @@ class Choice(StrEnum):
     BY_TIME = "by-time"
     GUEST = "guest"
     FINDER = "finder"
+    WITH_CASH = "with-cash"
     DEFER = "defer"
     REIMBURSE = "reimburse"
 
 
+_BLOCK_OPTIONS: Final[dict[str, str]] = {
+    Choice.BY_TIME: "A finder's since the block: reimburse the purchases, but no cash",
+    Choice.WITH_CASH: "A finder's since the block: reimburse the cash payouts too",
+    Choice.GUEST: "All the guest's: do not reimburse",
+}
 _REPLACEMENT_OPTIONS: Final[dict[str, str]] = {
     Choice.BY_TIME: "The guest's, except purchases after the replacement",
     Choice.GUEST: "All the guest's: charge the replacement",
@@ -54,10 +65,12 @@ class Question:
     options: dict[str, str]
     """The label of each answer, by its name. The first is the standard one."""
     is_open: bool
+    use: UseAfterBlock | None = None
+    """For `Topic.BLOCK`, the taps in question. Its `case` may exist only once the answer is signed."""
 
     @property
     def id(self) -> str:
-        return self.card.hex() if self.case is None else self.case.id
+        return self.card.hex() if self.case is None or self.use is not None else self.case.id
 
     @property
     def standard(self) -> str:
@@ -78,6 +91,8 @@ def questions_of(source: CaseSource, card: bytes) -> list[Question]:
     questions = [_ask_which_replacement(cards, case) for case in cases if case.is_double_reissue]
     if any(question.is_open for question in questions):
         return questions  # Nobody can be charged or credited yet.
+    if question := ask_about_block(source, card):
+        return [question]  # Any other answer would leave these purchases to the guest.
     for case in cases:
         if case.is_use_after_reissue:
             is_open = case.resolution is None or needs_charge
@@ -89,6 +104,22 @@ def questions_of(source: CaseSource, card: bytes) -> list[Question]:
     if needs_question and not any(question.is_open for question in questions):
         questions.append(Question(Topic.REPLACEMENT, card, None, _REPLACEMENT_OPTIONS, needs_charge))
     return questions
+
+
+def ask_about_block(source: CaseSource, card: bytes) -> Question | None:
+    """Return the next question about spending after a block. Once it is answered, it is an ordinary case."""
+    cards = source.wristband_source().cards
+    if not rules_of(cards.rules()).has_adjustments:
+        return None
+    for use in find_use_after_block(cards, card, source.blocked_ms(card)):
+        if not use.needs_answer:
+            continue
+        options = {name: label for name, label in _BLOCK_OPTIONS.items() if use.cash_minor or name != Choice.WITH_CASH}
+        with suppress(NoSuchCase):
+            case = case_before(source, card, use.taps[0])
+            if not case.is_double_reissue:  # A credit would replace the decision that unblocks a replacement.
+                return Question(Topic.BLOCK, card, case, options, is_open=True, use=use)
+    return None
 
 
 def _ask_which_replacement(cards: Wristbands, case: DoubleSpendCase) -> Question:

@@ -7,7 +7,10 @@ from dataclasses import replace
 from gateway.office.pages.blocks import describe_block
 from mesh.core.kinds import Operation
 from mesh.office.blocks import block_wristband, unblock_wristband
+from mesh.office.payouts.planning import event_config
 from mesh.payments.formats.access_code import access_code, derive_access_key
+from mesh.payments.views.night.lost_wristbands import used_after_block_problems
+from mesh.payments.views.night.wording import Wording
 from reader.register.last_top_up import find_last_top_up
 from reader.tap.commands import NewOrder
 from reader.tap.events import Red
@@ -15,6 +18,7 @@ from tests.simulators.people.money import guests, payouts
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.station import complete
+from tests.simulators.people.truth import Flow
 from tests.simulators.people.venue import MAC_KEY
 
 
@@ -28,6 +32,25 @@ def report_loss(festival: Festival, step: Step) -> None:
             page = describe_block(office.views, festival.counters.cards[band])
             assert page is not None
             festival.replacement_pins[band] = str(page["pin"])
+            festival.truth.reports.setdefault(page["blocked_ms"], festival.venue.knowledge.now)
+
+
+def note_use_after_reports(festival: Festival) -> None:
+    """At a closing, the office must answer for each wristband that its page shows as blocked. Nobody has to ask."""
+    office, truth = festival.venue.office, festival.truth
+    for guest, band in festival.wristbands():
+        page = describe_block(office.views, festival.counters.cards[band])
+        if page is None or page["blocked_ms"] not in truth.reports:
+            continue
+        for deal in guest.of(Flow.GOODS, Flow.MONEY):
+            if deal.wristband is band and deal.begun > truth.reports[page["blocked_ms"]]:
+                deal.is_after_report |= truth.is_trusted(deal, office.name)
+
+
+def warned_wristbands(festival: Festival) -> set[str]:
+    """Return the numbers of the wristbands whose guests the night report says to reimburse."""
+    wording = Wording(event_config(festival.office.views).currency, 0)
+    return {problem.subject for problem in used_after_block_problems(festival.office, wording)}
 
 
 @action

@@ -17,6 +17,7 @@ from mesh.payments.views.wristbands.charges import ChargeDraft, awaits_unblock, 
 from mesh.payments.views.wristbands.other_hands import list_taps, select_dispute
 from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.resolution import draft_decision
+from tests.simulators.people.money import blocks
 from tests.simulators.people.money.festival import Festival, action
 from tests.simulators.people.money.steps import Step, pick
 from tests.simulators.people.truth import Guest, Wristband, euros
@@ -42,6 +43,8 @@ def write_off_cases(festival: Festival, step: Step) -> None:
 
 def decide_open_cases(festival: Festival) -> None:
     """Decide the cases that the office lists, and release what missing readers have reserved."""
+    blocks.note_use_after_reports(festival)
+    warned = blocks.warned_wristbands(festival)
     for guest, band in festival.wristbands():
         case, cards = Case(festival, guest, band), festival.office.views.cards
         if case.card not in cards.cards():
@@ -53,9 +56,8 @@ def decide_open_cases(festival: Festival) -> None:
             festival.story.append(f"Office runs 'venue release {band.name}'")
             festival.venue.publish(Kind.APPROVAL_RELEASE, *(one.approval.encode_release() for one in gone))
         replaced = assess_replaced(cards, case.card)
-        if case.open_ids() or (
-            replaced and (replaced.needs_decision or awaits_unblock(HeldCases(festival.office), replaced))
-        ):
+        needs_charge = replaced and (replaced.needs_decision or awaits_unblock(HeldCases(festival.office), replaced))
+        if case.open_ids() or needs_charge or festival.number(band) in warned:
             case.decide(CaseAction.CREDIT)
             case.charge()
             for name in case.open_ids():

@@ -32,7 +32,7 @@ from mesh.payments.views.wristbands.cases import find_cases
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossReason
 from reader.tap.events import Balance, Red
 from reader.wristbands.authorisation import DeclineReason
-from tests.simulators.people.money import crew, shop
+from tests.simulators.people.money import blocks, crew, shop
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
@@ -137,6 +137,8 @@ def check_wristbands(festival: Festival) -> None:
     for (index, role), person in festival.people.items():
         check_readers(festival, person)
         if not role and not festival.people[index, "thief"].chips and len(person.wristbands) == len(person.chips) == 1:
+            if person.wristbands[0].is_disputed:
+                continue  # It was lost and handed in, and reimbursing a finder's purchases needs a replacement.
             screen = venue.readers[-1].preview(person.chips[0])
             is_blocked = isinstance(screen, Red) and screen.refusal.reason in _BLOCKED
             festival.require(not is_blocked, Assertion.GUEST_SERVED, f"{person.name}'s only wristband is blocked")
@@ -186,6 +188,9 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
     is_explained = all(one.reason is not LossReason.UNEXPLAINED for one in losses)
     festival.require(is_explained, Assertion.BOOKS_CLOSED, "a loss is unexplained")
     _expect_finders_to_be_noticed(festival)
+    if festival.is_hurried:
+        warned = blocks.warned_wristbands(festival)
+        festival.require(not warned, Assertion.BOOKS_CLOSED, f"the night report still says to reimburse {warned}")
     all_expired, all_lost = 0, festival.truth.promised_to_traders.total()
     # The closing withholds what a trader's stolen key may have invented. That has no wristband.
     all_lost += sum(min(0, signed.body.trader_minor) for signed in venue.office.cards.adjustments())
@@ -219,8 +224,10 @@ def _expired(festival: Festival, wristbands: Iterable[Wristband]) -> int:
 
 
 def _expect_finders_to_be_noticed(festival: Festival) -> None:
-    """A guest need not report what a finder spent after the replacement: the office must ask."""
+    """A guest need not report what a finder spent after a block or the replacement: the office must ask."""
     for guest, band in festival.wristbands():
+        for deal in guest.thefts(band):
+            deal.is_disputed |= deal.is_after_report and not festival.is_hurried
         replaced_at = max((one.begun for one in guest.of(Flow.MOVE)), default=0)
         for deal in guest.thefts(band) if band.is_replaced and replaced_at else ():
             is_known = festival.truth.is_trusted(deal, festival.venue.office.name)
@@ -257,6 +264,7 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven
     thefts = (one for one in guest.deals if not one.by_owner)
     uncapped = -total(one for one in thefts if not festival.truth.is_trusted(one, festival.venue.office.name))
     granted = guest.promised + guest.reimbursable(layout.copy_cap) + uncapped + doubt + guest.spent_of_forgeries()
+    granted += guest.promised_by_blocks(layout.copy_cap) if festival.is_hurried else 0
     # Others must not decline a copy on the word of a revoked device alone.
     doubted = (one for one in guest.of(Flow.GOODS) if one.place in festival.truth.cutoffs)
     blind = guest.unforeseeable(guest.deals) + sum(
@@ -275,6 +283,8 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven
     )
     festival.require(loaded + guest.refunded_as_safe <= paid + doubt, Assertion.PAID_ONCE, message)
     if transfers := guest.of(Flow.BANK):
+        if festival.is_hurried and any(deal.is_after_report and deal.by_owner for deal in guest.deals):
+            forgiven += guest.promised_by_blocks(layout.copy_cap)
         received, due = -total(transfers), max(_due(guest, one, forgiven) for one in transfers) + doubt
         message = f"the bank paid {euros(received)} to {guest.name}, although the office knew of only {euros(due)}"
         festival.require(received <= due, Assertion.PAID_ONCE, message)
@@ -283,7 +293,8 @@ def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven
 def _due(guest: Guest, transfer: Deal, forgiven: int) -> int:
     """Return the most that the bank may have paid up to this transfer, given what its office had heard of."""
     earlier = [one for one in guest.deals if not one.is_cancelled and one.begun < transfer.begun]
-    own = [one for one in earlier if one.by_owner or (one.deposit and one.amount > 0)]  # Anyone may return cups.
+    # Anyone may return cups, or top up.
+    own = [one for one in earlier if one.by_owner or (one.amount > 0 and (one.deposit or one.flow is Flow.MONEY))]
     known = [one for one in own if one.amount > 0 or one.moment in transfer.knew or one.flow is Flow.BY_HAND]
     due = guest.promised + total(one for one in known if one.flow in {Flow.GOODS, Flow.MONEY, Flow.BY_HAND})
     unnoticed = sum(one.risk for one in guest.of(Flow.RETRACTION) if one.moment not in transfer.knew)

@@ -15,7 +15,7 @@ from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
 from tests.simulators.people.money.steps import Mishap, Step, pick
 from tests.simulators.people.money.tolerance import Tolerance
-from tests.simulators.people.truth import Flow, euros, total
+from tests.simulators.people.truth import Flow, Guest, Wristband, euros, total
 
 
 @action
@@ -80,7 +80,9 @@ def check_rewards(festival: Festival, tolerance: Tolerance) -> None:
         allowed = guest.reimbursable(festival.venue.layout.copy_cap) + tolerance.for_ticked_box(guest)
         # A replacement is not charged for a finder's purchases, nor one friend for another's overdraft.
         allowed += guest.spent_by_finders() + guest.overdrawn_by_friends(guest.deals)
-        # It is charged for a cash payout, unless the guest has disputed that.
+        # A block gains its guest those purchases too, and no cash. The cap limits a credit, but not an overdraft.
+        allowed += sum(_gained_by_block(festival, guest, band) for band in guest.wristbands)
+        # A replacement is charged for a cash payout, unless the guest has disputed that.
         payouts = (deal for deal in guest.payouts_after_replacement() if not deal.wristband.is_disputed)
         allowed += total(deal for deal in payouts if festival.truth.is_trusted(deal, festival.venue.office.name))
         allowed += tolerance.for_guest(guest).high
@@ -88,3 +90,8 @@ def check_rewards(festival: Festival, tolerance: Tolerance) -> None:
         message = f"the closing paid {euros(received)} to {guest.name}, of {euros(left)}; {euros(allowed)} is excused"
         limit = max(tolerance.for_replaced(guest), left + allowed)
         festival.require(received <= limit, Assertion.FRAUD_UNREWARDED, message)
+
+
+def _gained_by_block(festival: Festival, guest: Guest, band: Wristband) -> int:
+    bought = guest.bought_after_report(band)
+    return bought if band.is_replaced else min(bought, festival.venue.layout.copy_cap)

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.open_items import Risk
+from mesh.office.closing.cases import unreimbursed_after_blocks
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
@@ -170,6 +171,9 @@ class NamedTolerance(Tolerance):
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits clones that were not reimbursed")
         is_named = journal.risks[Risk.CASH_PAYOUTS] == sum(map(self._charged_cash, self._truth.guests))
         festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits cash payouts that were charged")
+        self._after_blocks = unreimbursed_after_blocks(festival.office)
+        is_named = journal.risks[Risk.BLOCKS] == sum(self._after_blocks.values())
+        festival.require(is_named, Assertion.DIFFERENCE_NAMED, "Summary omits what was spent after a block")
         self._voided_cents = journal.risks[Risk.REFUNDS]
         shortage = max(0, journal.balances().get(Account.DRAWERS, 0))
         self._replaced_cents = journal.risks[Risk.REPLACEMENTS] + shortage
@@ -194,7 +198,14 @@ class NamedTolerance(Tolerance):
         """Where the logs show that a clone has bought something, the guest bears only what Summary names."""
         evident = sum(min(self._cap, self._evident_purchases(guest, band)) for band in guest.wristbands)
         cash = min(self._charged_cash(guest), -total(guest.payouts_after_replacement()))
-        return super().for_thefts(guest) + cash - max(0, evident - self._unreimbursed(guest))
+        unnamed = max(0, evident - self._unreimbursed(guest)) + self._unnamed_after_report(guest)
+        return super().for_thefts(guest) + cash - unnamed
+
+    def _unnamed_after_report(self, guest: Guest) -> int:
+        """A reported loss is no undisputed theft. Of what was taken since, the guest bears only what Summary names."""
+        thefts = [deal for deal in guest.deals if deal.is_after_report and not deal.by_owner and not deal.is_disputed]
+        named = sum(self._after_blocks.get(self._festival.counters.cards[band], 0) for band in guest.wristbands)
+        return max(0, -total(thefts) - named)
 
     def forgeries(self, deals: Iterable[Deal]) -> list[Deal]:
         return [deal for deal in deals if deal.flow is Flow.FORGERY and deal.place in self._places]
@@ -252,6 +263,7 @@ class NamedTolerance(Tolerance):
         trusted = [tap for tap in taps if self._counts(tap)]
         own = [tap for tap in trusted if tap.by_owner]
         thefts = (tap for tap in trusted if tap.flow is Flow.GOODS and not (tap.by_owner or tap.is_disputed))
+        thefts = (tap for tap in thefts if not tap.is_after_report)
         return max(0, -total(theft for theft in thefts if not all(map(theft.follows, own))))
 
     def _could_be_forged(self, deal: Deal) -> bool:

@@ -1,0 +1,127 @@
+"""A block protects its owner at the closing, and gains a cheat nothing that a replacement does not.
+
+The cap on reimbursements is 30.00 here.
+"""
+
+import random
+
+import pytest
+
+from gateway.settlement.journal.open_items import Risk
+from gateway.settlement.journal.reading import read_journal
+from mesh.office.closing.outcome import Answers
+from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
+from mesh.office.payouts.planning import event_config
+from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.wristbands.charges import draft_charge
+from mesh.payments.views.wristbands.questions import Topic
+from mesh.payments.views.wristbands.resolution import CannotResolve
+from tests.simulators.people.money import blocks, closing
+from tests.simulators.people.money.scenes import after, play
+from tests.simulators.people.money.search import parse_history, run_history
+from tests.support.tiers import seed_sweep
+
+LOST = "top_up=60 partition@B lose_wristband report_loss"
+OWN = "top_up=60 partition@B report_loss"
+
+STORIES = {
+    # The story, and in euros: what the guest is paid, the cost, and the risk.
+    "finder": (f"{LOST} thief.buy@B=12", 60, 12, 0),
+    "till did not know": (f"{LOST} thief.buy@B=20 ask_at_till", 60, 20, 0),
+    "till knew": (f"{LOST} thief.buy@B=20 connect_all ask_at_till", 60, 20, 0),
+    "own purchase first": (
+        "top_up=60 partition@B buy@B=5 lose_wristband report_loss thief.buy@B=20 ask_at_till",
+        55,
+        20,
+        0,
+    ),
+    "above the cap": (f"{LOST} thief.buy@B=50", 40, 30, 20),
+    "cash": (f"{LOST} thief.buy@B=10 thief.pay_out@B", 10, 10, 50),
+    "only cash": (f"{LOST} thief.pay_out@B", 0, 0, 60),
+    "cash before the replacement": (f"{LOST} thief.pay_out@B ask_at_till", 0, 0, 60),
+    "cash after the replacement": (f"{LOST} thief.buy@B=10 ask_at_till thief.pay_out@B", 10, 10, 50),
+    "top-up offsets purchases": (f"{LOST} thief.top_up@B=10 thief.buy@B=25", 60, 15, 0),
+    "voided": (f"{OWN} buy@B=25 void_sale@B", 60, 0, 0),
+    "unblocked": (f"{LOST} thief.buy@B=20 hand_in", 40, 0, 0),
+    "blocked again": (f"{LOST} thief.buy@B=20 hand_in lose_wristband report_loss", 40, 0, 0),
+    "inherited block": (f"{LOST} ask_at_till@B buy@B=20", 60, 20, 0),
+    "own wristband": (f"{OWN} buy@B=20 pay_out@B", 20, 20, 40),
+}
+
+
+def close(event, choice=None):
+    """Return the plan, and what the guest is then owed in all."""
+    closing.gather(event)
+    changes = {card.hex(): choice for card in event.counters.cards.values()} if choice else {}
+    plan = plan_closing(event.office, Answers(changes=changes))
+    assert not has_unsigned_outcomes(event.office) and not blocks.warned_wristbands(event)
+    return plan, sum(event.payable(band).amount_minor for _, band in event.wristbands())
+
+
+@pytest.mark.parametrize(("story", "paid", "cost", "risk"), STORIES.values(), ids=STORIES)
+def test_standard_outcome(story, paid, cost, risk):
+    with after(story) as event:
+        plan, paid_minor = close(event)
+        assert (paid_minor, plan.cost_minor, plan.risk_minor) == (100 * paid, 100 * cost, 100 * risk)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("manager", ["", "hurried"], ids=["informed", "hurried"])
+@pytest.mark.parametrize("name", STORIES)
+def test_story_passes_the_people_check(name, manager):
+    outcome = run_history(parse_history(f"{STORIES[name][0]} {manager}"))
+    assert not outcome.violations, f"\n{outcome}"
+
+
+@pytest.mark.parametrize("ending", ["", "ask_at_till"], ids=["kept", "replaced"])
+@pytest.mark.parametrize(("choice", "paid"), [("with-cash", 20), ("guest", 0)])
+def test_manager_can_change_the_outcome(ending, choice, paid):
+    with after(f"top_up=20 partition@B lose_wristband report_loss thief.buy@B=5 thief.pay_out@B {ending}") as event:
+        plan, paid_minor = close(event, choice)
+        assert plan.outcomes[0].topic == Topic.BLOCK
+        assert (paid_minor, plan.cost_minor) == (100 * paid, 100 * paid)
+
+
+def test_summary_names_the_cash_that_the_owner_bears():
+    with after(f"{LOST} thief.buy@B=10 thief.pay_out@B connect_all end_event confirm_outcomes") as event:
+        risks = read_journal(event.office, event.claims).risks
+        assert {risk: minor for risk, minor in risks.items() if minor} == {Risk.BLOCKS: 50_00}
+
+
+def test_purchase_that_arrives_after_the_decision_is_reimbursed_too():
+    with after(f"{LOST} partition@C thief.buy@B=5 thief.buy@C=7") as event:
+        event.venue.load(event.devices[1], event.venue.office)
+        play(event, "ask_at_office")
+        assert close(event)[1] == 60_00
+
+
+def test_suggested_charge_does_not_take_a_finders_purchase_from_the_owner():
+    with after(f"{LOST} thief.buy@B=20 ask_at_till connect_all") as event:
+        arguments = HeldCases(event.office), next(iter(event.counters.cards.values())), event_config(event.office.views)
+        with pytest.raises(CannotResolve, match="after it was blocked"):
+            draft_charge(*arguments)
+        assert draft_charge(*arguments, 20_00).amount_minor == 20_00
+
+
+def draw_story(seed):
+    """Draw what happens before and after a block, with the wristband in a finder's hands or in its owner's."""
+    rng = random.Random(f"block {seed}")
+
+    def tap(holder):
+        action = rng.choice(("buy", "buy", "buy_cups", "top_up", "pay_out", "void_sale", "return_cups"))
+        return f"{holder}{action}@{rng.choice('ABC')}={rng.choice((2, 5, 10, 30))}"
+
+    before = ["top_up=60", *rng.sample(("partition@B", "partition@C", tap(""), tap(""), "buy_cups"), 4)]
+    loss = rng.choice(("lose_wristband", "lose_wristband", "copy", ""))
+    holder = "thief." if loss else ""
+    office = ("ask_at_till@A", "ask_at_till@B", "connect_all", "hand_in", "ask_at_office", "report_loss", tap(""))
+    later = [*(tap(holder) for _ in range(rng.randint(1, 4))), *rng.sample(office, rng.randint(0, 3))]
+    rng.shuffle(later)
+    unreported = [tap(holder)] * (rng.random() < 0.3)
+    return " ".join([*before, loss, *unreported, "report_loss", *later, "hurried" * (seed % 4 > 0)])
+
+
+@pytest.mark.parametrize("seed", seed_sweep(range(1, 301), in_ci=12))
+def test_many_seeds(seed):
+    outcome = run_history(parse_history(draw_story(seed)))
+    assert not outcome.violations, f"\n{outcome}"
