@@ -1,4 +1,13 @@
-"""The standard outcomes of what else holds a balance back (spec/closing.md, "Held balances")."""
+"""The standard outcomes of what else holds a balance back (spec/closing.md, "Held balances").
+
+* An online check reserves money until its tap arrives. If none ever does, the guest gets it back: no entry charged it.
+* Ticket credit that was loaded twice, or cancelled, is taken back as far as the balance goes. Nobody paid for it.
+* A manager's correction is cancelled once the tap that it stood for has arrived, so that the money counts once.
+
+The hardest case is a payout at a till that then dies. The till reserves a guest's whole 80.00, and its disk is lost.
+If the cash left the drawer, releasing the 80.00 pays it twice. If it did not, charging it robs the guest. Only the
+treasurer's count can tell, so this is the one row that is left open by default.
+"""
 
 from __future__ import annotations
 

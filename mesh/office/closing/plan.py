@@ -2,6 +2,15 @@
 
 A *drafter* yields the rows for one kind of doubt, and only reads. Each row is folded into the snapshot before the next
 is drafted, because outcomes depend on each other: a lost reader's sale can open a case, or use up a ticket's credit.
+
+The order is that of the money. First the taps are settled, which fixes what each wristband has. Then the reservations
+are released, the cases charge or credit what is left, and duplicate ticket credit is taken from the rest. An outcome
+can raise an earlier kind of doubt again, so the drafters repeat until a round adds no entry.
+
+No drafter computes a cost. That is what the wristbands' accounts have lost once all rows are folded, less what the
+venue had already agreed to bear. Suppose that a stolen till topped up 50.00 on a wristband with 10.00, and that the
+guest then spent 30.00. Rejecting the top-up overdraws the account by 20.00, which is the row's cost. Its risk is the
+rejected top-up, which may have been real. A row that is left open has no cost yet, so its loss counts as a risk.
 """
 
 from __future__ import annotations

@@ -1,6 +1,11 @@
 """Withhold a trader's sales that a revoked or copied key could have made (spec/statement.md, "Lost devices").
 
-A statement counts them even if their taps are rejected, so a trader could earn money by inventing them.
+A statement counts them even if their taps are rejected, so a trader could earn money by inventing them. The
+closing therefore withholds the difference between what the statement pays and what the accepted taps would pay.
+
+Suppose that a trader with 10 % commission has sales of 500.00, of which 200.00 follow its reader's cutoff and are
+rejected. No guest pays those, so 180.00 of the 450.00 is withheld. That is also the risk: the trader is owed it if the
+sales were real. If a manager later accepts 100.00 of them, the next closing lowers the amount withheld to 90.00.
 """
 
 from __future__ import annotations
