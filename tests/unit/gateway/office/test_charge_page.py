@@ -5,6 +5,9 @@ import json
 import re
 from copy import copy
 
+from mesh.core.kinds import Kind
+from mesh.office.manager import append_entries, as_manager
+from mesh.payments.entries.wristband_block import WristbandBlock
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.shell.storage.store import REPLICA_FILE
 from tests.support.devices.replicas import store_logs
@@ -52,6 +55,28 @@ def test_purchases_from_before_a_replacement_are_charged(tmp_path):
         write_off = browser.submit(page, "/cases/resolve", decision="write_off")
         assert "from EUR 193.50 to EUR 200.00" in browser.confirm(write_off).text
         assert share in browser.confirm(browser.submit(page, "/cases/resolve")).text
+
+
+def test_preselected_answer_does_not_charge_a_purchase_after_the_block(tmp_path):
+    event = TraderEvent(tmp_path)
+    number, new, bar = wristband_number(event.guest.card), Wristband(event.venue, 77), event.bars[0]
+    block = WristbandBlock(event.guest.card, blocked_ms=bar.log.time_ms + 60_000)
+    event.till.log.time_ms = bar.log.time_ms + 180_000
+    new.reissue(event.till.log, event.guest, event.guest.balance)
+    bar.order(event.guest, BEER)
+    bar.log.time_ms += 120_000
+    bar.order(event.guest, FRIES)
+    (event.home / "manager" / REPLICA_FILE).unlink()
+    store_logs(event.home / "manager", *event.logs)
+    as_manager(event.home, lambda office: append_entries(office, [(Kind.WRISTBAND_BLOCK, block.encode())]))
+    with running_office(event.home) as browser:
+        page = browser.get(f"/cases/show?case={number}")
+        assert "used after the block" in page.text and "Suggested charge" not in page.text
+        assert page.text.count("Whose purchase was this?") == 1
+        browser.confirm(browser.submit(page, "/cases/resolve"))
+        assert command_json(event, "cases", "history", wristband_number(new.card))["balance_minor"] == 19_350
+        for address in ("/", f"/wristbands?number={number}", f"/cases/show?case={number}"):
+            assert "reimburse the guest" not in browser.get(address).text
 
 
 def test_previews_and_the_csv_include_missing_taps(tmp_path):
