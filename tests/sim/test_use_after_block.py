@@ -9,15 +9,17 @@ import pytest
 
 from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.reading import read_journal
+from mesh.office.cases import case_entries
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.office.payouts.planning import event_config
 from mesh.payments.views.night.cases import HeldCases
+from mesh.payments.views.wristbands.answers import draft_answer
 from mesh.payments.views.wristbands.charges import draft_charge
-from mesh.payments.views.wristbands.questions import Topic
+from mesh.payments.views.wristbands.questions import Topic, questions_of
 from mesh.payments.views.wristbands.resolution import CannotResolve
 from tests.simulators.people.money import blocks, closing
-from tests.simulators.people.money.scenes import after, play
+from tests.simulators.people.money.scenes import after
 from tests.simulators.people.money.search import parse_history, run_history
 from tests.support.tiers import seed_sweep
 
@@ -45,6 +47,13 @@ STORIES = {
     "unblocked": (f"{LOST} thief.buy@B=20 hand_in", 40, 0, 0),
     "blocked again": (f"{LOST} thief.buy@B=20 hand_in lose_wristband report_loss", 40, 0, 0),
     "inherited block": (f"{LOST} ask_at_till@B buy@B=20", 60, 20, 0),
+    "clone before the block": ("top_up=60 partition@B partition@C copy thief.buy@C=25 report_loss buy@B=5", 30, 0, 30),
+    "allowance": (
+        "top_up=30 give_allowance@B=5 buy=5 partition@B report_loss give_allowance@B=20 buy@B=20",
+        30,
+        20,
+        0,
+    ),
     "own wristband": (f"{OWN} buy@B=20 pay_out@B", 20, 20, 40),
 }
 
@@ -88,11 +97,26 @@ def test_summary_names_the_cash_that_the_owner_bears():
         assert {risk: minor for risk, minor in risks.items() if minor} == {Risk.BLOCKS: 50_00}
 
 
-def test_purchase_that_arrives_after_the_decision_is_reimbursed_too():
-    with after(f"{LOST} partition@C thief.buy@B=5 thief.buy@C=7") as event:
+@pytest.mark.parametrize("ending", ["", "ask_at_till"], ids=["kept", "replaced"])
+def test_purchase_that_arrives_after_the_decision_is_reimbursed_too(ending):
+    with after(f"{LOST} partition@C thief.buy@B=5 thief.buy@C=20 {ending}") as event:
         event.venue.load(event.devices[1], event.venue.office)
-        play(event, "ask_at_office")
-        assert close(event)[1] == 60_00
+        source = HeldCases(event.office)
+        (question,) = questions_of(source, next(iter(event.counters.cards.values())))
+        answer = draft_answer(source, question, question.standard, event_config(event.office.views))
+        for kind, body in case_entries(answer.decision, answer.charge, night=1):
+            event.venue.publish(kind, body)
+        plan, paid_minor = close(event)
+        assert (paid_minor, plan.risk_minor) == (60_00, 0)
+
+
+def test_managers_charge_stands():
+    with after(f"{LOST} thief.buy@B=20 ask_at_till connect_all") as event:
+        card, config = next(iter(event.counters.cards.values())), event_config(event.office.views)
+        for kind, body in case_entries(None, draft_charge(HeldCases(event.office), card, config, 20_00), night=1):
+            event.venue.publish(kind, body)
+        plan, paid_minor = close(event)
+        assert (plan.outcomes, paid_minor) == ([], 40_00)
 
 
 def test_suggested_charge_does_not_take_a_finders_purchase_from_the_owner():
@@ -100,7 +124,6 @@ def test_suggested_charge_does_not_take_a_finders_purchase_from_the_owner():
         arguments = HeldCases(event.office), next(iter(event.counters.cards.values())), event_config(event.office.views)
         with pytest.raises(CannotResolve, match="after it was blocked"):
             draft_charge(*arguments)
-        assert draft_charge(*arguments, 20_00).amount_minor == 20_00
 
 
 def draw_story(seed):

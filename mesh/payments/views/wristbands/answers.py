@@ -84,7 +84,7 @@ def _decide_block(
     """Credit the finder's taps, and list the rest as the guest's. Earlier decisions about single taps stay."""
     named = case.account.disputed.intersection(tap.written for tap in use.taps)
     if choice != Choice.GUEST:
-        named |= use.finders_records(with_cash=choice == Choice.WITH_CASH) - _known_own_taps(case.account)
+        named |= use.finders_records(with_cash=choice == Choice.WITH_CASH)
     selection = choose_guest_branch(source, case, use.taps[0], named)
     return draft_decision(source, case, CaseAction.CREDIT, selection.kept, config, selection.disputed)
 

@@ -16,11 +16,10 @@ from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.currency import Currency
-from mesh.payments.remedies import option
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.wristbands.account import SignedAdjustment, WristbandAccount
 from mesh.payments.views.wristbands.adjustments import latest_adjustments
-from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, branch_name, cases_of
+from mesh.payments.views.wristbands.cases import CaseSource, DoubleSpendCase, cases_of
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.preview import preview_balance
 from mesh.payments.views.wristbands.questions import ask_about_block
@@ -64,12 +63,10 @@ def draft_charge(source: CaseSource, card: bytes, config: VenueConfig, amount_mi
         raise CannotResolve(f"wristband {wristband_number(card)} was not replaced. Give the old wristband's number")
     if awaits_unblock(source, replaced):
         raise CannotResolve("this wristband was replaced twice. First unblock one of the replacements")
-    if amount_minor is None and (question := ask_about_block(source, card)) and question.use:
-        first = branch_name(question.use.taps[0].written)
+    if amount_minor is None and ask_about_block(source, card):
         raise CannotResolve(
-            "this wristband was used after it was blocked as lost. First reimburse a finder's purchases",
-            option(f" with 'tapmesh cases resolve {wristband_number(card)} credit --from {first}'"),
-            ", or state the amount to charge",
+            "this wristband was used after it was blocked as lost, perhaps by a finder. Answer for those purchases "
+            "on its case page, or leave them to the closing. If they were the guest's, state the amount to charge"
         )
     charge_minor = _choose_charge_minor(replaced, amount_minor, config.currency)
     return draft_transfers(

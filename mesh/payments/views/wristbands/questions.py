@@ -117,7 +117,10 @@ def ask_about_block(source: CaseSource, card: bytes) -> Question | None:
         options = {name: label for name, label in _BLOCK_OPTIONS.items() if use.cash_minor or name != Choice.WITH_CASH}
         with suppress(NoSuchCase):
             case = case_before(source, card, use.taps[0])
-            if not case.is_double_reissue:  # A credit would replace the decision that unblocks a replacement.
+            # A credit at this fork would also decide which copy or replacement is the guest's, which no block shows.
+            copies = [tap for tap in case.conflict.facts if tap not in case.conflict.reissues]
+            is_cloned = sum(tap.written != tap.consumed for tap in copies) > 1
+            if not (is_cloned or case.is_double_reissue):
                 return Question(Topic.BLOCK, card, case, options, is_open=True, use=use)
     return None
 

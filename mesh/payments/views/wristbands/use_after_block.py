@@ -23,6 +23,7 @@ from typing import Final
 from mesh.core.kinds import Operation
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.wristbands.account import index_by_record_read, walk_branch
+from mesh.payments.views.wristbands.allowance import is_allowance
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 from mesh.payments.views.wristbands.reimbursements import net_debit, reimbursable_minor
@@ -40,6 +41,8 @@ class UseAfterBlock:
 
     taps: tuple[Transaction, ...]
     """The purchases, payouts, refunds and top-ups, without voids, which follow their sales."""
+    decided: frozenset[bytes]
+    """The records about which a manager has decided, or for which a manager has charged the guest."""
     undecided: tuple[Transaction, ...]
     """The debits that no manager has decided about."""
     needs_answer: bool
@@ -51,9 +54,9 @@ class UseAfterBlock:
         return net_debit(tap for tap in self.taps if tap.operation in _CASH)
 
     def finders_records(self, *, with_cash: bool) -> frozenset[bytes]:
-        """Return the taps to reimburse."""
+        """Return the further taps to reimburse."""
         is_all = with_cash or not self.cash_minor
-        return frozenset(tap.written for tap in self.taps if is_all or tap.operation not in _CASH)
+        return frozenset(tap.written for tap in self.taps if is_all or tap.operation not in _CASH) - self.decided
 
 
 def find_use_after_block(cards: Wristbands, card: bytes, blocked_ms: int | None) -> list[UseAfterBlock]:
@@ -70,12 +73,12 @@ def find_use_after_block(cards: Wristbands, card: bytes, blocked_ms: int | None)
     if not runs:
         return []
 
-    decisions = [signed.body for signed in account.decisions if not signed.body.is_deferred]
-    decided = set(account.disputed).union(*(decision.seen for decision in decisions))
-    kept = {decision.kept for decision in decisions}
+    decided = account.disputed.union(*(signed.body.seen for signed in account.decisions))
+    kept = {signed.body.kept for signed in account.decisions}
     after_replacement = set[bytes]()
     if (replaced := assess_replaced(cards, card)) is not None:
-        decided |= {purchase.record for purchase in set(replaced.purchases).difference(replaced.unseen_purchases)}
+        reviewed = set(replaced.purchases).difference(replaced.find_unseen_purchases(beyond_minor=0))
+        decided |= {purchase.record for purchase in reviewed}
         after_replacement = {purchase.record for purchase in replaced.purchases if not purchase.is_own}
     voided = {(tap.author, tap.voided) for tap in account.counted if tap.voided}
 
@@ -83,14 +86,15 @@ def find_use_after_block(cards: Wristbands, card: bytes, blocked_ms: int | None)
         is_guests = taps[0].written in kept  # A manager has named this very history as the guest's.
         debits = (tap for tap in taps if tap.delta_minor < 0 and (tap.author, tap.tap_id) not in voided)
         undecided = () if is_guests else tuple(tap for tap in debits if tap.written not in decided)
-        return UseAfterBlock(taps, undecided, any(tap.written not in after_replacement for tap in undecided))
+        needs_answer = any(tap.written not in after_replacement for tap in undecided)
+        return UseAfterBlock(taps, decided, undecided, needs_answer)
 
     return list(map(describe, runs))
 
 
 def _moving_money(taps: Iterable[Transaction]) -> Iterable[Transaction]:
-    """Leave out voids, invalid taps, and the balance that a till moved onto the wristband, which is the owner's."""
-    return (tap for tap in taps if tap.operation in _BY_HOLDER and not tap.voided)
+    """Leave out voids and invalid taps. An allowance, or a balance that a till has moved here, is the owner's."""
+    return (tap for tap in taps if tap.operation in _BY_HOLDER and not (tap.voided or is_allowance(tap)))
 
 
 def unreimbursed_after_block_minor(cards: Wristbands, card: bytes, blocked_ms: int | None) -> int:

@@ -6,15 +6,18 @@ from dataclasses import replace
 
 from mesh.core.kinds import Kind
 from mesh.office.approvals import find_open_approvals
+from mesh.office.cases import case_entries
 from mesh.office.payouts.planning import event_config
 from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.transaction import Transaction
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.wristbands.account import index_by_record_read, walk_branch
+from mesh.payments.views.wristbands.answers import draft_answer
 from mesh.payments.views.wristbands.cases import Branch, branch_name, cases_of
 from mesh.payments.views.wristbands.charges import ChargeDraft, awaits_unblock, draft_charge, follow_decision
 from mesh.payments.views.wristbands.other_hands import list_taps, select_dispute
+from mesh.payments.views.wristbands.questions import Choice, ask_about_block
 from mesh.payments.views.wristbands.replacements import assess_replaced
 from mesh.payments.views.wristbands.resolution import draft_decision
 from tests.simulators.people.money import blocks
@@ -59,6 +62,7 @@ def decide_open_cases(festival: Festival) -> None:
         needs_charge = replaced and (replaced.needs_decision or awaits_unblock(HeldCases(festival.office), replaced))
         if case.open_ids() or needs_charge or festival.number(band) in warned:
             case.decide(CaseAction.CREDIT)
+            case.confirm_own_use_after_block()
             case.charge()
             for name in case.open_ids():
                 case.resolve(name, CaseAction.WRITE_OFF)
@@ -91,6 +95,17 @@ class Case:
                 self._dispute(first, CaseAction.CREDIT)
         for deal in self._guest.thefts(self._band):
             deal.is_disputed |= self._festival.venue.knowledge.knows(self._festival.venue.office.name, deal.moment)
+
+    def confirm_own_use_after_block(self) -> None:
+        """The guest has disowned no further tap, so the rest is theirs."""
+        views = self._festival.office.views
+        if question := ask_about_block(self._source, self.card):
+            with self._festival.refusable(f"All of {self._band.name} is the guest's"):
+                answer = draft_answer(self._source, question, Choice.GUEST, event_config(views))
+                for kind, body in case_entries(
+                    answer.decision, answer.charge, current_night(find_nights(views)).number
+                ):
+                    self._festival.venue.publish(kind, body)
 
     def charge(self) -> None:
         """Charge a replacement for the guest's own purchases, as the office suggests."""

@@ -198,14 +198,18 @@ class NamedTolerance(Tolerance):
         """Where the logs show that a clone has bought something, the guest bears only what Summary names."""
         evident = sum(min(self._cap, self._evident_purchases(guest, band)) for band in guest.wristbands)
         cash = min(self._charged_cash(guest), -total(guest.payouts_after_replacement()))
-        unnamed = max(0, evident - self._unreimbursed(guest)) + self._unnamed_after_report(guest)
+        unnamed = max(0, evident - self._unreimbursed(guest))
+        unnamed += sum(self._unnamed_after_report(guest, band) for band in guest.wristbands)
         return super().for_thefts(guest) + cash - unnamed
 
-    def _unnamed_after_report(self, guest: Guest) -> int:
-        """A reported loss is no undisputed theft. Of what was taken since, the guest bears only what Summary names."""
-        thefts = [deal for deal in guest.deals if deal.is_after_report and not deal.by_owner and not deal.is_disputed]
-        named = sum(self._after_blocks.get(self._festival.counters.cards[band], 0) for band in guest.wristbands)
-        return max(0, -total(thefts) - named)
+    def _unnamed_after_report(self, guest: Guest, band: Wristband) -> int:
+        """A reported loss is no undisputed theft. The guest bears only cash and the excess over the cap, if named."""
+        taken = -total(deal for deal in guest.thefts(band) if deal.is_after_report and not deal.is_disputed)
+        named = self._after_blocks.get(self._festival.counters.cards[band], 0)
+        replacements = sum(move.wristband is not band for move in guest.of(Flow.MOVE))
+        if not (band.is_copied or band.is_disputed or replacements > 1):  # Those are cases of their own.
+            named = min(named, max(0, taken - min(self._cap, guest.bought_after_report(band))))
+        return max(0, taken - named)
 
     def forgeries(self, deals: Iterable[Deal]) -> list[Deal]:
         return [deal for deal in deals if deal.flow is Flow.FORGERY and deal.place in self._places]
@@ -263,7 +267,7 @@ class NamedTolerance(Tolerance):
         trusted = [tap for tap in taps if self._counts(tap)]
         own = [tap for tap in trusted if tap.by_owner]
         thefts = (tap for tap in trusted if tap.flow is Flow.GOODS and not (tap.by_owner or tap.is_disputed))
-        thefts = (tap for tap in thefts if not tap.is_after_report)
+        thefts = (tap for tap in thefts if not tap.is_after_report)  # `_unnamed_after_report` has those.
         return max(0, -total(theft for theft in thefts if not all(map(theft.follows, own))))
 
     def _could_be_forged(self, deal: Deal) -> bool:
