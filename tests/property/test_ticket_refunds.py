@@ -2,10 +2,11 @@
 
 import random
 from dataclasses import dataclass
+from itertools import pairwise
 
 import pytest
 
-from mesh.office.tickets.books import Fate, read_books
+from mesh.office.tickets.books import MAY_BE_REBOOKED, Fate, read_books
 from mesh.office.tickets.importing import plan_import
 from mesh.office.tickets.orders import ShopOrders
 from mesh.office.tickets.shop_list import read_shop_list
@@ -37,6 +38,8 @@ class Shop:
         self.shown_minor = 0
         self.paid_minor = 0
         self.loaded_minor = 0
+        self.rebooked = {}
+        self.exports = []
         for _ in range(3):
             self.sell(rng.randrange(1, 30))
 
@@ -66,6 +69,7 @@ class Shop:
             case "rebook":
                 ticket.status = "cancelled"
                 self.sell(ticket.euros)
+                self.rebooked[ticket.order] = self.tickets[-1].order
             case "split":
                 ticket.euros -= part
                 self.sell(part)
@@ -80,8 +84,19 @@ class Shop:
         shown = self.rng.sample(self.tickets, self.rng.randint(1, len(self.tickets))) if is_partial else self.tickets
         self.shown_minor = sum(100 * ticket.euros for ticket in shown if ticket.status in {"paid", "cancelled"})
         self.paid_minor = sum(100 * ticket.euros for ticket in shown if ticket.status == "paid")
+        self.exports.append({ticket.order: ticket.euros for ticket in shown if ticket.status == "paid"})
         rows = (f"{ticket.order},1,{ticket.code},{ticket.euros},{ticket.status}" for ticket in shown)
         return "\n".join([self.headings, *rows]).encode()
+
+    def has_sold_since(self, order):
+        """Return True if an export shows more credit for another order, after one that had this order."""
+        first = next(index for index, export in enumerate(self.exports) if order in export)
+        return any(
+            euros > before.get(other, 0)
+            for before, after in pairwise(self.exports[first:])
+            for other, euros in after.items()
+            if other != order
+        )
 
 
 def run_event(rng, *, is_ordinary):
@@ -122,13 +137,19 @@ def test_safe_refunds_never_exceed_what_the_shop_has_left(seed):
             assert sum(item.amount_minor for item in safe) <= max(0, shop.shown_minor - shop.loaded_minor)
             unloaded_minor = sum(item.amount_minor for item in safe if item.fate is Fate.NEVER_LOADED)
             assert unloaded_minor <= max(0, shop.paid_minor - shop.loaded_minor)
+            # A rebooking shows only once the new order has been exported as paid.
+            rebooked = {order for order, again in shop.rebooked.items() if any(again in one for one in shop.exports)}
+            assert rebooked.isdisjoint(item.place.order for item in safe)
 
 
 @pytest.mark.parametrize("seed", seed_sweep(range(200)))
-def test_ordinary_changes_withhold_only_what_cancelled_tickets_loaded(seed):
+def test_ordinary_changes_withhold_only_possible_rebookings_and_what_cancelled_tickets_loaded(seed):
     shops, books = run_event(random.Random(seed), is_ordinary=True)
     for shop in shops:
         items = [item for item in books.items if item.place.order.startswith(shop.name)]
         cancelled_minor = sum(item.amount_minor for item in items if item.fate is Fate.CANCELLED)
-        withheld = [item.amount_minor for item in items if item.fate is not Fate.CANCELLED and not item.is_safe]
+        doubted = [item for item in items if item.obstacle == MAY_BE_REBOOKED]
+        assert all(item.fate is Fate.WITHDRAWN and shop.has_sold_since(item.place.order) for item in doubted)
+        unsafe = (item for item in items if not item.is_safe and item not in doubted)
+        withheld = [item.amount_minor for item in unsafe if item.fate is not Fate.CANCELLED]
         assert not withheld or sum(withheld) - max(withheld) < cancelled_minor

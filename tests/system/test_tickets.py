@@ -103,14 +103,15 @@ def test_credit_is_loaded_offline_and_the_event_ends_with_nothing_owed(tmp_path,
 
     changes = import_export(festival, {"GONEX"}, LATER=["5.00"])
     assert (changes["added"]["amount_minor"], changes["withdrawn"]["amount_minor"]) == (5_00, 15_00)
-    assert not books(festival)["cancelled"][0]["is_safe"]
+    assert "not confirmed by" in books(festival)["cancelled"][0]["obstacle"]
     for till in (north, south):
         till.program.quit()
         till.start(festival.peer)
     for till in (north, south):
         alert = till.program.first("duplicate_credit")
         assert [load["wristband"] for load in alert["loads"]] == [numbers["first"], numbers["second"]]
-    eventually(lambda: books(festival)["cancelled"][0]["is_safe"])
+    # Once both tills have confirmed, only the shop can say whether the new order replaced the cancelled one.
+    eventually(lambda: books(festival)["cancelled"][0]["obstacle"] == "the shop may have rebooked it")
     assert "cancelled in the ticket shop" in refusal(south, ticket("GONEX"))
     assert south.tap(ticket("LATER"), "later")["balance_minor"] == 15_00
     assert [north.tap(line, "second")["reason"] for line in ("sale 1", "payout")] == ["duplicate_credit"] * 2

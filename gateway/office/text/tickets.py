@@ -9,7 +9,7 @@ from typing import Any, Final
 from gateway.office.text.adjustments import Table
 from mesh.core.text import format_count
 from mesh.office.spreadsheets.grid import quoted
-from mesh.office.tickets.books import Fate, ShopItem, TicketBooks
+from mesh.office.tickets.books import MAY_BE_REBOOKED, Fate, ShopItem, TicketBooks
 from mesh.office.tickets.importing import WITHDRAW_ABSENT, ImportPlan, Tally
 from mesh.office.tickets.shop_columns import IGNORED, UNCLEAR, USES, Column
 from mesh.office.tickets.shop_list import Place
@@ -153,6 +153,8 @@ def books_notes(books: TicketBooks) -> Iterator[str]:
     if books.total(Fate.WITHDRAWN) and not books.total(Fate.WITHDRAWN, is_safe=False):
         yield "Every withdrawal has reached every till, and is safe to refund in the shop."
     yield from _refund_cautions(books)
+    if any(item.shop_obstacle == MAY_BE_REBOOKED for item in books.items):
+        yield "A list does not show rebookings. Look up those orders in the shop, and refund any that was not rebooked."
     if any(item.shop_obstacle for item in books.items if item.fate is Fate.NEVER_LOADED):
         yield "Import a complete export, and decide every status. Look up the rows that remain unsafe in the shop."
     if untied_minor := books.total(Fate.NEVER_LOADED) - books.never_loaded_minor:

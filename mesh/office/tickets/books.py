@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from mesh.office.manager import manager_holdings
 from mesh.office.payouts.planning import event_config
-from mesh.office.tickets.evidence import choose_rebooked, choose_withheld, find_uncovered_loads
+from mesh.office.tickets.evidence import choose_withheld, find_possible_rebookings, find_uncovered_loads
 from mesh.office.tickets.orders import ShopOrders, load_orders
 from mesh.office.tickets.shop_list import Place
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, Reason
@@ -25,6 +25,8 @@ from mesh.payments.views.tickets.duplicates import Duplicate, all_duplicates, fi
 from mesh.payments.views.tickets.view import TicketsView
 from mesh.payments.views.wristbands.losses import LossReason, explain_losses
 from mesh.payments.views.wristbands.number import wristband_number
+
+MAY_BE_REBOOKED: Final = "the shop may have rebooked it"
 
 
 class Fate(StrEnum):
@@ -247,12 +249,18 @@ def _shop_items(
         withheld = set(refunds)
         obstacle = "this office lacks the shop's newest list"
     else:
-        withheld = set(choose_withheld(tickets, orders, sources, refunds))
         unloaded = {item.ticket: item.amount_minor for item in items if item.is_safe and item.fate is Fate.NEVER_LOADED}
-        withheld |= set(choose_rebooked(tickets, orders, unloaded, withheld))
+        withheld = set(choose_withheld(tickets, orders, sources, refunds, unloaded))
         obstacle = "it may have been loaded with another ticket"
+    cancelled = {item.ticket for item in items if item.is_safe and item.fate is not Fate.NEVER_LOADED}
+    rebooked = set(find_possible_rebookings(tickets, orders, cancelled))
     for item in items:
-        yield item._replace(shop_obstacle=obstacle) if item.is_safe and item.ticket in withheld else item
+        if item.is_safe and item.ticket in withheld:
+            yield item._replace(shop_obstacle=obstacle)
+        elif item.is_safe and item.ticket in rebooked and item.fate is not Fate.NEVER_LOADED:
+            yield item._replace(shop_obstacle=MAY_BE_REBOOKED)
+        else:
+            yield item
 
 
 def _ticket_items(credit: TicketCredit, orders: ShopOrders, safety: _RefundSafety) -> Iterator[ShopItem]:

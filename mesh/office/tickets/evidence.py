@@ -6,7 +6,7 @@ another ticket, where it was imported again.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
@@ -62,40 +62,56 @@ def _kept_minor(tickets: TicketsView, ticket: bytes) -> int:
     return kept_minor + sum(load.body.amount_minor for load in credit.interrupted)
 
 
-def choose_rebooked(
-    tickets: TicketsView, orders: ShopOrders, unloaded: Mapping[bytes, int], withheld: Collection[bytes]
-) -> Iterator[bytes]:
-    """Yield enough unloaded tickets to pay for the loads that are no longer paid: withheld ones, then the newest.
-
-    A shop may move a ticket by cancelling and booking it again, so "cancelled" does not prove that it has the money.
-    """
-    shortfalls_minor = Counter[str | None]()
-    for ticket, reduction in orders.reductions.items():
-        shortfalls_minor[orders.shops.get(ticket)] += max(0, _kept_minor(tickets, ticket) - reduction.paid_minor)
-    candidates = (ticket for ticket in unloaded if shortfalls_minor[orders.shops.get(ticket)])
-    ranked = ((ticket in withheld, max(tickets.raised_in(ticket), default=0), ticket) for ticket in candidates)
-    for *_, ticket in sorted(ranked, reverse=True):
-        shop = orders.shops.get(ticket)
-        if shortfalls_minor[shop] > 0:
-            shortfalls_minor[shop] -= unloaded[ticket]
-            yield ticket
-
-
 def choose_withheld(
-    tickets: TicketsView, orders: ShopOrders, uncovered: Mapping[bytes, int], refunds: Mapping[bytes, int]
+    tickets: TicketsView,
+    orders: ShopOrders,
+    uncovered: Mapping[bytes, int],
+    refunds: Mapping[bytes, int],
+    unloaded: Mapping[bytes, int],
 ) -> Iterator[bytes]:
-    """Yield the tickets whose refunds must stay in the shop, to pay for the uncovered loads.
+    """Yield the tickets whose refunds must stay in the shop, to pay for loads that it no longer shows as paid.
 
+    `refunds` has the amounts that are otherwise safe, and `unloaded` the part of them that was never loaded.
+
+    A guest loads 50.00, and the shop then moves the ticket to a new order, whose 50.00 is imported and never loaded.
     No list says where credit has moved. So take every ticket that gained credit in the import that lost it, and then
-    the most recent gains until the amount is reached.
+    the most recent gains until 50.00 is reached. If the shop shows the old order as cancelled, the load is covered,
+    but the shop may have used that money for the new order. Then only credit that is still paid can make up for it.
     """
-    for shop in set(map(orders.shops.get, uncovered)):
+    unpaid_by_shop = Counter[str | None]()
+    for ticket, reduction in orders.reductions.items():
+        unpaid_by_shop[orders.shops.get(ticket)] += max(0, _kept_minor(tickets, ticket) - reduction.paid_minor)
+    short_shops = {shop for shop, minor in unpaid_by_shop.items() if minor}
+    for shop in short_shops.union(map(orders.shops.get, uncovered)):
+        unpaid_minor = unpaid_by_shop[shop]
         sources = [ticket for ticket in uncovered if orders.shops.get(ticket) == shop]
-        shortfall_minor = sum(uncovered[ticket] for ticket in sources)
+        uncovered_minor = sum(uncovered[ticket] for ticket in sources)
         losses = {orders.reductions[ticket].since for ticket in sources}
         gains = ((tickets.raised_in(ticket), ticket) for ticket in refunds if orders.shops.get(ticket) == shop)
         ranked = ((bool(numbers & losses), max(numbers, default=0), ticket) for numbers, ticket in gains)
         for is_suspect, _, ticket in sorted(ranked, reverse=True):
-            if is_suspect or shortfall_minor > 0:
-                shortfall_minor -= refunds[ticket]
+            if is_suspect or uncovered_minor > 0 or (unpaid_minor > 0 and ticket in unloaded):
+                uncovered_minor -= refunds[ticket]
+                unpaid_minor -= unloaded.get(ticket, 0)
                 yield ticket
+
+
+def find_possible_rebookings(tickets: TicketsView, orders: ShopOrders, cancelled: Collection[bytes]) -> Iterator[bytes]:
+    """Yield the cancelled tickets whose money the shop may have used for another ticket.
+
+    A guest pays 50.00, and the shop rebooks the ticket: it cancels the order, and marks a new one as paid. The guest
+    loads that, so refunding the old order would pay the 50.00 twice. In a list, this looks exactly like a cancellation
+    and someone else's purchase. The new order may be for another amount, and may appear before or after the
+    cancellation. So a rebooking is ruled out only if no other ticket has gained credit since this one was imported.
+    """
+    if not cancelled:
+        return
+    gained_in = defaultdict[str | None, defaultdict[int, set[bytes]]](lambda: defaultdict(set))
+    for ticket in orders.places:
+        for number in tickets.raised_in(ticket):
+            gained_in[orders.shops.get(ticket)][number].add(ticket)
+    for ticket in cancelled:
+        first_import = min(tickets.raised_in(ticket), default=0)
+        later = (gainers for number, gainers in gained_in[orders.shops.get(ticket)].items() if number > first_import)
+        if any(gainers != {ticket} for gainers in later):
+            yield ticket

@@ -1,9 +1,10 @@
 import pytest
 
+from gateway.office.text.tickets import books_notes, refund_rows
 from mesh.device.coverage import Coverage
 from mesh.errors import LocalError
 from mesh.limits import TICKET_LIST_ROWS_MAX
-from mesh.office.tickets.books import Fate, read_books
+from mesh.office.tickets.books import MAY_BE_REBOOKED, Fate, read_books
 from mesh.office.tickets.charges import plan_charges
 from mesh.office.tickets.importing import Tally, plan_import
 from mesh.office.tickets.orders import ShopOrders, load_orders, save_orders
@@ -386,7 +387,46 @@ def test_cancellation_of_moved_credit_is_unsafe_while_the_old_code_can_load():
         shop.read(export(order("MOVED", "50.00", status=status), order("BERTS", "30.00", status=status)))
     for gate in shop.gates:
         shop.acknowledge(gate)
-    assert safe_orders(shop, Fate.WITHDRAWN) == ["BERTS"]
+    assert shop.items(Fate.WITHDRAWN) == [
+        ("BERTS", 3000, MAY_BE_REBOOKED),
+        ("MOVED", 5000, "it may have been loaded with another ticket"),
+    ]
+
+
+@pytest.mark.parametrize(
+    "exports",
+    [
+        [("canceled", "50.00")],
+        [("canceled", "35.00")],
+        [("canceled", None), ("canceled", "50.00")],
+        [("paid", "50.00"), ("canceled", "50.00")],
+    ],
+    ids=["at_once", "for_less", "cancelled_first", "booked_first"],
+)
+@pytest.mark.parametrize("is_loaded", [False, True])
+def test_rebooked_ticket_is_never_safe_to_refund(exports, is_loaded):
+    shop = Shop()
+    if is_loaded:
+        shop.load(ANNA, shop.gates[0])
+    for status, credit in exports:
+        rebooking = [order("AGAIN", credit)] if credit else []
+        shop.read(export(order("ANNAS", "50.00", status=status), order("BERTS", "30.00"), *rebooking))
+    shop.sign(plan_charges(shop.holdings()).entries)
+    shop.load(ticket_id(KEY, code_of("AGAIN")), shop.gates[0])
+    shop.end_event()
+    assert shop.items(Fate.CANCELLED if is_loaded else Fate.WITHDRAWN) == [("ANNAS", 5000, MAY_BE_REBOOKED)]
+    assert safe_orders(shop) == ["BERTS"]
+    books = read_books(shop.holdings(), shop.orders)
+    assert [row[-1] for row in refund_rows(books, cancelled=True)][1:] == ["no: the shop may have rebooked it"]
+    assert "refund any that was not rebooked" in " ".join(books_notes(books))
+
+
+def test_cancellation_is_safe_if_only_another_shop_has_sold_since():
+    shop = Shop()
+    shop.read(b"order,code,credit\nOTHER,aB3dE5f,10")
+    shop.read(export(order("ANNAS", "50.00", status="canceled"), order("BERTS", "30.00")))
+    shop.end_event()
+    assert safe_orders(shop, Fate.WITHDRAWN) == ["ANNAS"]
 
 
 def test_refunds_need_a_complete_list_from_each_shop():
