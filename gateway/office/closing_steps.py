@@ -49,12 +49,15 @@ def closing_steps(
     nights = measure_nights(holdings, find_nights(views))
     awaited = [progress.night.number for progress in nights if awaited_devices([progress])]
     steps = dict.fromkeys(TITLES, Step(Status.WAITING, ""))
-    incomplete = awaited if report.is_complete else [*awaited, report.night]
+    # A night also waits for the ledger to confirm the office's last decision. No bar has to do anything about that.
+    is_unconfirmed = any(progress.unsettled_decisions for progress in nights)
+    are_bars_in = report.is_complete or (is_unconfirmed and all(bar.is_complete for bar in report.devices))
+    incomplete = awaited if are_bars_in else [*awaited, report.night]
     steps["bars"] = _nights_step(incomplete, "is not complete", "Every register is accounted for.")
-    if incomplete and not awaited:  # Such as while the ledger has yet to confirm the office's last decision.
+    if incomplete and not awaited:  # Such as while wristbands show taps whose entries have not arrived.
         steps["bars"] = steps["bars"]._replace(text=f"Night {report.night} is not complete. {report.verdict}")
     steps["settle"] = Step(Status.WAITING, "Only the taps of lost devices can be settled so far.")
-    if not incomplete:
+    if not incomplete and report.is_complete:
         outdated = _nights_to_archive(venue, report)
         steps["archive"] = _nights_step(outdated, "has no up-to-date archive here", "Every night is archived.")
     if last_night is not None:
@@ -62,6 +65,8 @@ def closing_steps(
         if not awaited:
             journal = read_journal()
             steps |= _money_steps(views, journal, closing_verdict(venue, report, journal))
+    if is_unconfirmed and not incomplete and steps["settle"].status is not Status.AVAILABLE:
+        steps["settle"] = Step(Status.AVAILABLE, "The ledger has yet to confirm the last decision. Sync the office.")
     if warnings := list(debit_warnings(venue, views, cached_runs)):
         guests = steps["guests"]
         if guests.status is Status.AVAILABLE:

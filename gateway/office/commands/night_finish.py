@@ -84,17 +84,24 @@ def finish(
         if not as_json:
             echo_lines(preview_lines(plan, answers))
         if dry_run:
-            _print_result(venue, plan, is_signed=False, as_json=as_json)
+            if not as_json:
+                echo("Preview: nothing was signed.")
+            _print_steps(venue, plan, is_signed=False, as_json=as_json)
             raise click.exceptions.Exit
         if plan.entries and not (yes or as_json) and is_declined("Sign this?"):
             raise CannotAdjust("nothing was signed")
 
+    signed: list[ClosingPlan] = []
+
     def decide() -> bool:
-        plan = settle_doubts(venue, answers, review)
-        _print_result(venue, plan, is_signed=True, as_json=as_json)
+        signed.append(plan := settle_doubts(venue, answers, review))
+        if not as_json:
+            echo(settled_text(plan))
         return bool(plan.entries)
 
     decide_and_publish(venue, network, decide)
+    # Only now can the ledger have confirmed the decisions, for which the next steps wait.
+    _print_steps(venue, signed[0], is_signed=True, as_json=as_json)
 
 
 def _command(name: str, step: Step, venue: Path) -> str:
@@ -102,7 +109,7 @@ def _command(name: str, step: Step, venue: Path) -> str:
     return command if step.night is None else f"{command} --night {step.night}"
 
 
-def _print_result(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: bool) -> None:
+def _print_steps(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: bool) -> None:
     with manager_holdings(venue) as holdings:
         reporter = NightReporter(holdings, unix_ms(), None, None)
         report = reporter.report()
@@ -116,7 +123,6 @@ def _print_result(venue: Path, plan: ClosingPlan, *, is_signed: bool, as_json: b
         listed = [{"step": name, "status": step.status.name.lower(), "text": step.text} for name, step in steps.items()]
         print_json({**closing_document(plan), "is_signed": is_signed, "steps": listed})
         return
-    echo(settled_text(plan) if is_signed else "Preview: nothing was signed.")
     rows = [(TITLES[name], step.status, _command(name, step, venue)) for name, step in steps.items()]
     echo_lines(["", *format_table([("Step", "Status", "Command"), *rows], "<<<"), ""])
     for name, step in steps.items():

@@ -10,11 +10,14 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.office import replica
+from gateway.office.commands.publish import Publication
 from gateway.office.form_data import FIELDS_MAX
 from mesh.cli import main
-from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.log_flags import LogFlag
 from mesh.office.closing import plan
 from mesh.payments.entries.end import EndBody, UnfinishedTap
+from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night import shifts
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.report import Problem, Severity
@@ -205,6 +208,26 @@ def test_command_previews_changes_and_signs_once(ended):
     signed = ended.command("night", "finish")
     assert "Settled 1 item" in signed and "Settle open items Done" in signed and ended.balance() == 250_00
     assert "There was nothing to sign" in ended.command("night", "finish", "--yes")
+
+
+@pytest.mark.parametrize("is_ledger_reached", [True, False])
+def test_bars_stay_closed_while_the_ledger_confirms_the_outcomes(ended, monkeypatch, is_ledger_reached):
+    def sync(venue, **_):
+        """Replace the gateway's log by one in which the ledger has the till's sales, and perhaps the decisions."""
+        with open_holdings(venue / "manager") as holdings:
+            decisions = holdings.views.closes.awaited_postings() if is_ledger_reached else {}
+        heads = ((Mock(log_id=log_id), seq, 0) for log_id, seq in decisions.items())
+        ended.logs[-1] = acknowledgements(ended.venue, (ended.till.log, ended.till.log.head_seq, 0), *heads)
+        ended.deliver()
+        return Publication(venue, reached=["gate"])
+
+    monkeypatch.setattr("gateway.office.commands.publish.sync_with_devices", sync)
+    uplink = ended.venue.device("uplink", Role.GATEWAY)
+    ended.logs.insert(-1, LogWriter(uplink, Lane.CONTROL, flags=LogFlag.ACKNOWLEDGES_DECISIONS))
+    printed = ended.command("night", "finish")
+    assert "Settled 1 item" in printed and "Close the bars Done" in printed
+    assert f"Settle open items {'Done' if is_ledger_reached else 'Next'}" in printed
+    assert ("has yet to confirm" in printed) == ("Archive the nights Not yet" in printed) != is_ledger_reached
 
 
 def test_second_preview_reads_no_sale_and_syncs_with_one_open_manager(ended, monkeypatch):
