@@ -173,16 +173,39 @@ def pay(name: str, amount: str, when: datetime | None, *, received: bool, again:
 
 @traders.command()
 @click.argument("till")
-@click.argument("amount")
+@click.argument("amount", required=False)
+@click.option("--cash", metavar="AMOUNT", help="The cash in its drawer, with any that was taken out for safekeeping.")
+@click.option("--float", "cash_float", metavar="AMOUNT", help="The change that it started with, and any added later.")
+@click.option("--card", metavar="AMOUNT", help="Its card payments, from the terminal's report.")
 @click.option("--night", type=_NIGHT, help="The night, if the till has withheld credits in several.")
 @_office_options
-def taken(till: str, amount: str, night: int | None, **options: Any) -> None:
+def taken(
+    till: str,
+    amount: str | None,
+    cash: str | None,
+    cash_float: str | None,
+    card: str | None,
+    night: int | None,
+    **options: Any,
+) -> None:
     """Record what a trader's lost till took for top-ups that it never synced.
 
-    AMOUNT is cash and card together, without sales and synced top-ups. It replaces the credits that the statement
-    withholds. Repeat the command to correct it.
+    Give --cash, --float and --card, from the first night for which its statement withholds credits. This subtracts
+    what the statement already has, and charges the rest in place of those credits. Repeat the command to correct it.
+
+    If the money cannot be counted, give the AMOUNT that you have agreed for one night's credits instead.
+
+    \b
+    Example:
+      tapmesh traders taken Booth --cash 280 --float 100 --card 50 --venue ./event
     """
-    _at_office(lambda office: actions.record_taken(office, till, amount, night), **options)
+    if amount is not None and (cash, cash_float, card) == (None, None, None):
+        work = partial(actions.record_taken, name=till, amount=amount, night=night)
+    elif amount is None and cash is not None and cash_float is not None and card is not None:
+        work = partial(actions.record_count, name=till, night=night, cash=cash, cash_float=cash_float, card=card)
+    else:
+        raise click.UsageError("give all of --cash, --float and --card, or only AMOUNT; nothing was changed")
+    _at_office(work, **options)
 
 
 @traders.command("cancel-payment")

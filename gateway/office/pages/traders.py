@@ -21,7 +21,7 @@ from mesh.errors import LocalError
 from mesh.office.traders import actions, drafts, text
 from mesh.office.traders.book import TraderBook, payment_id
 from mesh.office.traders.figures import amount_due
-from mesh.office.traders.lost_tills import find_lost_tills
+from mesh.office.traders.lost_tills import find_lost_tills, group_by_drawer
 from mesh.office.traders.office import Presentation, TraderOffice, at_office
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.config.bars import bar_serial
@@ -47,7 +47,7 @@ def traders(visit: Visit) -> Page:
         nights = replica.report.nights
         registers = [device for device in replica.holdings.views.devices.all() if device.roles & SELLING]
         alone = [device for device in registers if drafts.is_outlet(replica.holdings.views, book.bars, device)]
-        lost = find_lost_tills(replica.holdings, book).values()
+        lost = group_by_drawer(find_lost_tills(replica.holdings, book).values())
     labels, bars = register_labels(registers), defaultdict[str | None, list[str]](list)
     choices = {bar.name: bar.name for bar in book.bars.records} | {
         device.fingerprint: labels[device.serial] for device in alone
@@ -71,7 +71,8 @@ def traders(visit: Visit) -> Page:
 def amounts_due(form: Submission) -> Page:
     with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
         overview = text.Overview(holdings, TraderBook.read(holdings))
-        return Page("traders_due.html", overview=overview.fields())
+        deposits = text.deposit_table(overview.contents)
+        return Page("traders_due.html", overview=overview.fields(), deposits=deposits, deposits_note=text.DEPOSITS_NOTE)
 
 
 @routes.action("/traders/assign", "Assigning the bars")
@@ -99,13 +100,28 @@ def pay(form: Submission) -> Done:
     return Done(*_at_office(form, lambda office: actions.pay(office, name, amount, day, **flags)))
 
 
+def _confirm_takings(form: Submission, lines: list[str]) -> None:
+    form.confirm("text_preview.html", button="Record", title="Record what this till took?", lines=lines)
+
+
+@routes.action("/traders/count", "Recording what the till took")
+def record_count(form: Submission) -> Done:
+    work = partial(
+        actions.record_count,
+        name=form.text("till"),
+        night=chosen_night(form),
+        cash=form.text("cash"),
+        cash_float=form.text("float"),
+        card=form.text("card"),
+        review=partial(_confirm_takings, form),
+    )
+    return Done(*_at_office(form, work))
+
+
 @routes.action("/traders/taken", "Recording what the till took")
 def record_taken(form: Submission) -> Done:
-    def review(lines: list[str]) -> None:
-        form.confirm("text_preview.html", button="Record", title="Record what this till took?", lines=lines)
-
     work = partial(actions.record_taken, name=form.text("till"), amount=form.text("amount"), night=chosen_night(form))
-    return Done(*_at_office(form, partial(work, review=review)))
+    return Done(*_at_office(form, partial(work, review=partial(_confirm_takings, form))))
 
 
 @routes.action("/traders/cancel-payment", "Cancelling the payment")

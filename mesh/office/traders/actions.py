@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import date
 from pathlib import Path
@@ -14,12 +14,14 @@ from mesh.limits import TOTAL_MINOR_MAX
 from mesh.office.manager import append_edit
 from mesh.office.seller import ONE_COMPANY, changed_details, vat_number_warning
 from mesh.office.traders import drafts, text
+from mesh.office.traders.accounts import Accounts
+from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import Trader, payment_id
-from mesh.office.traders.lost_tills import find_lost_tills
-from mesh.office.traders.office import Issue, Presentation, TraderOffice, today
-from mesh.payments.entries.takings import CashAndCard
+from mesh.office.traders.lost_tills import LostTill, divide_count, find_lost_tills, group_by_drawer
+from mesh.office.traders.office import Issue, Presentation, TraderOffice, local_day, today
+from mesh.payments.entries.takings import CashAndCard, TillNight
 from mesh.payments.entries.trader import Assignment
-from mesh.payments.remedies import AssignBars, advise, option
+from mesh.payments.remedies import AssignBars, Caution, advise, option
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import Bars, bar_serial
 from mesh.payments.views.config.seller import trader_lines
@@ -134,6 +136,41 @@ async def cancel_payment(
     return [f"{'Cancelled' if is_new else 'Already cancelled:'} {described}."]
 
 
+async def record_count(
+    office: TraderOffice,
+    name: str,
+    night: int | None,
+    *,
+    cash: str,
+    cash_float: str,
+    card: str,
+    review: Callable[[list[str]], None] = lambda _: None,
+) -> list[str]:
+    """Record what a trader's lost till took, from its counted cash, its float and its card payments."""
+    currency = office.config.currency
+    cash_minor, float_minor, card_minor = (
+        currency.parse(amount, maximum_minor=TOTAL_MINOR_MAX) for amount in (cash, cash_float, card)
+    )
+    drawers = group_by_drawer(find_lost_tills(office.sales, office.book).values())
+    nights = _select_lost_till(office, name, night, drawers)
+    (account,) = Accounts(BarNightReader(office.sales, local_day), office.book, {nights[0].trader}).traders
+    received_minor = cash_minor - float_minor + card_minor
+    on_statement_minor, taken_minor = divide_count(nights, account.bars, received_minor)
+    money = currency.format
+    lines = [
+        f"Cash: {money(cash_minor)}, less the float of {money(float_minor)}. Card payments: {money(card_minor)}.",
+        f"So from night {nights[0].night} on, the till received {money(received_minor)}.",
+        f"Its other top-ups, cash and card sales, and payouts come to {money(on_statement_minor)}.",
+    ]
+    difference_minor = received_minor - on_statement_minor - sum(taken_minor)
+    if difference_minor > 0:
+        surplus = money(difference_minor)
+        lines.append(f"{surplus} is more than wristbands show. It may be from unsynced sales, so the trader keeps it.")
+    elif difference_minor < 0:
+        lines.append(Caution(f"Warning: the till is {money(-difference_minor)} short of that. Check the amounts."))
+    return await _sign_takings(office, dict(zip(nights, taken_minor, strict=True)), lines, review)
+
+
 async def record_taken(
     office: TraderOffice,
     name: str,
@@ -141,32 +178,58 @@ async def record_taken(
     night: int | None,
     review: Callable[[list[str]], None] = lambda _: None,
 ) -> list[str]:
-    """Record the money that a trader's lost till took for its unsynced credits. `review` gets the effect first."""
+    """Record an agreed amount for one night's unsynced credits of a trader's lost till, in place of a count."""
+    tills = find_lost_tills(office.sales, office.book).values()
+    (till,) = _select_lost_till(office, name, night, [[till] for till in tills])
+    taken_minor = office.config.currency.parse(amount, maximum_minor=TOTAL_MINOR_MAX)
+    return await _sign_takings(office, {till: taken_minor}, [], review)
+
+
+def _select_lost_till(
+    office: TraderOffice, name: str, night: int | None, choices: Sequence[Sequence[LostTill]]
+) -> Sequence[LostTill]:
+    """Return the one choice that has this till and night."""
     office.require_adjustments()
-    views = office.sales.views
-    currency = office.config.currency
     serials = {register.serial for register in drafts.find_registers(office.registers, [name])}
-    tills = find_lost_tills(office.sales, office.book)
-    keys = [key for key in tills if key.serial in serials and night in {None, key.night}]
-    if not keys:
+    matches = [
+        tills
+        for tills in choices
+        if any(till.device.serial in serials and night in {None, till.night} for till in tills)
+    ]
+    if not matches:
         raise drafts.Refused(f"{name} has no reconstructed credits for a trader in this period. Nothing was changed")
-    if len(keys) > 1:
-        choices = ", ".join(f"'{tills[key].device.fingerprint}' --night {key.night}" for key in keys)
-        raise drafts.Refused(f"{name} is ambiguous, so nothing was changed. Give one of: {choices}")
-    till = tills[keys[0]]
-    taken_minor = currency.parse(amount, maximum_minor=TOTAL_MINOR_MAX)
-    credit_minor = till.credits.total_minor
-    takings = views.takings.draft(keys[0], CashAndCard(taken_minor), CashAndCard(credit_minor), unix_ms())
-    lines = [f"{till.trader} is charged {currency.format(taken_minor)} for credits of {currency.format(credit_minor)}."]
-    shortfall_minor = till.credits.reconstructed_minor - taken_minor
+    if len(matches) > 1:
+        listed = ", ".join(f"'{till.device.fingerprint}' --night {till.night}" for till, *_ in matches)
+        raise drafts.Refused(f"{name} is ambiguous, so nothing was changed. Give one of: {listed}")
+    return matches[0]
+
+
+async def _sign_takings(
+    office: TraderOffice, taken: Mapping[LostTill, int], preamble: Sequence[str], review: Callable[[list[str]], None]
+) -> list[str]:
+    """Sign what one till took in each of these nights. `review` gets the effect first."""
+    money, trader = office.config.currency.format, next(iter(taken)).trader
+    taken_minor = sum(taken.values())
+    credit_minor = sum(till.credits.total_minor for till in taken)
+    shortfall_minor = sum(till.credits.reconstructed_minor for till in taken) - taken_minor
+    lines = [*preamble, f"{trader} is charged {money(taken_minor)} for credits of {money(credit_minor)}."]
     if shortfall_minor > 0:
-        lines.append(f"The organiser bears the other {currency.format(shortfall_minor)}.")
-    if shortfall_minor < 0 and till.credits.rejected_minor:
+        lines.append(f"The organiser bears the other {money(shortfall_minor)}.")
+    if shortfall_minor < 0 and any(till.credits.rejected_minor for till in taken):
         lines.append("So guests paid for rejected top-ups. A payout run lists their claims, and how to accept them.")
     if taken_minor > credit_minor:
         lines.append("That is more than wristbands show. Check that it leaves out sales, the float and synced top-ups.")
     review(lines)
-    await office.sign(filter(None, [takings]))
+    records = (
+        office.sales.views.takings.draft(
+            TillNight(till.device.serial, till.night),
+            CashAndCard(amount_minor),
+            CashAndCard(till.credits.total_minor),
+            unix_ms(),
+        )
+        for till, amount_minor in taken.items()
+    )
+    await office.sign(filter(None, records))
     return [*lines, "Issue a new statement. To correct the amount, record it again."]
 
 

@@ -1,12 +1,13 @@
 """The credits of lost tills that only wristbands show (spec/statement.md, "Lost devices").
 
 Such a credit may be a top-up, whose money the trader has, or a replacement or a ticket's, for which it took none.
+Only the till's money can tell. The treasurer counts it, and :func:`divide_count` does the subtraction.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -14,7 +15,9 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Role
 from mesh.office.traders.book import TraderBook
 from mesh.office.traders.figures import LostCredits
+from mesh.office.traders.statement import BarNight
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Reason
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.takings import CashAndCard, TillNight
 from mesh.payments.views.adjusting.search import find_decided
 from mesh.payments.views.device_views import DeviceViews
@@ -26,6 +29,7 @@ from mesh.payments.views.workplaces import adjusted_bar
 
 LOST_PAYOUT_NOTE: Final = "Paid out at a lost till"
 """Marks the closing's correction for a cash payout, which takes back no credit."""
+_COUNTED_METHODS: Final = frozenset({PaymentMethod.CASH, PaymentMethod.CARD})
 
 
 class LostTill(NamedTuple):
@@ -34,6 +38,13 @@ class LostTill(NamedTuple):
     bar: str
     trader: str
     credits: LostCredits
+
+
+class DividedCount(NamedTuple):
+    on_statement_minor: int
+    """The cash and card payments, less payouts, that the statement has without the lost credits."""
+    taken_minor: list[int]
+    """What was taken for each night's credits."""
 
 
 def find_lost_tills(holdings: Holdings, book: TraderBook) -> dict[TillNight, LostTill]:
@@ -67,6 +78,37 @@ def find_lost_tills(holdings: Holdings, book: TraderBook) -> dict[TillNight, Los
             lost = LostCredits(credits_minor[till], _taken_minor(views, till, total_minor), rejected_minor[till])
             found[till] = LostTill(devices[till.serial], till.night, bars[till], trader, lost)
     return found
+
+
+def group_by_drawer(tills: Iterable[LostTill]) -> list[list[LostTill]]:
+    """Group the nights of each till and trader, oldest first. Money does not show in which night it was taken."""
+    drawers = defaultdict[tuple[int, str], list[LostTill]](list)
+    for till in sorted(tills, key=lambda till: till.night):
+        drawers[till.device.serial, till.trader].append(till)
+    return list(drawers.values())
+
+
+def divide_count(nights: Sequence[LostTill], bars: Iterable[BarNight], received_minor: int) -> DividedCount:
+    """Find what a till took for its lost credits, from all the money that it received since the first of `nights`.
+
+    `bars` are those of its trader. Say that the drawer has 280.00, of which 100.00 is the float, and that guests paid
+    50.00 by card. The till received 230.00. Its statement has synced top-ups of 190.00 and cash sales of 10.00, so
+    the other 30.00 paid for credits.
+
+    The result never exceeds the credits, because the rest may be the trader's own cash sales that never synced. Nor
+    is it negative: the trader answers for the top-ups that did sync.
+    """
+    first = nights[0]
+    counted = (bar for bar in bars if int(bar.serial) == first.device.serial and bar.night >= first.night)
+    lines = (line for bar in counted for line in bar.figures.lines)
+    on_statement_minor = sum(line.gross_minor for line in lines if line.method in _COUNTED_METHODS)
+    on_statement_minor -= sum(till.credits.reconstructed_minor for till in nights)  # The figures count them as cash.
+    remaining_minor = max(0, received_minor - on_statement_minor)
+    taken_minor = []
+    for till in nights:
+        taken_minor.append(min(remaining_minor, till.credits.total_minor))
+        remaining_minor -= taken_minor[-1]
+    return DividedCount(on_statement_minor, taken_minor)
 
 
 def _rejected_credits(holdings: Holdings) -> Iterator[ManagerAdjustment]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from typing import Final
 
 from mesh.core.text import format_count
 from mesh.errors import LocalError
@@ -34,6 +35,8 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.workplaces import bars_with_sales
 from mesh.shell.system.output import Json
+
+DEPOSITS_NOTE: Final = "The organiser pays for every return. To check an excess, count that trader's cups."
 
 
 def nights_text(nights: range) -> str:
@@ -82,6 +85,28 @@ def amount_fields(amounts: Amounts) -> dict[str, Json]:
     return {**amounts.json_fields(), "due_minor": amount_due(amounts)}
 
 
+def deposit_table(statements: Sequence[Contents]) -> list[tuple[str, ...]]:
+    """Return a header and each trader's deposits, the largest excess of returns first. Empty if there are none.
+
+    A return without a cup looks like any other, and stays within the caps. It shows only in this comparison.
+    """
+    rows = []
+    for contents in statements:
+        amounts = contents.amounts
+        charged_minor, returned_minor = amounts.deposits_charged, amounts.deposits_returned
+        if charged_minor or returned_minor:
+            excess_minor = max(0, returned_minor - charged_minor)
+            money = partial(format_plain_amount, currency=contents.currency)
+            row = contents.trader, money(charged_minor), money(returned_minor), money(excess_minor)
+            rows.append((-excess_minor, row))
+    return [("Trader", "Charged", "Returned", "Excess returns"), *(row for _, row in sorted(rows))] if rows else []
+
+
+def _deposit_lines(statements: Sequence[Contents]) -> list[str]:
+    table = deposit_table(statements)
+    return format_section("Cup deposits", [*format_table(table, "<>"), f"Note: {DEPOSITS_NOTE}"] if table else [])
+
+
 def _status_fields(contents: Contents) -> dict[str, Json]:
     return {
         "provisional": contents.is_provisional,
@@ -112,7 +137,8 @@ class Overview:
             self._returns_minor = sum(max(0, -one.sales_minor) for one in unnamed if one.posts_taps)
         bars = (*accounts.own_bars, *(bar for account, _ in self._rows for bar in account.bars))
         self._excluded_minor = sum(bar.excluded_owed_minor for bar in bars)
-        self._total = sum_amounts(contents.amounts for _, contents in self._rows)
+        self.contents = [contents for _, contents in self._rows]
+        self._total = sum_amounts(contents.amounts for contents in self.contents)
 
     def _bars(self, trader: Trader) -> list[tuple[str, int, range]]:
         views, bars = self._reader.holdings.views, self._book.bars
@@ -171,6 +197,7 @@ class Overview:
         return join_sections(
             [f"Traders at {self._config.name}, whole event, amounts in {self._config.currency.code}"],
             format_section("Due to each trader", self._due_lines()),
+            _deposit_lines(self.contents),
             format_section("Owed to bars", format_table(((key, self._money(owed[key])) for key in owed), "<>")),
             *(format_section(account.trader.name, self._trader_lines(account)) for account, _ in self._rows),
             self._warnings(),
@@ -218,7 +245,7 @@ class Overview:
             )
         for _, contents in self._rows:
             yield from (f"Warning: {note}" for note in (*unposted_notes(contents), *bar_notes(contents)))
-        yield from _remedies([contents for _, contents in self._rows])
+        yield from _remedies(self.contents)
         numbers = Counter(one.number for account, _ in self._rows for one in self._book.statements(account.trader))
         for number in sorted(number for number, uses in numbers.items() if uses > 1):
             yield f"Warning: statement number {number} was used twice, by offices that had not synced. Use one office."
@@ -259,6 +286,7 @@ def issue_lines(issues: Sequence[Issue]) -> Iterator[str]:
             note = f"{'corrects' if statement.is_correction else 'replaces'} statement {previous.number} ({difference})"
         rows.append((str(statement.number), contents.trader, contents.currency.format(due), status, note))
     yield from format_table(rows, "><><")
+    yield from _deposit_lines([issue.statement.contents for issue in issues])
     reasons = (reason for issue in issues for reason in provisional_reasons(issue.statement.contents))
     yield from (f"Provisional: {reason}" for reason in dict.fromkeys(reasons))
     yield from issue_warnings(issues)

@@ -28,10 +28,11 @@ from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.wristbands import TapReader
 from mesh.payments.views.wristbands.gap_search import find_gaps
 from tests.support.devices.replicas import store_logs
+from tests.support.factory import LogWriter
 from tests.support.histories.adjustments import settle
 from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
-from tests.support.settlement.trader_event import BEER, FRIES, VOUCHER, Stall, TraderEvent
+from tests.support.settlement.trader_event import BEER, CARD, CASH, FRIES, VOUCHER, Stall, TraderEvent
 
 
 def event_with_dead_bar(directory, **options):
@@ -171,6 +172,68 @@ def test_what_a_lost_till_took_is_recorded_on_the_page(event):
         page = browser.confirm(browser.submit(page, "/traders/taken", amount="0,50"))
         assert "bears the other EUR 1.50" in page.text and "You recorded EUR 0.50" in page.text
     assert event.due() == {"Anna": 535}
+
+
+def lose_busy_till(directory):
+    """In night 2, Anna's till syncs 66.50 in cash and 4.35 by card. Its top-ups of 30.00 and 20.00 never sync."""
+    event = TraderEvent(directory, "A")
+    (till,), guest = event.bars, event.guest
+    event.run("assign", "Anna", "Bar A")
+    guest.top_up(till.log, 99_00)
+    event.till.next_night()
+    till.next_night()
+    guest.top_up(till.log, 70_00)
+    guest.tap(till.log, Operation.PAYOUT, 10_00)
+    for payer, item in (CASH, BEER), (CARD, FRIES), (guest, BEER):
+        till.order(payer, item)
+    lost_log = LogWriter(till.device, Lane.MONEY, number=99)
+    for amount_minor in 30_00, 20_00:
+        guest.top_up(lost_log, amount_minor)
+        event.till.order(guest, FRIES)
+        if amount_minor == 30_00:
+            event.till.next_night()
+            event.till.order(guest, FRIES)
+    event.till.close()
+    event.write_off(till)
+    event.mark(NightEvent.EVENT_ENDED, 3)
+    settle_all(event)
+    return event
+
+
+@pytest.mark.full
+def test_count_of_a_lost_till_covers_its_nights_and_needs_no_subtraction(tmp_path):
+    event = lose_busy_till(tmp_path)
+    before_credits_minor = 650 - 99_00 - 70_00 + 10_00
+    assert "ambiguous" in event.run("taken", "Bar A", "50", code=2), "the credits are in two nights"
+    assert event.overview()["traders"][0]["withheld_minor"] == 50_00
+    for cash, card, taken_minor, remark in (
+        ("196.50", "24.35", 50_00, "charged EUR 50.00 for credits of EUR 50.00"),  # One guest paid by card.
+        ("206.50", "4.35", 40_00, "bears the other EUR 10.00"),
+        ("223.00", "4.35", 50_00, "EUR 6.50 is more than wristbands show"),  # An unsynced beer.
+        ("160.00", "4.35", 0, "EUR 6.50 short"),
+    ):
+        assert remark in event.run("taken", "Bar A", "--cash", cash, "--float", "100", "--card", card)
+        assert event.due()["Anna"] == journal_due(event) == before_credits_minor - taken_minor
+        assert not event.overview()["traders"][0]["withheld_minor"]
+
+
+@pytest.mark.parametrize("words", ["", "--cash 5", "--cash 5 --card 0", "2 --cash 5 --float 0 --card 0"])
+def test_count_needs_all_three_amounts(event, words):
+    assert "give all of --cash, --float and --card" in event.run("taken", "Bar A", *words.split(), code=2)
+
+
+@pytest.mark.full
+def test_lost_till_is_counted_on_the_page(event):
+    event.office = event.open(event.office.device, Lane.CONTROL, [])
+    fill_gaps(event)
+    store_logs(event.home / "manager", event.office, *event.till.logs)
+    with running_office(event.home) as browser:
+        page = browser.get("/traders")
+        assert 'role="alert"' in browser.submit(page, "/traders/count", cash="51,50", float="", card="0").html
+        preview = browser.submit(page, "/traders/count", cash="51,50", float="50", card="0")
+        assert "the till received EUR 1.50" in preview.text and "You recorded" not in browser.get("/traders").text
+        assert "You recorded EUR 1.50" in browser.confirm(preview).text
+    assert event.due() == {"Anna": 585 - 150}
 
 
 @pytest.mark.full
