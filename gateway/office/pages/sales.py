@@ -11,6 +11,7 @@ from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
 from gateway.office.sales_reader import Sales
 from gateway.settlement.reports import sellers, takings_report
+from gateway.settlement.reports.replacement_payouts import sum_replacement_payouts
 from mesh.core.device_name import matches_search
 from mesh.dashboard.text import natural_order
 from mesh.errors import LocalError
@@ -21,10 +22,11 @@ from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.giveaways.rules import nightly_limits
 from mesh.payments.views.lists.staff import cashier_label
+from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.giveaways import giveaways_section, unrecorded_registers
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.provisional import find_finality
-from mesh.payments.views.night.scope import select_night
+from mesh.payments.views.night.scope import find_scope, select_night
 from mesh.payments.views.register.day import CashierTotal
 from mesh.payments.views.register.z_report import z_report_lines, z_report_title
 from mesh.payments.views.reports.journals import JournalSource, build_journals
@@ -90,7 +92,12 @@ def cashiers_page(visit: Visit) -> Page:
     ]
     rows.sort(key=lambda row: (not row[0], row[0].casefold()))
     totals = {"total": sum((total for _, total, _ in rows), CashierTotal()), "takings": report.total()}
-    return Page("cashiers.html", night=night, periods=sales.periods, period=period, cashiers=rows, **totals)
+    with visit.replica() as replica:
+        scope = find_scope(replica.holdings.views, period.scope.night)
+        payouts = sum_replacement_payouts(HeldCases(replica.holdings), scope, sales.cashier_names)
+    return Page(
+        "cashiers.html", night=night, periods=sales.periods, period=period, cashiers=rows, payouts=payouts, **totals
+    )
 
 
 @routes.page("/sales/giveaways")

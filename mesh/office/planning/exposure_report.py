@@ -21,7 +21,8 @@ from mesh.payments.remedies import advise, option
 FORMAT: Final = "tapmesh-exposure/1"
 BOUND: Final = advise(
     "These are upper bounds, with a thief at every reader at once. They assume that all readers, tills and the "
-    "settlement service run current software, and count tills as readers.",
+    "settlement service run current software, and count tills as readers. They exclude dishonest staff and traders, "
+    "such as a cashier who replaces a guest's wristband and pays it out, and sales that are lost with a broken device.",
     option(" For likely figures, run 'tapmesh plan'."),
 )
 
