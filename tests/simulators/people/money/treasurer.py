@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from gateway.settlement.journal.reading import read_journal
 from mesh.core.kinds import Kind
+from mesh.office.traders.accounts import Accounts
+from mesh.office.traders.bar_nights import BarNightReader
 from mesh.office.traders.book import TraderBook
-from mesh.office.traders.lost_tills import LostTill, find_lost_tills
+from mesh.office.traders.lost_tills import LostTill, divide_count, find_lost_tills, group_by_drawer
 from mesh.payments.entries.takings import CashAndCard, TillNight
 from tests.simulators.people.money.festival import Festival
-from tests.simulators.people.truth import Deal, Flow, euros, total
+from tests.simulators.people.truth import Flow, euros
 
 
 def enter_takings(festival: Festival) -> None:
@@ -36,25 +38,24 @@ def confirm_lost_payout(festival: Festival, card: bytes) -> bool:
 
 def _enter_lost_tills(festival: Festival) -> None:
     """The informed manager has corrected the reconstructed credits already, so they only need confirming."""
-    entered = set[Deal]()
-    for till_night, till in find_lost_tills(festival.office, TraderBook.read(festival.office)).items():
-        top_ups = _unrecorded_top_ups(festival, till) - entered  # Cash does not show in which night it was taken.
-        entered |= top_ups
-        reconstructed = till.credits.reconstructed_minor
-        taken = total(top_ups) if festival.is_hurried else reconstructed
-        festival.story.append(
-            f"{till.device.name} took {euros(taken)} for credits of {euros(till.credits.total_minor)}"
-        )
-        _sign(festival, till_night, CashAndCard(taken), CashAndCard(till.credits.total_minor))
+    book = TraderBook.read(festival.office)
+    for nights in group_by_drawer(find_lost_tills(festival.office, book).values()):
+        amounts = [till.credits.reconstructed_minor for till in nights]
+        if festival.is_hurried:
+            (account,) = Accounts(BarNightReader(festival.office, str), book, {nights[0].trader}).traders
+            amounts = divide_count(nights, account.bars, _count(festival, nights[0])).taken_minor
+        for till, taken in zip(nights, amounts, strict=True):
+            credit = till.credits.total_minor
+            festival.story.append(f"{till.device.name} took {euros(taken)} for credits of {euros(credit)}")
+            _sign(festival, TillNight(till.device.serial, till.night), CashAndCard(taken), CashAndCard(credit))
 
 
-def _unrecorded_top_ups(festival: Festival, till: LostTill) -> set[Deal]:
-    venue = festival.venue
-    top_ups = (deal for deal in festival.truth.deals_of(till.trader) if deal.flow is Flow.MONEY and deal.cents > 0)
-    at_till = (deal for deal in top_ups if venue.enrolled[deal.place].certificate == till.device)
-    # The statement has the accepted interrupted top-ups on another line.
-    missing = {deal for deal in at_till if not venue.knowledge.knows(venue.office.name, deal.moment)}
-    return missing - festival.counters.credited
+def _count(festival: Festival, till: LostTill) -> int:
+    """Return the till's cash and card payments from this night on. Nobody can tell which of them have synced."""
+    enrolled = festival.venue.enrolled
+    deals = (deal for deal in festival.truth.deals_of(till.trader) if deal.night >= till.night)
+    at_till = (deal for deal in deals if deal.place in enrolled and enrolled[deal.place].certificate == till.device)
+    return sum(deal.taken_in_cash + deal.taken_by_card for deal in at_till)
 
 
 def _sign(festival: Festival, till: TillNight | None, received: CashAndCard, recorded: CashAndCard) -> None:
