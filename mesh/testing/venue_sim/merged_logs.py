@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
@@ -65,13 +66,20 @@ class MergedLogs:
     def with_trust_of(self, ledger: VenueLedger) -> WristbandsView:
         """Return a view of all money logs, with only those control entries and forks that the ledger knows."""
         views, trust = DeviceViews(self._root), ledger.standings.trust
+        at_ledger = defaultdict[tuple[bytes, int], set[bytes]](set)
         for chain in ledger.chains():
+            for seq, entry in enumerate(chain.entries):
+                at_ledger[chain.log_id, seq].add(entry)
             genesis = parse_genesis(chain.entries[0], self._root)
             if genesis.lane is Lane.CONTROL and _can_affect_wristbands(genesis):
                 for batch in split_chain(chain.log_id, chain.entries):
                     _fold(views, batch, genesis)
         for log_id, entries in self._money:
-            _fold(views, validate_batch(log_id, entries), self._geneses[log_id])
+            batch = validate_batch(log_id, entries)
+            positions = enumerate(entries, batch.first_seq)
+            # An entry that competes with the ledger's would show a fork, of which the ledger knows nothing.
+            if all(entry in at_ledger.get((log_id, seq), {entry}) for seq, entry in positions):
+                _fold(views, batch, self._geneses[log_id])
         for log_id in views.cards.log_ids().values():
             if trust.author(log_id) is not None and (from_seq := trust.contested_from(log_id)) is not None:
                 views.cards.contest(log_id, from_seq)
