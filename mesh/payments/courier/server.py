@@ -34,6 +34,7 @@ from mesh.payments.running.device import Device
 from mesh.payments.running.sealed_keys import load_link_seed
 from mesh.payments.service.confirmations import bars_in_sync, confirm_updates, read_updates
 from mesh.payments.service.program import Program
+from mesh.payments.views.monitoring.urgent_updates import UrgentUpdate
 from mesh.payments.views.night.network import Observer
 from mesh.payments.views.night.undelivered import find_carriers, find_gateways
 from mesh.shell.net.network import Endpoint
@@ -210,11 +211,20 @@ class PhoneServer(Endpoints):
         observer = Observer(own, device.surroundings.unix_ms(), set(zones), device.site.reaches_ledger(now_s))
         zones[own] = device.node.zone
         with device.views.changing:
+            if self._is_metered:
+                updates = [update for update in updates if self._may_be_only_here(update, now_s)]
             survey = survey_venue(device.views, observer, visits, peer_zones=zones, updates=updates, holders=holders)
         if self._is_metered and device.site.needs_relay(now_s) and device.site.reaches_ledger(now_s):
             # No heartbeat or confirmation comes from other zones, so the relaying phone would always be sent there.
             return limit_to_zone(survey, device.node.zone)
         return survey
+
+    def _may_be_only_here(self, update: UrgentUpdate, now_s: float) -> bool:
+        """Return False for an update that is settled, or is another site's. No confirmation would end its errand."""
+        device, site = self._device, self._list_site(now_s)
+        unsettled = (log_id for log_id, seq in update.entries if not device.views.receipts.covers(log_id, seq))
+        geneses = (device.node.frontier.logs[log_id].genesis for log_id in unsettled)
+        return any(genesis.lane is Lane.MONEY or genesis.certificate in site for genesis in geneses)
 
     # -- Mobile data (docs/spec/phone-uplink.md) ---------------------------------------------------------------------
 

@@ -104,20 +104,22 @@ def _mesh(status: StatusDocument) -> Iterator[str]:
         authors = truncate(", ".join(item["devices"]), _SOURCES_CHARS)
         yield f"Phone {item['phone'][:4]} picked up sales from {authors} {age} ago"
     for item in status.get("upstreams") or ():
-        yield from _upstream(item, is_relayed=bool(status.get("relayed")))
+        if status.get("relayed") and not item["reached"]:  # Its queue and its error ignore what the phone delivers.
+            yield f"Upstream reached only through the phone: {item['upstream']}"
+        else:
+            yield from _upstream(item)
     yield from _unfinished(status.get("stopped", _NO_STOPPED_READERS))
     yield from _money_at_risk(status["own"], running=status["running"])
     if "fiscal" in status:
         yield _fiscal(status["fiscal"])
 
 
-def _upstream(item: StatusDocument, *, is_relayed: bool) -> Iterator[str]:
+def _upstream(item: StatusDocument) -> Iterator[str]:
     refused = f", {len(item['refused'])} refused" if item["refused"] else ""
     if (carrier := item.get("standby")) is not None:
         yield f"Upstream on standby{carrier and f' for {printable(carrier)}'}: {item['upstream']}"
         return
-    unreached = " not reached directly" if is_relayed else " NOT REACHED"
-    state = "" if item["reached"] else unreached
+    state = "" if item["reached"] else " NOT REACHED"
     yield f"Upstream{state}: {item['remaining']:,} to upload{refused}, {item['upstream']}"
     if item.get("trouble"):
         yield from _wrapped("  ", item["trouble"])

@@ -214,8 +214,8 @@ class OptionalFields:
             "Phone uplink address",
             "Public name of the ledger's server, such as balance.example.org, so that staff phones can deliver over "
             "mobile data. An empty value turns that off. At a large event, a phone that connects a bar can use 50 MB "
-            "an hour or more. With metered = true on all devices of that zone it uses about 3 MB, but the zone lacks "
-            "other zones' top-ups, and so declines more guests while the phone is away.",
+            "an hour or more. With metered = true in /etc/tapmesh/device.toml on all devices of that zone it uses "
+            "about 3 MB, but the zone lacks other zones' top-ups, and so declines more guests while the phone is away.",
             row="Phone uplink: {value}",
             section="services",
             form="ledger",

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from gateway.phone_uplink import server
+from mesh.core.fork import prove_fork
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import LogFlag
 from mesh.courier import chunk_source
@@ -314,6 +315,29 @@ async def test_relayed_metered_bar_sends_its_phone_to_no_other_zone(festival):
     assert "main" in await list_stops()
     festival.bar.device.site.on_relayed(float("inf"))
     assert ("main" in await list_stops()) is not (await festival.bar.here())["metered"]
+
+
+@metered_or_not
+@pytest.mark.parametrize("is_own", [False, True])
+async def test_cut_off_metered_bar_sends_no_courier_with_another_sites_update(festival, is_own):
+    register = festival.authors.enrol("silent", Role.READER)
+    heartbeats, sales = LogWriter(register, Lane.TELEMETRY), LogWriter(register)
+    heartbeats.append(Kind.HEARTBEAT, Heartbeat(next_s=10, zone="main").encode())
+    sales.append(Kind.SALE, CASH_SALE)
+    for log in (heartbeats, sales):
+        store(festival.bar, log)
+    forked = LogWriter(festival.registers[0].device, number=5)
+    rival = forked.fork()
+    entries = forked.entries[0], forked.append(Kind.SALE, b"a"), rival.append(Kind.SALE, b"b")
+    proof = prove_fork(*entries, festival.bar.device.root).body
+    if is_own:
+        await festival.bar.device.append(Lane.CONTROL, Kind.FORK_PROOF, proof)
+    else:
+        festival.append(festival.control, Kind.FORK_PROOF, proof)
+        await festival.catch_up()
+    _, plan = await festival.bar.request("POST", "/carry", json.dumps({"phone": "00" * 8, "names": []}).encode())
+    is_metered = (await festival.bar.here())["metered"]
+    assert [errand["type"] for errand in json.loads(plan)["errands"]] == ["fork"] * (is_own or not is_metered)
 
 
 # -- Slow links ------------------------------------------------------------------------------------------------------

@@ -402,7 +402,7 @@ def test_relayed_bar_is_not_called_both_connected_and_unreached():
     upstream = {"upstream": "https://example.org", "reached": False, "remaining": 0, "refused": []}
     for is_relayed in (False, True):
         text = "\n".join(format_status(NIGHT | {"relayed": is_relayed, "upstreams": [upstream]}))
-        assert ("NOT REACHED" in text) is not is_relayed
+        assert ("NOT REACHED" in text) is ("0 to upload" in text) is not is_relayed
 
 
 def run_status(*arguments):
