@@ -148,6 +148,8 @@ class Kind(IntEnum):
     """A MANAGER_ADJUSTMENT that refunds a purchase, which it names; control lane."""
     STANDINGS = 78
     """The settlement service's update of the wristbands whose standing has changed; control lane."""
+    KEPT_TOP_UP = 79
+    """Staff have kept the guest's payment for a torn top-up; money lane."""
 
 
 APPLICATION_KINDS: Final = range(1000, 2**16)

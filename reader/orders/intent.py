@@ -11,6 +11,7 @@ from mesh.core.kinds import Operation, Role
 from mesh.errors import StorageError
 from mesh.limits import AMOUNT_MINOR_MAX, INTENT_BYTES_MAX
 from mesh.payments.entries.adjustment import Adjustment, CreditReason, decode_adjustment
+from mesh.payments.entries.end import UnfinishedTap
 from mesh.payments.entries.packed_record import MAC_RECORD_BYTES
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.supplement import Supplement, decode_supplement
@@ -290,6 +291,12 @@ class Intent:
             written=record_hash(written)[:HASH_PREFIX_BYTES],
             write_seq=decode_record(written).seq,
         )
+
+    def as_unfinished(self) -> UnfinishedTap:
+        """A blank wristband's top-up is listed as its issue. The office then knows that every other top-up is later."""
+        is_first_top_up = self.operation is Operation.TOP_UP and not self.witness
+        operation = Operation.ISSUE if is_first_top_up else self.operation
+        return UnfinishedTap(self.tap_id, operation, self.amount_minor, self.card)
 
     def abort_body(self) -> bytes:
         return AbortBody(self.tap_id, record_hash(self.written)).encode()

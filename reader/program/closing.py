@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from mesh.core.kinds import Kind, Lane, Operation
+from mesh.core.kinds import Kind, Lane
 from mesh.device.own_logs import EntryDraft
 from mesh.limits import REOPENING_LOGS_MAX
 from mesh.payments.entries.end import EndBody, UnfinishedTap, end_bodies
@@ -16,19 +16,12 @@ from mesh.payments.views.monitoring.shutdowns import StoppedReader
 from mesh.payments.views.night.record import DeviceRecord
 from mesh.payments.views.workplaces import bars_in_night
 from mesh.shell.storage.own_logs import LogWriter
-from reader.orders.intent import Intent, OpenIntent
+from reader.orders.intent import OpenIntent
 
 
 def unfinished_taps(open_intents: Sequence[OpenIntent]) -> list[UnfinishedTap]:
     """Return the taps for which it is unknown whether the wristband was written."""
-    return [_as_unfinished(pending.intent) for pending in open_intents if not pending.committed]
-
-
-def _as_unfinished(intent: Intent) -> UnfinishedTap:
-    """A blank wristband's top-up is listed as its issue. The office then knows that every other top-up is later."""
-    is_first_top_up = intent.operation is Operation.TOP_UP and not intent.witness
-    operation = Operation.ISSUE if is_first_top_up else intent.operation
-    return UnfinishedTap(intent.tap_id, operation, intent.amount_minor, intent.card)
+    return [pending.intent.as_unfinished() for pending in open_intents if not pending.committed]
 
 
 async def announce_opening(device: Device) -> None:

@@ -25,6 +25,7 @@ from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.device.own_logs import EntryDraft
 from mesh.payments.entries.aborted_credit import encode_aborted_credit
 from mesh.payments.entries.card_refund import CardRefund, RefundState
+from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.sighting import encode_sighting
 from mesh.payments.entries.supplement import Supplement
@@ -65,6 +66,17 @@ def intent_transaction(opened: OpenIntent) -> JournalTransaction:
     load = opened.intent.ticket_load()
     entries = () if load is None else (EntryDraft(Lane.MONEY, Kind.TICKET_LOAD, load.encode()),)
     return JournalTransaction(entries, ((opened.intent.tap_id, opened.encode()),), events.IntentDurable(opened))
+
+
+def kept_transaction(opened: OpenIntent) -> JournalTransaction:
+    """Store and log the answer "kept". For a ticket's credit, it is about the wristband, and so is only stored."""
+    intent = opened.intent
+    rows = ((intent.tap_id, opened.encode()),)
+    if intent.credit is not None:
+        return JournalTransaction((), rows, None)
+    payment = intent.supplement or Supplement(cashier=0)
+    kept = KeptTopUp(intent.as_unfinished(), payment.method, payment.rounding_minor, payment.cashier)
+    return JournalTransaction((EntryDraft(Lane.MONEY, Kind.KEPT_TOP_UP, kept.encode()),), rows, None)
 
 
 def commit_transaction(
@@ -372,7 +384,7 @@ class Checkout:
             case events.CommitEntry(intent=intent):
                 (opened,) = (opened for opened in self.machine.open_intents if opened.intent.tap_id == intent.tap_id)
                 return self._commit(replace(opened, intent=intent), self.machine.partial)
-            case events.PostCredit() | events.UpdateIntent() | events.LogSightings():
+            case events.PostCredit() | events.RecordKept() | events.LogSightings():
                 return self._between_taps(effect)
             case events.AbortEntry(intent=intent):
                 return abort_transaction(intent, self.machine.partial)
@@ -410,11 +422,9 @@ class Checkout:
             return None
         return events.Green(intent, self._usable_after(intent), 0.0, False, self._remainder_after(intent))
 
-    def _between_taps(
-        self, effect: events.PostCredit | events.UpdateIntent | events.LogSightings
-    ) -> JournalTransaction:
-        if isinstance(effect, events.UpdateIntent):
-            return replace(intent_transaction(effect.opened), entries=(), on_durable=None)
+    def _between_taps(self, effect: events.PostCredit | events.RecordKept | events.LogSightings) -> JournalTransaction:
+        if isinstance(effect, events.RecordKept):
+            return kept_transaction(effect.opened)
         if isinstance(effect, events.LogSightings):
             drafts = (EntryDraft(Lane.CONTROL, Kind.SIGHTING, encode_sighting(sealed)) for sealed in effect.records)
             return JournalTransaction(tuple(drafts), (), None)

@@ -369,8 +369,8 @@ class AbortEntry:
 
 
 @dataclass(frozen=True, slots=True)
-class UpdateIntent:
-    """Replace the stored intent."""
+class RecordKept:
+    """Store the intent with the answer "kept", and log that answer if it is about money."""
 
     opened: OpenIntent
 
@@ -470,4 +470,4 @@ class Show:
 _TapEffect: TypeAlias = StoreIntent | WriteSlot | ReadBack | CommitEntry | AbortEntry | DropIntent
 _CheckEffect: TypeAlias = RequestOnlineCheck | ReleaseApproval
 _OrderEffect: TypeAlias = RecordSale | RecordCardRefund | SaveOrder | AbortOrder | RefundInLedger | RequestCardPayment
-Effect: TypeAlias = _TapEffect | _CheckEffect | _OrderEffect | UpdateIntent | PostCredit | LogSightings | Show
+Effect: TypeAlias = _TapEffect | _CheckEffect | _OrderEffect | RecordKept | PostCredit | LogSightings | Show

@@ -5,6 +5,7 @@
   account.
 * At `cancel`, staff may state that they returned the money for a top-up, which aborts it. Silence means that they
   kept it. It is not committed then: if it was not written, the guest's next purchase would look like a double spend.
+  The answer "kept" is logged instead, so that the office credits the guest, and expects the cash of this shift.
 * A torn reissue could be repeated at any till, so `cancel` commits it, and no other order starts before. The balance
   then belongs to the new wristband. Reissuing that one blocks it, and moves what was not spent from it.
 * The torn rest of a started refund is committed likewise, because its order would block the register.
@@ -88,7 +89,7 @@ def record_answer(state: TapState, top_up: Intent, *, is_kept: bool) -> Transiti
     paid = next(replace(opened, is_paid=True) for opened in state.open_intents if opened.intent == top_up)
     intents = tuple(paid if opened.intent == top_up else opened for opened in state.open_intents)
     state = replace(state, open_intents=intents)
-    return state, (events.UpdateIntent(paid), Show(order_notice(TapNotice.MONEY_KEPT, top_up)))
+    return state, (events.RecordKept(paid), Show(order_notice(TapNotice.MONEY_KEPT, top_up)))
 
 
 def unwritten(top_up: Intent, context: TapContext) -> TapRefusal:

@@ -73,6 +73,7 @@ from mesh.payments.entries.end import EndBody, UnfinishedTap, decode_end
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason, decode_giveaway
 from mesh.payments.entries.health import Fault, Health, decode_health
 from mesh.payments.entries.heartbeat import ContactType, Heartbeat, PastContact, PeerLink, UplinkState, decode_heartbeat
+from mesh.payments.entries.kept_top_up import KeptTopUp, decode_kept_top_up
 from mesh.payments.entries.manager_adjustment import (
     MANAGER_REFUND,
     GapExtent,
@@ -233,6 +234,12 @@ def _read_standings(data):
     for row in update.rows:
         decode_standing(row[8:])
     return encode([update.number, update.rows, *decode_array(data, bytes_max=len(data))[2:]])
+
+
+def _read_kept_top_up(data):
+    """Further fields are ignored, so they are copied."""
+    known = decode_array(decode_kept_top_up(data).encode(), bytes_max=len(data))
+    return encode([*known, *decode_array(data, bytes_max=len(data))[len(known) :]])
 
 
 def entry_bytes(entry: Entry) -> bytes:
@@ -420,6 +427,11 @@ PLAIN: Final = {
         lambda data: decode_reissue_override(data).encode(),
         (ReissueOverride(bytes(8), 3000, 7).encode(),),
         bytes_max=48,
+    ),
+    "kept top-up": Target(
+        _read_kept_top_up,
+        (KeptTopUp(UnfinishedTap(bytes(16), Operation.TOP_UP, 2002, bytes(8)), PaymentMethod.CASH, -2, 7).encode(),),
+        bytes_max=96,
     ),
     "manager adjustment": Target(
         lambda data: decode_manager_adjustment(data).encode(),

@@ -26,7 +26,9 @@ from mesh.payments.entries.card_refund import CardRefund, RefundState
 from mesh.payments.entries.case_decision import CaseAction, CaseDecision
 from mesh.payments.entries.confirmation import encode_confirmation
 from mesh.payments.entries.device_return import DeviceReturn
+from mesh.payments.entries.end import UnfinishedTap
 from mesh.payments.entries.giveaway import Giveaway, GiveawayReason
+from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment, Purchase, Reason
 from mesh.payments.entries.night_mark import FirstNight
 from mesh.payments.entries.payment_methods import PaymentMethod
@@ -186,6 +188,13 @@ def reissue_overrides():
     """Return a till's log with a manager's override."""
     till = LogWriter(TILL)
     till.append(Kind.REISSUE_OVERRIDE, ReissueOverride(bytes(8), 3000, 7).encode())
+    return [as_history(VENUE, [LogWriter(BARS[0]), till])]
+
+
+def kept_top_ups():
+    till = LogWriter(TILL)
+    tap = UnfinishedTap(bytes(16), Operation.TOP_UP, 2000, bytes(8))
+    till.append(Kind.KEPT_TOP_UP, KeptTopUp(tap, PaymentMethod.CASH).encode())
     return [as_history(VENUE, [LogWriter(BARS[0]), till])]
 
 
@@ -364,6 +373,7 @@ SOURCES = (
     takings,
     expiries,
     standings,
+    kept_top_ups,
 )
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ from tests.simulators.people.money.coverage import REQUIRED
 from tests.simulators.people.money.festival import ACTIONS, Assertion
 from tests.simulators.people.money.search import draw_history, parse_history, run_history, shrink
 from tests.simulators.people.money.steps import parse_step
-from tests.simulators.people.money.table import BLOCKS, CREW_WORDS, HURRIED_WORDS, SCRIPTED
+from tests.simulators.people.money.table import BLOCKS, CREW_WORDS, HURRIED_WORDS, RARE, SCRIPTED
 from tests.support.tiers import seed_sweep
 
 SEEDS = range(1, 1001)
@@ -115,6 +115,7 @@ EPISODES = {
     "interrupted_first_top_up_is_paid": "top_up!bc",
     "interrupted_refunds_are_paid": "top_up=50 buy@C void_sale@C!bc refund@B!dc",
     "wrong_debit_is_credited_back": "top_up=100 debit_wrong_guest=30#1 notice_mistakes partition@C buy@C check_balance",
+    "kept_top_up_is_credited": "top_up top_up=20#4!bc top_up@B=20",
     "every_way_to_pay": (
         "top_up@B=50 top_up=30#1 void_top_up buy@C void_sale@C refund split_order@C split_order!cr split_order#1!c "
         "next_night mistype_top_up give_to_guest pay_by_hand give_to_trader pay_trader never_claim"
@@ -193,6 +194,7 @@ COVERING = (
     "finder_of_a_blocked_wristband_gets_nothing",
     "refund_is_spent_after_a_balance_sync",
     "every_way_to_pay",
+    "kept_top_up_is_credited",
     "cups_cost_no_trader_anything",
     "copies_share_one_ceiling",
     "till_reimburses_a_clone",
@@ -233,7 +235,8 @@ def test_many_seeds(seed):
 
 
 def test_table_has_every_action():
-    assert {parse_step(word).action for word in (*HURRIED_WORDS, *CREW_WORDS, *SCRIPTED, *BLOCKS)} == ACTIONS.keys()
+    words = (*HURRIED_WORDS, *CREW_WORDS, *SCRIPTED, *BLOCKS, *" ".join(RARE.values()).split())
+    assert {parse_step(word).action for word in words} == ACTIONS.keys()
 
 
 def test_steps_can_be_pasted_into_an_episode():

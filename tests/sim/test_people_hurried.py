@@ -42,6 +42,10 @@ STORIES = {
     "torn_first_top_up_is_paid_once": "partition pay_once",
     "cancelled_sale_is_no_part_of_a_gap": "top_up=30 buy@C!ac partition top_up=5 lose check_balance@B",
     "torn_top_up_that_looks_repeated_is_named": "top_up top_up=30!bc top_up@B=30",
+    "kept_top_up_is_paid_beside_an_equal_one": (
+        "enter_float top_up top_up=20#4!bc count_drawer next_night enter_float@B top_up@B=20 count_drawer@B"
+    ),
+    "kept_top_up_outlives_its_till": "top_up top_up@B=20#4!bc lose@B",
     "torn_return_costs_the_trader_nothing": "top_up return_cups!dcr",
     "torn_return_above_the_cap_is_rejected": "top_up invent_torn_return@C=1500",
     # Held balances
@@ -84,6 +88,13 @@ STORIES = {
     "trader_forges_a_sale": "top_up=50 buy@C steal@C forge=30 revoke commission:10",
     # Drawers
     "torn_top_up_is_in_the_drawer_once": f"{OWN_TILL} enter_float top_up top_up=20!bc count_drawer",
+    "false_answer_leaves_its_cashier_short": f"{OWN_TILL} enter_float top_up=5 answer_falsely=400 count_drawer",
+    "false_answer_is_not_paid_beside_an_equal_top_up": (
+        f"{OWN_TILL} enter_float top_up answer_falsely=20 count_drawer top_up@B=20"
+    ),
+    "next_shift_is_not_blamed_for_a_false_answer": (
+        f"{OWN_TILL} enter_float top_up answer_falsely=20#2 count_drawer#1 enter_float buy@C count_drawer"
+    ),
     "staffs_mistakes_lose_no_cash": (
         f"{OWN_TILL} top_up enter_float enter_card_as_cash=80 count_drawer#1 next_night top_up count_drawer"
     ),

@@ -174,7 +174,10 @@ class _Builder:
 
     def _post_count(self, shift: DrawerShift) -> None:
         drawer = shift.drawer
-        heading = self._draft.at_end(f"Count of {drawer.device}, Z {drawer.z}", max(shift.nights))
+        description = (
+            f"Open drawer of {drawer.device}" if drawer.z is None else f"Count of {drawer.device}, Z {drawer.z}"
+        )
+        heading = self._draft.at_end(description, max(shift.nights))
         self._draft.post(heading, shift.late_minor, debit=Account.CASH, credit=Account.UNVERIFIED)
         self._draft.post(heading, drawer.difference_minor or 0, debit=Account.CASH, credit=Account.DRAWERS)
 

@@ -62,6 +62,7 @@ class ArchiveHoldings:
         self.views.closes.is_inferred = not manifest.has_numbered_nights
         self.views.closes.gaps_max = None if manifest.has_all_gaps else EARLIER_GAPS_MAX
         self.views.closes.counts_late_top_ups = manifest.counts_late_top_ups
+        self.views.kept_top_ups.is_ignored = not manifest.reads_kept_top_ups
         self.geneses: dict[bytes, Genesis] = {}
         self.last_ms: dict[bytes, int] = {}
         self.entries = 0

@@ -57,6 +57,8 @@ class Manifest:
     """False in archives up to f832ccff, whose reports examined at most `EARLIER_GAPS_MAX` wristbands with gaps."""
     counts_late_top_ups: bool = True
     """False in archives up to 505345ab, whose counted drawers did not expect interrupted top-ups."""
+    reads_kept_top_ups: bool = True
+    """False in archives up to f3c1a74c, which may contain an upgraded till's KEPT_TOP_UP entries, but ignored them."""
 
     def live_status(self, signer: DeviceCertificate) -> LiveStatus | None:
         """Return as much of the signer's status document as the report needs."""
@@ -84,6 +86,7 @@ def encode_manifest(manifest: Manifest, root: VenueRoot) -> bytes:
         "numbered_nights": manifest.has_numbered_nights,
         "all_gaps": manifest.has_all_gaps,
         "late_top_ups": manifest.counts_late_top_ups,
+        "kept_top_ups": manifest.reads_kept_top_ups,
         "unix_ms": manifest.unix_ms,
         "root": root.der,
         "settings": {
@@ -131,6 +134,7 @@ def decode_manifest(document: dict[str, Any]) -> Manifest:
         has_numbered_nights=document.get("numbered_nights") is True,
         has_all_gaps=document.get("all_gaps") is True,
         counts_late_top_ups=document.get("late_top_ups") is True,
+        reads_kept_top_ups=document.get("kept_top_ups") is True,
     )
 
 

@@ -37,6 +37,9 @@ class UnfinishedTap:
     amount_minor: int
     card: bytes
 
+    def as_value(self) -> Value:
+        return [self.tap_id, int(self.operation), self.amount_minor, self.card]
+
 
 @dataclass(frozen=True, slots=True)
 class EndBody:
@@ -46,8 +49,7 @@ class EndBody:
 
     def encode(self) -> bytes:
         money = None if self.money is None else self.money.as_value()
-        taps: list[Value] = [[tap.tap_id, int(tap.operation), tap.amount_minor, tap.card] for tap in self.unfinished]
-        return encode([money, taps])
+        return encode([money, [tap.as_value() for tap in self.unfinished]])
 
 
 def end_bodies(money: KnownHead | None, unfinished: Sequence[UnfinishedTap]) -> list[EndBody]:
@@ -60,12 +62,12 @@ def decode_end(body: bytes) -> EndBody:
     """Decode and validate an END body, or raise :class:`BadEnd` or another `PeerError`."""
     match decode_array(body, bytes_max=ENTRY_BODY_BYTES_MAX):
         case [money, list(taps)] if len(taps) <= UNFINISHED_PER_END_MAX:
-            return EndBody(None if money is None else parse_known_head(money), tuple(map(_parse_unfinished_tap, taps)))
+            return EndBody(None if money is None else parse_known_head(money), tuple(map(parse_unfinished_tap, taps)))
         case _:
             raise BadEnd(f"an END body must be [money, taps], with at most {UNFINISHED_PER_END_MAX} taps")
 
 
-def _parse_unfinished_tap(value: Value) -> UnfinishedTap:
+def parse_unfinished_tap(value: Value) -> UnfinishedTap:
     match value:
         case [bytes(tap_id), operation, amount, bytes(card)] if (
             len(tap_id) == TAP_ID_BYTES
@@ -78,7 +80,7 @@ def _parse_unfinished_tap(value: Value) -> UnfinishedTap:
             raise BadEnd("an unfinished tap must be [tap_id(16), operation, amount, card(8)]")
 
 
-def _show_tap(tap: UnfinishedTap) -> dict[str, DisplayValue]:
+def show_unfinished_tap(tap: UnfinishedTap) -> dict[str, DisplayValue]:
     return {
         "tap": tap.tap_id.hex(),
         "operation": tap.operation.name,
@@ -90,7 +92,7 @@ def _show_tap(tap: UnfinishedTap) -> dict[str, DisplayValue]:
 def _show(end: EndBody) -> dict[str, DisplayValue]:
     return {
         "money": None if end.money is None else show_head(end.money),
-        "unfinished": [_show_tap(tap) for tap in end.unfinished],
+        "unfinished": [show_unfinished_tap(tap) for tap in end.unfinished],
     }
 
 

@@ -32,6 +32,7 @@ from mesh.payments.entries.end import END
 from mesh.payments.entries.giveaway import GIVEAWAY
 from mesh.payments.entries.health import HEALTH
 from mesh.payments.entries.heartbeat import HEARTBEAT
+from mesh.payments.entries.kept_top_up import KEPT_TOP_UP
 from mesh.payments.entries.latency import LATENCY
 from mesh.payments.entries.manager import BUNDLE_KEY, CARD_KEY, CHIP_KEY, DEVICE, VENUE_CHANGE
 from mesh.payments.entries.manager_adjustment import MANAGER_ADJUSTMENT, MANAGER_REFUND
@@ -71,6 +72,7 @@ _ROWS: Final[tuple[EntryDefinition[Any], ...]] = (
     CHIP_KEY,
     ALLOWANCE_NOTICE,
     TAKINGS,
+    KEPT_TOP_UP,
     *(SUPERVISORS, GIVEAWAY, FIRST_NIGHT),
     *(TRADER, TRADER_PAYMENT, TRADER_STATEMENT, ADJUSTED_STATEMENT),
     *(CLOSE, NIGHT_END, WRITE_OFF, CASE_DECISION, CASE_RULING, TOP_UP_CREDIT, MANAGER_ADJUSTMENT, MANAGER_REFUND),

@@ -56,6 +56,7 @@ from mesh.payments.views.monitoring.priority_entries import PriorityEntriesView
 from mesh.payments.views.monitoring.shutdowns import ShutdownsView
 from mesh.payments.views.monitoring.urgent_updates import UrgentUpdatesView
 from mesh.payments.views.register.card_refunds import CardRefundsView
+from mesh.payments.views.register.kept_top_ups import KeptTopUpsView
 from mesh.payments.views.register.reissue_overrides import ReissueOverridesView
 from mesh.payments.views.register.vouchers import VouchersView
 from mesh.payments.views.sales.running_totals import RunningTotalsView
@@ -120,6 +121,7 @@ class DeviceViews:
         self.vouchers = VouchersView(self.trust, tables)
         self.tickets = TicketsView(self.cards, tables)
         self.card_refunds = CardRefundsView(self.trust, tables)
+        self.kept_top_ups = KeptTopUpsView(self.trust, tables)
         self.reissue_overrides = ReissueOverridesView(tables)
         self.giveaways = GiveawaysView(self.trust, tables)
         self.deposits = DepositsView(root, tables)
@@ -179,6 +181,7 @@ class DeviceViews:
                 self.totals.fold(run, genesis)
                 self.closes.fold_money(run)
             if Role.TILL in genesis.certificate.roles:
+                self.kept_top_ups.fold(run)
                 self.urgent_updates.forget(self.tickets.fold_loads(run))
             self.urgent_updates.fold_aborts(run)
             return self._report(self.cards.fold(run))

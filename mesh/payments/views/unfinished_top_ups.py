@@ -1,6 +1,8 @@
-"""The torn credits that readers listed when they closed or shut down, and have neither committed nor aborted since.
+"""The torn credits that readers have listed, and have neither committed nor aborted since.
 
 They are top-ups, and from accounting rules version 6 also voids and refunds: either way, the guest has paid for them.
+A reader lists them when it closes or shuts down. A till also lists a top-up as soon as staff say that they kept its
+payment, so the guest is credited even if that till never closes.
 """
 
 from __future__ import annotations
@@ -12,8 +14,9 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.chain import KnownHead
 from mesh.core.kinds import Operation, Role
 from mesh.payments.entries.end import UnfinishedTap
+from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
-from mesh.payments.entries.transaction import MOVED_AWAY
+from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
@@ -25,12 +28,26 @@ from mesh.payments.views.wristbands.missing_top_ups import TOP_UPS
 _REFUNDS: Final = frozenset({Operation.VOID, Operation.REFUND})
 
 
+class LogPosition(NamedTuple):
+    log_id: bytes
+    seq: int
+
+
 class UnfinishedTopUp(NamedTuple):
     till: DeviceCertificate
     tap: UnfinishedTap
     money: KnownHead | None
     """The head of the till's money log when it first listed the tap."""
     is_ticket: bool = False
+    kept: KeptTopUp | None = None
+    """None if staff did not answer, or the till's release logs no answer. Otherwise `money` is that entry."""
+
+    @property
+    def cash_position(self) -> LogPosition | None:
+        """Where the till's drawer got the cash, if staff say that it did."""
+        if self.kept is None or self.money is None or not self.kept.cash_minor:
+            return None
+        return LogPosition(self.money.log_id, self.money.seq)
 
     @property
     def serial(self) -> int | None:
@@ -42,12 +59,23 @@ class UnfinishedTopUp(NamedTuple):
         return self.tap.operation not in TOP_UPS
 
 
+def kept_top_ups(views: DeviceViews, serial: int | None = None) -> dict[bytes, UnfinishedTopUp]:
+    """Return those for which staff ever answered "kept", at one till or at all, by tap id."""
+    if not rules_of(views.money_rules()).has_adjustments:
+        return {}
+    listed: dict[bytes, UnfinishedTopUp] = {}
+    for entry, kept in views.kept_top_ups.trusted(serial):
+        till = views.closes.geneses[entry.log_id].certificate
+        listed.setdefault(kept.tap.tap_id, UnfinishedTopUp(till, kept.tap, entry, kept=kept))
+    return listed
+
+
 def listed_top_ups(views: DeviceViews) -> dict[bytes, UnfinishedTopUp]:
     """Return all that were ever listed, by tap id. An event without adjustments has none."""
     rules = rules_of(views.money_rules())
     if not rules.has_adjustments:
         return {}
-    listed: dict[bytes, UnfinishedTopUp] = {}
+    listed = kept_top_ups(views)
     for till in views.devices.all():
         operations = set[int]()
         if Role.TILL in till.roles:
@@ -71,30 +99,55 @@ def unfinished_top_ups(
     """Yield those that await a manager's decision, and with `with_posted` also those that have one."""
     tickets = tickets or views.tickets  # The ledger passes its own, because its views have no taps.
     for tap_id, top_up in sorted(listed_top_ups(views).items()):
-        adjustments = [signed.body for signed in tickets.cards.account(top_up.tap.card).adjustments]
-        if _is_finished(tickets, top_up.tap) or any(_is_posted_with_gap(top_up, body) for body in adjustments):
+        if not is_unposted(tickets, top_up):
             continue
-        is_decided = any(body.subject == tap_id for body in adjustments)
+        is_decided = any(signed.body.subject == tap_id for signed in tickets.cards.account(top_up.tap.card).adjustments)
         if with_posted or not is_decided:
             yield top_up
 
 
-def is_entered_again(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
-    """Return True if the office or another till has credited the same amount. Its own till would have ended the tap."""
-    cards = views.cards
-    for card in holders_of(cards, top_up.tap.card):
-        for body, *_ in cards.account(card).adjustments:
-            is_other_attempt = body.gap == UNFINISHED_TOP_UP and body.top_ups_minor > 0 and not top_up.is_refund
-            is_correction = body.reason is Reason.CORRECTION and not is_offset(cards.account(card), body)
-            may_repeat = is_correction or (is_other_attempt and body.subject != top_up.tap.tap_id)
-            if may_repeat and body.wristband_minor == top_up.tap.amount_minor:
-                return True
-    if top_up.is_refund or top_up.is_ticket:
+def is_unposted(tickets: TicketsView, top_up: UnfinishedTopUp) -> bool:
+    """Return False if its till has ended the tap since, or a manager has posted it as a part of a gap."""
+    if _is_finished(tickets, top_up.tap):
         return False
-    return _next_top_up_minor(views, top_up) == top_up.tap.amount_minor
+    adjustments = tickets.cards.account(top_up.tap.card).adjustments
+    return not any(_is_posted_with_gap(top_up, signed.body) for signed in adjustments)
 
 
-def _next_top_up_minor(views: DeviceViews, top_up: UnfinishedTopUp) -> int | None:
+def find_corrections(views: DeviceViews, top_up: UnfinishedTopUp) -> list[ManagerAdjustment]:
+    """Return the corrections with which a manager has given the guest the same amount."""
+    corrections = (body for body in _equal_credits(views, top_up) if body.reason is Reason.CORRECTION)
+    return [body for body in corrections if not is_offset(views.cards.account(body.card), body)]
+
+
+def find_repeats(views: DeviceViews, top_up: UnfinishedTopUp) -> list[LogPosition | None]:
+    """Find the top-ups that may be this one, entered again. Its own till would have ended the tap first.
+
+    Return where each one's payment was recorded, or None if no drawer is known to have it.
+    """
+    if top_up.is_refund:
+        return []
+    kept = kept_top_ups(views)
+    repeats = [
+        kept[body.subject].cash_position if body.subject in kept else None
+        for body in _equal_credits(views, top_up)
+        if body.gap == UNFINISHED_TOP_UP and body.top_ups_minor > 0 and body.subject != top_up.tap.tap_id
+    ]
+    following = None if top_up.is_ticket else _next_top_up(views, top_up)
+    if following is not None and following.amount_minor == top_up.tap.amount_minor:
+        repeats.append(LogPosition(views.cards.log_id(following), following.seq))
+    return repeats
+
+
+def _equal_credits(views: DeviceViews, top_up: UnfinishedTopUp) -> Iterator[ManagerAdjustment]:
+    """Yield the adjustments that credit its amount to the wristband or to a replacement."""
+    for card in holders_of(views.cards, top_up.tap.card):
+        for body, *_ in views.cards.account(card).adjustments:
+            if body.wristband_minor == top_up.tap.amount_minor:
+                yield body
+
+
+def _next_top_up(views: DeviceViews, top_up: UnfinishedTopUp) -> Transaction | None:
     """A torn tap has no time. It follows the newest record that its till is known to have seen on the wristband."""
     cards = views.cards
     seen_seq = _last_seen_seq(views, top_up)
@@ -104,7 +157,7 @@ def _next_top_up_minor(views: DeviceViews, top_up: UnfinishedTopUp) -> int | Non
             is_later = card != top_up.tap.card or seq > seen_seq
             is_paid_top_up = tap.operation in TOP_UPS and not views.tickets.loads_by_tap(card, tap.tap_id)
             if is_later and is_paid_top_up and tap in counted:
-                return tap.amount_minor
+                return tap
     return None
 
 

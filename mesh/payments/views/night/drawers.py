@@ -5,19 +5,24 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import replace
+from itertools import chain, dropwhile
 from typing import Final, NamedTuple
 
 from mesh.core.kinds import Lane
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.adjustments import NightAdjustment
+from mesh.payments.views.night.adjustments import NightAdjustment, night_adjustments
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.registers import MoneyLog
+from mesh.payments.views.night.kept_cash import CashChange, kept_cash
+from mesh.payments.views.night.nights import find_nights
+from mesh.payments.views.night.registers import MoneyLog, read_registers
 from mesh.payments.views.night.report import Drawer, Problem, Severity
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.wording import Wording
+from mesh.payments.views.sales.running_totals import Run, Totals
+from mesh.payments.views.unfinished_top_ups import LogPosition, kept_top_ups
 
 LISTED_MAX: Final = 5
 """The most drawers that get a problem of their own, for each kind of problem. The others share one."""
@@ -35,7 +40,7 @@ class DrawerShift(NamedTuple):
     bar: str = ""
     """Where it was last used."""
     late_minor: int = 0
-    """For a counted shift, the part of the expected cash that managers have added."""
+    """The part of the expected cash that is kept for torn top-ups, or that managers have added to a counted shift."""
 
 
 class _CorrectedShift(NamedTuple):
@@ -53,10 +58,12 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
     """
     name, serial = logs[0].genesis.certificate.name, str(logs[0].genesis.certificate.serial)
     expected_minor, used_in, is_whole, bar = 0, set[int](), True, ""
+    kept, kept_minor = list(kept_cash(holdings.views, logs[0].genesis.certificate.serial)), 0
     for log in logs:
         is_whole = is_whole and _has_earlier_logs(holdings, log)
         stated = holdings.views.venue.bars().stated(log.genesis)
-        for _, last_seq, totals, _, cash_count in log.runs:
+        for (_, last_seq, totals, _, cash_count), change_minor in _with_kept_cash(log, kept):
+            kept_minor += change_minor
             # An archive of 73e99c44 has a revoked device's untrusted logs in no night, and their drawers in every one.
             nights = {index.night_of(log.log_id, last_seq)} if log.log_id in index else {1, index.newest}
             if not used_in or (totals and totals.cash_postings):
@@ -69,15 +76,40 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
             found_minor, z, signed_expected_minor, is_comparable = cash_count
             if z:
                 if not is_whole or last_seq > holdings.held_seq(log.log_id):
-                    expected_minor = signed_expected_minor
+                    expected_minor = signed_expected_minor + kept_minor
                 difference_minor = found_minor - expected_minor if is_comparable else None
                 drawer = Drawer(name, serial, expected_minor, z, found_minor, difference_minor)
                 is_unused = not used_in and not drawer.difference_minor
                 if not (is_unused and rules_of(holdings.views.money_rules()).omits_unused_drawers):
-                    yield DrawerShift(drawer, used_in or nights, bar)
-            expected_minor, used_in = found_minor, set() if z else used_in | nights
+                    yield DrawerShift(drawer, used_in or nights, bar, kept_minor)
+            expected_minor, kept_minor, used_in = found_minor, 0, set() if z else used_in | nights
     if used_in:
-        yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in, bar)
+        yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in, bar, kept_minor)
+
+
+def _with_kept_cash(log: MoneyLog, kept: Iterable[CashChange]) -> list[tuple[Run, int]]:
+    """Return a log's runs, and one for each change in it, in order. Each comes with the amount of kept cash in it."""
+    runs = [
+        (Run(seq, seq, Totals(cash_minor=amount_minor, cash_postings=1)), amount_minor)
+        for (log_id, seq), amount_minor in kept
+        if log_id == log.log_id
+    ]
+    runs += [(run, 0) for run in log.runs]
+    return sorted(runs, key=lambda pair: pair[0].last_seq)  # A count is the last entry of its run.
+
+
+def find_difference_minor(holdings: Holdings, position: LogPosition) -> int | None:
+    """Return by how much the shift that has this entry is over, or None if it has no count to compare."""
+    views, serial = holdings.views, holdings.geneses[position.log_id].certificate.serial
+    nights = find_nights(views)
+    index = NightIndex(nights)
+    # Taps in suspense have moved cash too, and finding them would take a pass over every wristband.
+    logs = read_registers(holdings, {}, index, serial)[serial]
+    first, *later = dropwhile(lambda log: log.log_id != position.log_id, logs)
+    runs = chain((run for run in first.runs if run.last_seq >= position.seq), *(log.runs for log in later))
+    z = next((run.cash_count.z for run in runs if run.cash_count and run.cash_count.z), None)
+    shifts = adjust_drawers(list(drawer_shifts(holdings, logs, index)), night_adjustments(views, nights), nights, views)
+    return next((shift.drawer.difference_minor for shift in shifts if shift.drawer.z == z), None)
 
 
 def adjust_drawers(
@@ -87,10 +119,13 @@ def adjust_drawers(
 
     A correction goes to the counted shift whose difference it explains best, if there is one or no shift is open.
     So does an interrupted top-up that explains a surplus. One that explains none may have been paid by card.
+    Neither guess is needed if staff answered "kept": the shifts then have that cash already.
     """
-    adjusted = list(shifts)
+    adjusted, kept = list(shifts), kept_top_ups(views)
     open_at = {one.drawer.serial: at for at, one in enumerate(shifts) if one.drawer.z is None}
     for night, *_, body in adjustments:
+        if body.gap == UNFINISHED_TOP_UP and body.subject in kept:
+            continue
         part = nights[night - 1].part_of(body.serial) if body.serial and body.top_ups_minor else None
         is_closed = part is None or (part.close is not None and not part.close.by_manager)
         if body.reason is Reason.CORRECTION and body.top_ups_minor and rules_of(views.money_rules()).corrects_drawers:
@@ -109,9 +144,9 @@ def adjust_drawers(
         if (at := open_at.setdefault(serial := str(body.serial), len(adjusted))) == len(adjusted):
             counts = [one.drawer.counted_minor or 0 for one in shifts if one.drawer.serial == serial]
             adjusted.append(DrawerShift(Drawer(part.device.name, serial, [0, *counts][-1], None, None, None), set()))
-        drawer, used_in, bar, _ = adjusted[at]
-        expected_minor = drawer.expected_minor + body.top_ups_minor
-        adjusted[at] = DrawerShift(replace(drawer, expected_minor=expected_minor), used_in | {night}, bar or body.bar)
+        drawer, used_in, bar, late_minor = adjusted[at]
+        drawer = replace(drawer, expected_minor=drawer.expected_minor + body.top_ups_minor)
+        adjusted[at] = DrawerShift(drawer, used_in | {night}, bar or body.bar, late_minor)
     return adjusted
 
 

@@ -505,6 +505,10 @@ class WristbandsView:
         """Return True if a trusted abort names this tap id, which need not have an entry."""
         return not all(map(self._logs.is_untrusted, self._state.aborts_by_tap.get(tap_id) or ()))
 
+    def aborts_of(self, tap_id: bytes) -> list[EntryPosition]:
+        """Return the trusted aborts that name this tap id."""
+        return [abort for abort in self._state.aborts_by_tap.get(tap_id) or () if not self._logs.is_untrusted(abort)]
+
     def has_aborted_credit(self, card: bytes) -> bool:
         """Return True if a trusted device aborted a torn credit of this wristband, which a copy may still show."""
         return not all(map(self._logs.is_untrusted, self._state.aborted_credits.get(card) or ()))

@@ -19,7 +19,7 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.statement import Contents
 from mesh.payments.views.night.stale_adjustments import repeats_recovered_tap
 from mesh.payments.views.wristbands.number import wristband_number
-from tests.simulators.people.money import adjustments, cases, cups, devices, hurried, payouts, shop, treasurer
+from tests.simulators.people.money import adjustments, cases, cups, devices, drawers, hurried, payouts, shop, treasurer
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.desk import Desk
 from tests.simulators.people.money.festival import Festival, action
@@ -84,6 +84,7 @@ def settle(festival: Festival) -> None:
         guest.refunded_as_safe += (cents := shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=True))
         shop.refund(festival, guest, cents)
     cups.accept_extra_returns(festival)
+    drawers.settle_false_answers(festival)
     treasurer.enter_takings(festival)
 
 

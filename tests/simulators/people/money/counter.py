@@ -53,6 +53,10 @@ class Counters:
         self.people: dict[Deal, Person] = {}
         self.credited = set[Deal]()
         """The unfinished top-ups that a manager has accepted. Their tills forget them, and return no cash."""
+        self.kept = set[Deal]()
+        """The torn top-ups for which staff have answered that they kept the money."""
+        self.rung_up_at_float: dict[str, int] = {}
+        """By till, the cash that staff had said they took when they entered its latest float."""
         self._open: dict[bytes, Station] = {}
 
     def new_chip(self, person: Person) -> Chip:
@@ -115,9 +119,11 @@ class Counters:
                 screen = self.tap(station, person, chip)
             else:
                 self.enter(station, events.Cancel())
-                if answer is not None and station.checkout.machine.open_question is not None:
+                if answer is not None and (top_up := station.checkout.machine.open_question) is not None:
                     notes.append("kept" if answer == events.Served() else "not kept")
                     self.enter(station, answer)
+                    if answer == events.Served() and top_up.credit is None:
+                        self.kept.add(self.deals[top_up.tap_id])
         if (saved := station.checkout.machine.partial) is not None and saved.order.is_card_refund:
             station.enter(Pay(PaymentMethod.CARD))
         self.finish(station, person, chip, ", ".join([*notes, describe(screen)]))

@@ -16,8 +16,10 @@ from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.payments.archive import archive
 from mesh.payments.archive.manifest import Manifest
 from mesh.payments.entries.end import EndBody, UnfinishedTap
+from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.night_mark import NightEvent
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
 from mesh.payments.entries.till import TillAction
 from mesh.payments.service.night import open_holdings
@@ -80,6 +82,10 @@ class CashEvent(TraderEvent):
         self.end()
         self.decide()
 
+    def keep(self, amount=20_00, rounding=0):
+        torn = UnfinishedTap(bytes(16), Operation.TOP_UP, amount, self.guest.card)
+        self.till.log.append(Kind.KEPT_TOP_UP, KeptTopUp(torn, PaymentMethod.CASH, rounding).encode())
+
     def lose_replacement(self):
         dead, bar = self.bars
         new = Wristband(self.venue, 2)
@@ -104,6 +110,42 @@ def test_torn_top_up_belongs_to_the_shift_whose_drawer_has_it(event, short):
     event.end_with_torn_top_up(counted=220_00 - short)
     assert event.money() == (220_00 - short, 0, 0, short)
     assert event.journal().totals.is_needed == bool(short)
+
+
+@pytest.mark.parametrize("short", [0, 20_00])
+def test_kept_cash_is_cash_or_a_shortage(event, short):
+    event.keep()
+    event.end_with_torn_top_up(counted=220_00 - short)
+    assert event.money() == (220_00 - short, 0, 0, short)
+    assert event.journal().totals.is_needed == bool(short)
+
+
+def test_kept_cash_is_expected_as_rounded(event):
+    event.keep(20_02, rounding=-2)
+    event.drawer.count(220_00)
+    with event.holdings() as holdings:
+        assert [drawer.difference_minor for drawer in night_report(holdings, 0).drawers] == [0]
+
+
+def test_answer_after_a_cutoff_is_ignored(event):
+    event.drawer.count(200_00)
+    cutoff = event.till.log, event.till.log.head_seq
+    event.keep()
+    event.office.append(Kind.REVOCATION, event.venue.revocation(event.till.device, cutoff))
+    event.decide()
+    assert event.money() == (200_00, 0, 0, 0)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("is_current", "difference"), [(True, -20_00), (False, 0)])
+def test_archive_of_an_earlier_office_ignores_an_answer(event, tmp_path, monkeypatch, is_current, difference):
+    event.keep()
+    event.end_with_torn_top_up(counted=200_00)
+    event.upload()
+    monkeypatch.setattr(archive, "Manifest", partial(Manifest, reads_kept_top_ups=is_current))
+    tapmesh("night", "close", event.ledger, "--out", tmp_path / "night.zip")
+    (drawer,) = archive.verify_archive(tmp_path / "night.zip", event.venue.root).report.drawers
+    assert drawer.difference_minor == difference
 
 
 def test_a_recount_is_advised_only_until_the_totals_are_entered(event):

@@ -1,0 +1,59 @@
+"""The cash that staff kept for torn top-ups, which no TAP entry puts into their shift (spec/sales.md, "Drawers").
+
+The shift that answered "kept" must have that cash. If the answer was false, its count is short.
+
+The till may end the tap in a later shift, which must not be blamed. For example, shift 1 keeps 20.00, and its Z report
+is 20.00 over. In shift 2 the guest returns. Either the till commits the tap, and so expects 20.00 more, or it aborts
+the tap, and staff return the 20.00. Both leave that Z report 20.00 short. So shift 1 expects 20.00 more than its
+entries say, and shift 2 expects 20.00 less.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from mesh.payments.views.device_views import DeviceViews
+from mesh.payments.views.unfinished_top_ups import (
+    LogPosition,
+    UnfinishedTopUp,
+    find_corrections,
+    is_unposted,
+    kept_top_ups,
+)
+
+
+class CashChange(NamedTuple):
+    position: LogPosition
+    amount_minor: int
+
+
+def kept_cash(views: DeviceViews, serial: int) -> Iterator[CashChange]:
+    """Yield the changes to a till's expected cash."""
+    for top_up in kept_top_ups(views, serial).values():
+        if top_up.kept is None or top_up.cash_position is None:
+            continue
+        ending = _find_ending(views, top_up)
+        if ending is not None:
+            yield CashChange(ending, -top_up.kept.cash_minor)
+        if ending is not None or _is_due_to_guest(views, top_up):
+            yield CashChange(top_up.cash_position, top_up.kept.cash_minor)
+
+
+def _find_ending(views: DeviceViews, top_up: UnfinishedTopUp) -> LogPosition | None:
+    """Return the entry with which the till committed or aborted the tap, if it has."""
+    cards, tap = views.cards, top_up.tap
+    commits = [txn for txn in cards.account(tap.card).counted if txn.tap_id == tap.tap_id]
+    endings = [LogPosition(cards.log_id(txn), txn.seq) for txn in commits]
+    endings += [LogPosition(cards.log_id(abort), abort.seq) for abort in cards.aborts_of(tap.tap_id)]
+    return min((ending for ending in endings if views.trust.author(ending.log_id) == top_up.till.serial), default=None)
+
+
+def _is_due_to_guest(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
+    """Return False if a manager has rejected the top-up, or has charged its cash to the till in another way."""
+    if not is_unposted(views.tickets, top_up):
+        return False
+    for body, *_ in views.cards.account(top_up.tap.card).adjustments:
+        if body.subject == top_up.tap.tap_id:
+            return body.top_ups_minor > 0
+    return all(correction.serial != top_up.till.serial for correction in find_corrections(views, top_up))
