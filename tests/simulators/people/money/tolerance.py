@@ -282,12 +282,13 @@ class NamedTolerance(Tolerance):
         return has_revoked_writer or is_hidden_credit
 
     def _seem_entered_again(self) -> set[Deal]:
-        """Return the torn credits that were paid for and rejected, if their guest had another of the same amount."""
+        """Return the paid and rejected torn credits that equal a manager's gift, or if unanswered, any other credit."""
         rejected = set()
         for guest in self._truth.guests:
-            amounts = [*guest.gifts, *(deal.amount for deal in guest.deals)]
-            torn = (deal for deal in guest.deals if deal.moment is None and deal.cents > 0)
-            rejected |= {deal for deal in torn if amounts.count(deal.amount) > 1}
+            amounts = [deal.amount for deal in guest.deals]
+            torn = {deal for deal in guest.deals if deal.moment is None and deal.cents > 0}
+            rejected |= {deal for deal in torn if deal.amount in guest.gifts}
+            rejected |= {deal for deal in torn - self._festival.counters.kept if amounts.count(deal.amount) > 1}
         return rejected - self._festival.counters.credited - self._lost
 
     def _hidden_in_credits(self, deals: Iterable[Deal]) -> list[Deal]:
