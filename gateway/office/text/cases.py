@@ -96,6 +96,8 @@ def search_lines(document: Fields) -> Iterator[str]:
 def top_up_note(top_up: Fields, money: _Money) -> str:
     if not top_up["is_valid"]:
         return _("not valid")
+    if top_up["is_allowance"]:
+        return _("crew allowance")
     if (corrected_minor := top_up["corrected_minor"]) is None:
         return ""
     return _("corrected to {amount}").format(amount=money(corrected_minor)) if corrected_minor else _("voided")

@@ -136,6 +136,7 @@ def search_document(source: CaseSource, matches: TopUpMatches, history: Fields |
             "amount_minor": match.amount_minor,
             "corrected_minor": match.corrected_minor,
             "is_valid": match.is_valid,
+            "is_allowance": match.is_allowance,
         }
         for match in matches.best
     ]

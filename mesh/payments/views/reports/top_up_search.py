@@ -1,5 +1,6 @@
 """Find a wristband by what its guest remembers of a top-up: the till, the amount and the time. No I/O.
 
+A crew allowance counts as a top-up here, because it may be all that a volunteer ever got at a till.
 Only the money logs of tills are read, so the cost does not grow with the sales of bars.
 """
 
@@ -14,7 +15,7 @@ from datetime import datetime, time, tzinfo
 from typing import Final, TypeAlias
 
 from mesh.core.device_name import folded_name
-from mesh.core.kinds import Kind, Lane, Role
+from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.errors import LocalError, PeerError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.messages import _
@@ -23,8 +24,10 @@ from mesh.payments.entries.fields import BODY, TIME_MS
 from mesh.payments.entries.tap_body import TAP_ID_BYTES, decode_tap, peek_tap
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
+from mesh.payments.formats.tap_labels import ALLOWANCE
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
+from mesh.payments.views.wristbands.allowance import is_allowance
 
 WITHIN_MINUTES: Final = 15
 MATCHES_SHOWN: Final = 20
@@ -57,6 +60,7 @@ class TopUpMatch:
     """False if the top-up was cancelled or is untrusted, so that the account does not include it."""
     corrected_minor: int | None = None
     """The amount after its last correction: 0 if it was voided, and None if it has none."""
+    is_allowance: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +94,8 @@ class _TillLog:
                     # A tap that raises a top-up is not a top-up of its own.
                     if kind == Kind.TAP and not (corrections and seq == corrections[-1][1] + 2):
                         tap_id, operation, amount_minor = peek_tap(body)
-                        if operation in CASH_IN_OPERATIONS:
+                        gives_allowance = operation == Operation.REFUND and tap_id.startswith(ALLOWANCE)
+                        if operation in CASH_IN_OPERATIONS or gives_allowance:
                             rows.append(_ROW.pack(entry_id, seq, time_ms, amount_minor, tap_id))
                     elif kind == Kind.ADJUSTMENT and (adjustment := decode_adjustment(body)).top_up:
                         corrections.append((time_ms, seq, adjustment.corrected_minor, adjustment.top_up))
@@ -204,5 +209,6 @@ def _look_up(holdings: Holdings, log_id: bytes, seq: int, id_prefix: bytes) -> T
     account, till = holdings.views.cards.account(card), holdings.geneses[log_id].certificate.name
     for tap in (*account.counted, *account.uncounted):
         if tap.entry_id == id_prefix:
-            return TopUpMatch(card, till, batch.fields[0][TIME_MS], tap.amount_minor, tap in account.counted)
+            time_ms, is_valid = batch.fields[0][TIME_MS], tap in account.counted
+            return TopUpMatch(card, till, time_ms, tap.amount_minor, is_valid, is_allowance=is_allowance(tap))
     return None

@@ -7,6 +7,7 @@ import pytest
 from mesh.core.kinds import Kind, Operation, Role
 from mesh.payments.entries.adjustment import Adjustment
 from mesh.payments.entries.supplement import Supplement
+from mesh.payments.formats.tap_labels import ALLOWANCE, with_prefix
 from mesh.payments.views.reports.top_up_search import TopUpIndex, TopUpQuery, find_top_ups
 from tests.support.factory import LogWriter, Wristband
 from tests.support.histories.clone_case import BARS, TILL, VENUE, Replica
@@ -52,6 +53,16 @@ def test_best_matches_come_first(replica, facts, expected):
     query = TopUpQuery(**facts, zone=ZONE)
     assert [match.card for match in find_top_ups(replica, query).best] == [BANDS[name].card for name in expected]
     assert find_top_ups(replica, query, limit=1).has_more == (len(expected) > 1)
+
+
+def test_allowance_is_found_beside_a_strangers_top_up_but_another_credit_is_not():
+    till = LogWriter(TILL)
+    stranger, volunteer, refunded = (Wristband(VENUE, number) for number in (7, 8, 9))
+    stranger.issue(till, 3000)
+    volunteer.tap(till, Operation.REFUND, 3000, tap_id=with_prefix(bytes(16), ALLOWANCE))
+    refunded.tap(till, Operation.REFUND, 3000)
+    matches = find_top_ups(Replica([CONFIG, till]), TopUpQuery(amount_minor=3000)).best
+    assert {match.card: match.is_allowance for match in matches} == {stranger.card: False, volunteer.card: True}
 
 
 def test_cancelled_top_up_is_marked_and_malformed_entries_are_skipped():
