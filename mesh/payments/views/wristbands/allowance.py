@@ -51,6 +51,7 @@ def crew_allowance_minor(cards: Wristbands, card: bytes) -> int:
 
 
 def _unspent_minor(changes: Iterable[_Change]) -> int:
+    """Apply the changes in order. An allowance pays for no earlier purchase, and no refund makes it exceed its sum."""
     given_minor = 0
     left_minor = 0  # Negative while own money pays for goods, so that a refund returns that first.
     for change in changes:
@@ -98,6 +99,34 @@ def _unreimbursed_minor(account: WristbandAccount) -> int:
 
 
 def _changes(cards: Wristbands, card: bytes) -> Iterator[_Change]:
+    """Yield what gave and what used allowance on one wristband, each at its place in the wristband's history.
+
+    The place matters, because an allowance pays only for later purchases. Clocks may be wrong, so it is the write
+    counter. A correction of a purchase counts where the purchase was, and so restores whichever money paid for it.
+
+    | Item | Change | Place |
+    |---|---|---|
+    | an allowance | gives its amount | its tap |
+    | a sale | uses its goods, less its voids | its tap |
+    | a disputed sale | likewise, but only what was neither refunded nor reimbursed | its tap |
+    | a till's credit for a purchase | restores its amount | its tap, because it names no sale |
+    | a manager's refund | restores its amount | the sale |
+    | a void of an allowance | uses its amount | after the last allowance that the manager saw |
+    | an interrupted allowance that was accepted | gives its amount | last, because it has no record |
+    | missing sales, or a correction in a bar's favour | use their amount | the end of the gap, or else last |
+
+    For example, a volunteer tops up 10.00:
+
+    | Counter | Item | Change | Allowance | Own money |
+    |---|---|---|---|---|
+    | 2 | buys fries for 4.00 | uses 4.00 | 0.00 | 6.00 |
+    | 3 | gets an allowance of 30.00 | gives 30.00 | 30.00 | 6.00 |
+    | 4 | buys a beer for 5.00, and its cup for 2.00 | uses 5.00 | 25.00 | 4.00 |
+    | 2 | a manager refunds the fries | restores 4.00 | 25.00 | 8.00 |
+    | 4 | a manager voids 20.00 of the allowance | uses 20.00 | 5.00 | 8.00 |
+
+    Had the refund counted last, it would have turned 4.00 of the volunteer's own money into allowance.
+    """
     account = cards.account(card)
     positions = {tap.written: decode_record(record).seq for tap, record in cards.taps(card)}
     adjustments = [signed.body for signed in account.adjustments if signed.body.wristband_minor]
@@ -118,6 +147,7 @@ def _changes(cards: Wristbands, card: bytes) -> Iterator[_Change]:
         elif tap.operation == Operation.SALE:
             kept_minor = goods_part(tap.tap_id, tap.amount_minor) - voided_minor[tap.tap_id]
             if tap.written in account.disputed:
+                # A reimbursement names no purchase, so the earliest ones bear what it has not covered.
                 kept_minor = max(0, min(kept_minor - refunded_minor[tap.written], unreimbursed_minor))
                 unreimbursed_minor -= kept_minor
             yield _Change(position, bought_minor=max(0, kept_minor))
@@ -127,7 +157,7 @@ def _changes(cards: Wristbands, card: bytes) -> Iterator[_Change]:
         elif adjusts_allowance(body):
             yield _Change(_void_position(body), bought_minor=body.sales_minor)
         elif body.purchase is not None:
-            if account.disputed.isdisjoint(body.purchase.taps):
+            if account.disputed.isdisjoint(body.purchase.taps):  # A disputed sale is already net of its refunds.
                 sold_at = max(positions.get(record, math.inf) for record in body.purchase.taps)
                 yield _Change(sold_at, bought_minor=body.sales_minor)
         elif body.serial is not None:  # Without a register, its sales are returned deposits.

@@ -146,9 +146,25 @@ class ReplacedAccount:
     def undecided_minor(self) -> int:
         """The amount to hold back, beyond what payouts deduct anyway.
 
-        After a charge of any amount, this is at most the growth of the shortfall since its manager saw it. If that was
-        90.00 and the charge was 0.00, and another earlier purchase of 7.00 arrives, only 7.00 is undecided. A finder's
-        purchase is growth too, but does not reopen what the manager waived.
+        It is what the guest has received twice, and no manager has decided about:
+
+        1. Start with what is *due*. That excludes the guest's purchases if a case decision has waived them.
+        2. Leave out what the manager *waived* in the last charge. Both waivers may concern the same purchases, so
+           only the larger applies.
+        3. Subtract what is *deducted* already: the charge, or the office's debits if they are more. A charge
+           includes those debits, so the two are not added.
+        4. Limit the rest to the *growth* of the shortfall since the last charge, even if that charged nothing.
+
+        For example, an offline bar had sold the guest 90.00 before the replacement:
+
+        | Event | Shortfall | Due | Waived | Deducted | Growth | Undecided |
+        |---|---|---|---|---|---|---|
+        | that purchase arrives | 90.00 | 90.00 | 0.00 | 0.00 | 90.00 | 90.00 |
+        | a manager charges 60.00 | 90.00 | 90.00 | 30.00 | 60.00 | 0.00 | 0.00 |
+        | a finder spends 10.00 | 100.00 | 90.00 | 30.00 | 60.00 | 10.00 | 0.00 |
+        | another earlier purchase of 7.00 arrives | 107.00 | 97.00 | 30.00 | 60.00 | 17.00 | 7.00 |
+
+        The finder's purchase is growth too, but does not reopen what the manager waived.
         """
         due_minor = self.due_minor(with_purchases=not self._are_purchases_waived)
         due_minor = min(due_minor, self.due_minor(with_purchases=True) - self._review.waived_minor)
