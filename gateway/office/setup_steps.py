@@ -74,6 +74,6 @@ def _sale_step(report: NightReport, *, has_sold: bool) -> Step:
         return Step(Status.TO_DO, "Top up a wristband, and buy something. This is a real sale, which you can void.")
     # A sale that was voided leaves no amount in the ledger.
     is_all_settled = not any(register.money.unsettled_minor for register in report.devices)
-    if report.money.in_ledger_minor > 0 or is_all_settled:
+    if report.sales_places()["in the ledger"] > 0 or is_all_settled:
         return Step(Status.DONE, "A sale has reached the ledger.")
     return Step(Status.CHECK, "The sale has not reached the ledger yet. If this lasts, check that a server is running.")

@@ -133,12 +133,8 @@ def _tonight(report: NightReport, amounts: PartialAmounts) -> Markup | None:
 
 
 def _money(report: NightReport, amounts: PartialAmounts) -> Markup:
-    money = report.money
-    pending = {
-        "at bars only": money.at_bars_minor,
-        "on phones": money.on_phones_minor,
-        "at the gateway": money.at_gateway_minor,
-    }
+    pending = report.sales_places()
+    in_ledger_minor = pending.pop("in the ledger")
     is_blocked = any(problem.severity is Severity.BLOCKING for problem in report.problems)
 
     def step(place: str, minor: int) -> Markup:
@@ -146,7 +142,7 @@ def _money(report: NightReport, amounts: PartialAmounts) -> Markup:
         return tag(element, tag("b", amounts.of_place(place, minor)), " ", place)
 
     steps = tag("ol.way", (step(place, minor) for place, minor in report.money_places().items()))
-    settled_minor, pending_minor = abs(money.in_ledger_minor), sum(map(abs, pending.values()))
+    settled_minor, pending_minor = abs(in_ledger_minor), sum(map(abs, pending.values()))
     bar = tag("progress", max=settled_minor + pending_minor, value=settled_minor, aria_label="Settled share of sales")
     is_share_known = bool(settled_minor or pending_minor) and not amounts.bars
     caveat = sections.note(amounts.caveat()) if amounts.bars else None

@@ -1,6 +1,7 @@
 """Compare what this version reports about a recorded event with what its release printed. See `figures.py`."""
 
 import json
+import re
 
 from tests.ondisk.figures import assert_same_json, assert_same_text
 
@@ -28,16 +29,25 @@ def assert_same_device_reports(event):
         assert_same_json(event.report(command, device), lines, command)
 
 
-def assert_same_reports(event, *, values=frozenset()):
-    """Repeat every recorded command. `values` are the cells to compare, besides numbers, where there is no JSON."""
+def correct_rows(output, corrections):
+    """Replace whole table rows. In `corrections`, two spaces separate the cells, and `HOUR` is any date and time."""
+    output = re.sub(r"(?m)^ +\d{4}-\d\d-\d\d \d\d:00(?=  )", "HOUR", output)
+    rows = (re.sub(r" {2,}", "  ", line.strip()) for line in output.splitlines())
+    return "\n".join(corrections.get(row, row) for row in rows)
+
+
+def assert_same_reports(event, *, values=frozenset(), corrections=None):
+    """Repeat every recorded command. `values` are the cells to compare, besides numbers, where there is no JSON.
+
+    `corrections` has the rows of text that the release printed wrongly, each with what must stand in its place.
+    """
     recorded = json.loads((event.directory / "office.json").read_bytes())
     for command, output in recorded["printed"].items():
         printed = event.print_report(command, recorded["numbers"])
         if command.endswith("--json"):
             assert_same_json(parse_json_lines(printed), parse_json_lines(output), command, clock_keys=CLOCK_KEYS)
-        elif command.startswith("night --dir"):
-            assert_same_text(printed, without_gateway_row(output), command, values=values)
         else:
-            assert_same_text(printed, output, command, values=values)
+            text = without_gateway_row(output) if command.startswith("night --dir") else output
+            assert_same_text(printed, correct_rows(text, corrections or {}), command, values=values)
     assert_same_device_reports(event)
     event.run("settlement", "verify", "--dir", event.directory / "settlement")

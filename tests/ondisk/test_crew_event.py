@@ -33,6 +33,29 @@ from tests.support.processes.programs import eventually
 pytestmark = pytest.mark.full
 OWED = {"ann": 1800 + 400, "cem": 2000, "deb": 1700, "eve": 1600, "fay": 2000}
 TOTALS = ("paid_in", "bank_payouts", "owed")
+CORRECTIONS = {
+    "Owed to guests (on wristbands)  EUR 95.00": "Owed to guests  EUR 91.00",
+    "Sales settled  EUR 10.00": "Sales settled  EUR 21.00\nUnspent crew allowances  EUR 4.00",
+    "Total  EUR 118.00": "Total  EUR 129.00",
+    "- Wristband sales less refunds  10.00": "- Wristband sales less refunds  21.00",
+    "Wristband sales less refunds  10.00": "Wristband sales less refunds  21.00\n- Credits  11.00",
+    "Bar A  4.00  11.00  -7.00": "Bar A  4.00  0.00  11.00  -7.00",
+    "Truck  28.00  9.00  19.00": "Truck  28.00  9.00  0.00  19.00",
+    "No bar or till  0.00  2.00  -2.00": "No bar or till  0.00  2.00  0.00  -2.00",
+    "Total  32.00  22.00  10.00": "Total  32.00  11.00  11.00  10.00",
+    "Bar A  1  4.00  11.00  -7.00  105.00  0.00": "Bar A  1  4.00  0.00  4.00  11.00  105.00  0.00",
+    "Booth  0  0.00  0.00  0.00  15.00  0.00": "Booth  0  0.00  0.00  0.00  0.00  15.00  0.00",
+    "Truck  4  28.00  9.00  19.00  0.00  0.00": "Truck  4  28.00  9.00  19.00  0.00  0.00  0.00",
+    "No bar or till  0  0.00  2.00  -2.00  0.00  0.00": "No bar or till  0  0.00  2.00  -2.00  0.00  0.00  0.00",
+    "Total  5  32.00  22.00  10.00  120.00  0.00": "Total  5  32.00  11.00  21.00  11.00  120.00  0.00",
+    "HOUR  5  32.00  11.00  21.00  105.00  0.00": "Hour  5  32.00  0.00  32.00  11.00  105.00  0.00",
+    "Adjustments  0  0.00  11.00  -11.00  15.00  0.00": "Adjustments  0  0.00  11.00  -11.00  0.00  15.00  0.00",
+    "Credits without receipt  -11.00  -11.00": "",
+    "Total  10.00  6.78  3.22": "Total  21.00  17.78  3.22\nCredits  11.00",
+    "Credits without receipt, no VAT stated  -11.00  -11.00": "",
+    "Total  -3.00  -3.36  0.36": "Total  8.00  7.64  0.36\nCredits  11.00",
+}
+"""These releases printed sales of 10.00, because they deducted the credits of 11.00, and owed ann her allowance."""
 
 
 @pytest.fixture(params=["8ee07756", "f3c1a74c"])
@@ -59,7 +82,7 @@ def test_recording_has_every_new_entry_kind_and_label(event):
 
 
 def test_read_only_commands_print_what_the_release_printed(event):
-    assert_same_reports(event)
+    assert_same_reports(event, corrections=CORRECTIONS)
 
 
 @pytest.fixture
@@ -111,7 +134,7 @@ def test_office_keeps_its_files_and_the_till_honours_allowances_and_blocks(event
 @pytest.mark.parametrize("event", ["f3c1a74c"], indirect=True)
 def test_postgres_ledger_reports_the_same_and_settles_a_new_sale_once(event, database_address):
     event.move_to_postgres(database_address)
-    assert_same_reports(event)
+    assert_same_reports(event, corrections=CORRECTIONS)
     (before,) = event.report("settlement show", "settlement")
 
     event.open()

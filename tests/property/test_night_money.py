@@ -66,6 +66,7 @@ def test_sales_and_drawers_equal_the_takings(new_ledger, seed):
     }
     found = {serial: (one.sales_minor, one.top_ups_minor) for serial, one in money.devices.items()}
     assert found == dict.fromkeys(found, (0, 0)) | expected
+    assert sum(money.places.credits) == report.total().credits_minor
     counts = [
         (register.name, signed.z, day.expected_minor, day.difference_minor)
         for register, day, signed in report.shifts

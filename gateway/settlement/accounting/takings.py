@@ -29,7 +29,7 @@ from mesh.payments.views.reports.labels import CREDITS_LABEL, UNPOSTED_LABEL, re
 from mesh.payments.views.sales.journal import JournalRecord
 from mesh.payments.views.sales.postings import LINE_KINDS, Posting, Postings, SalesAccount
 from mesh.payments.views.sales.takings import Takings, sum_takings
-from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, merge_postings, tally
+from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, merge_postings, sum_totals, tally
 from mesh.payments.views.workplaces import adjusted_bar
 from mesh.payments.views.wristbands.allowance import adjusts_allowance
 
@@ -106,10 +106,28 @@ def _adjustment_takings(adjustment: ManagerAdjustment) -> Takings:
 
 @dataclass(frozen=True, slots=True)
 class ProductTotals:
-    """Totals by product name, and by VAT rate in hundredths of a percent (None if unspecified)."""
+    """Totals by product name, and by VAT rate in hundredths of a percent (None if unspecified).
+
+    As in the released exports, both deduct the credits without a receipt. Tables for people show the sales alone.
+    """
 
     by_name: defaultdict[str, SalesTotal] = field(default_factory=lambda: defaultdict(SalesTotal))
     by_rate: defaultdict[int | None, SalesTotal] = field(default_factory=lambda: defaultdict(SalesTotal))
+
+    @property
+    def credits_minor(self) -> int:
+        return -self.by_name.get(CREDITS_LABEL, SalesTotal()).gross_minor
+
+    def sales_by_name(self) -> dict[str, SalesTotal]:
+        return {name: total for name, total in self.by_name.items() if name != CREDITS_LABEL}
+
+    def sales_by_rate(self) -> dict[int | None, SalesTotal]:
+        totals = dict(self.by_rate)
+        if self.credits_minor:  # They have no VAT rate.
+            untaxed = sum_totals([totals.pop(None), SalesTotal(gross_minor=self.credits_minor)])
+            if untaxed.gross_minor:
+                totals[None] = untaxed
+        return totals
 
     def add(self, posting: Posting, times: int, name_of: ProductNameLookup) -> None:
         if posting.account in LINE_KINDS:

@@ -10,7 +10,7 @@ from gateway.settlement.accounting.ledger import OPTIONAL_ACCOUNTS, Account
 from gateway.settlement.accounting.overview import LedgerOverview
 from gateway.settlement.accounting.results import LedgerTotals, MissingTaps, PostedConflict, VoucherSale
 from gateway.settlement.accounting.venue_ledger import VenueLedger
-from gateway.settlement.reports.takings_report import manager_adjustment_fields
+from gateway.settlement.reports.takings_report import manager_adjustment_fields, total_sales_fields
 from mesh.core.certificate import DeviceCertificate
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.rules import RULES_LATEST
@@ -104,6 +104,7 @@ def _takings_section(ledger: VenueLedger) -> dict[str, object]:
     takings = ledger.reports.takings()
     return {
         "currency": None if (config := ledger.document()) is None else config.currency.code,
+        **total_sales_fields(takings.total()),
         "sold": [
             {
                 "device": sales.name,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
@@ -85,10 +85,18 @@ def rate_cell(rate: int | None) -> NumberCell:
 
 
 def seller_tables(sales: SellerSales) -> dict[str, list[tuple[str, SalesTotal]]]:
-    tables = defaultdict[str, list[tuple[str, SalesTotal]]](list)
+    """Return the rows of each seller's VAT table, by the seller's label. Credits are no sales, and have no row."""
+    tables: dict[str, list[tuple[str, SalesTotal]]] = {seller_label(key.seller): [] for key in sales}
     for key, total in sales.items():
-        tables[seller_label(key.seller)].append((key.title, total))
+        if key.item != CREDITS_ITEM:
+            tables[seller_label(key.seller)].append((key.title, total))
     return tables
+
+
+def seller_credits(sales: SellerSales) -> Counter[str]:
+    """Return the credits without a receipt that each seller gave, by the seller's label."""
+    credited = (key for key in sales if key.item == CREDITS_ITEM)
+    return Counter({seller_label(key.seller): -sales[key].gross_minor for key in credited})
 
 
 def seller_rows(sales: SellerSales, currency: Currency) -> Iterator[Sequence[str]]:

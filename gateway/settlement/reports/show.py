@@ -17,14 +17,23 @@ from gateway.settlement.reports import incidents
 from gateway.settlement.reports.amount_table import MoneyFormat, format_amounts
 from gateway.settlement.reports.drawer_report import drawer_lines
 from gateway.settlement.reports.report import LISTED_MAX, total_risk
-from gateway.settlement.reports.takings_report import NO_DEVICE, REFUNDS_NOTE, adjustment_lines, deposit_lines
+from gateway.settlement.reports.takings_report import (
+    CREDITS_COLUMN,
+    NO_DEVICE,
+    REFUNDS_NOTE,
+    adjustment_lines,
+    deposit_lines,
+    total_sales_lines,
+)
 from mesh.core.certificate import DeviceCertificate
 from mesh.limits import ENTRY_SEQ_MAX
+from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.service.status_text import format_duration
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.register.sales import format_plain_amount
-from mesh.payments.views.reports.labels import register_labels
+from mesh.payments.views.reports.labels import CREDITS_TITLE, register_labels
+from mesh.payments.views.sales.takings import Takings
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk
 
@@ -49,9 +58,10 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
         _title_lines(config, totals),
         format_section("Summary", _summary_lines(owed_minor, takings, risk, with_code)),
         format_section("Warnings", incidents.warning_lines(ledger, overview, config, reimbursements)),
+        total_sales_lines(takings, money),
         format_section(
             "Wristband money",
-            _reconciliation_lines(totals, credited_minor, missing_minor, owed_minor, allowances_minor, money),
+            _reconciliation_lines(totals, takings, credited_minor, missing_minor, owed_minor, allowances_minor, money),
         ),
         format_section("Owed to each bar", _owed_lines(takings, money)),
         deposit_lines(takings, money),
@@ -91,6 +101,7 @@ def _summary_lines(owed_minor: int, takings: TakingsReport, risk: Risk, money: M
 
 def _reconciliation_lines(
     totals: LedgerTotals,
+    takings: TakingsReport,
     credited_minor: int,
     missing_minor: int,
     owed_minor: int,
@@ -99,7 +110,9 @@ def _reconciliation_lines(
 ) -> Iterator[str]:
     """Yield the accounts as a calculation that leads from the top-ups to the amount owed to guests."""
     accounts = totals.accounts
+    given_minor = takings.total().credits_minor  # The ledger posts these against its sales account.
     additions = {
+        f"+ {CREDITS_TITLE}": given_minor,
         "+ Top-ups credited by a manager": max(0, credited_minor),
         "- Top-ups rejected by a manager": max(0, -credited_minor),
         "+ Reimbursed by the venue": accounts[Account.BORNE_BY_VENUE] - credited_minor,
@@ -120,7 +133,7 @@ def _reconciliation_lines(
     amounts = {
         "  Top-ups less payouts": accounts[Account.TOP_UP_CASH],
         **{label: amount_minor for label, amount_minor in additions.items() if amount_minor},
-        "- Wristband sales less refunds": -accounts[Account.VENUE_SALES],
+        "- Wristband sales less refunds": given_minor - accounts[Account.VENUE_SALES],
         **{label: amount_minor for label, amount_minor in payouts.items() if amount_minor},
         "= Owed to guests": owed_minor,
     }
@@ -129,18 +142,22 @@ def _reconciliation_lines(
 
 
 def _owed_lines(takings: TakingsReport, money: MoneyFormat) -> Iterator[str]:
-    def figures(*amounts: int) -> dict[str, int]:
-        return dict(zip(("Wristband sales", "Refunds", "Voucher sales", "Owed"), amounts, strict=True))
+    def figures(part: Takings) -> dict[str, int]:
+        return {
+            "Wristband sales": part.sold_minor,
+            "Refunds": part.refunded_minor - part.credits_minor,
+            CREDITS_COLUMN: part.credits_minor,
+            "Voucher sales": part.by_method[PaymentMethod.VOUCHER],
+            "Owed": part.owed_minor,
+        }
 
     labels = register_labels(takings.devices.values())
-    rows = [
-        (labels[sales.serial], figures(sales.sold_minor, sales.back_minor, sales.vouchers_minor, sales.owed_minor))
-        for sales in takings.sold_by_device()
-    ]
+    sellers = {sales.serial for sales in takings.sold_by_device()}
+    rows = [(labels[device.serial], figures(part)) for device, part in takings.by_device() if device.serial in sellers]
     if (rest := takings.adjusted.get(None)) is not None and rest.owed_minor:
-        rows.append((NO_DEVICE, figures(rest.sold_minor, rest.refunded_minor, 0, rest.owed_minor)))
+        rows.append((NO_DEVICE, figures(rest)))
     if rows:
-        yield from format_amounts("Bar", rows, money, optional=["Voucher sales"])
+        yield from format_amounts("Bar", rows, money, optional=[CREDITS_COLUMN, "Voucher sales"])
         yield REFUNDS_NOTE
         yield "Note: Cash and card sales are not owed, because the bars have already received them."
         yield "Note: 'tapmesh traders list' shows what is due to each trader, after deposits, commission and payments."

@@ -75,7 +75,9 @@ class ClosingSummary:
     untrusted_top_ups_minor: int
     """The part of the cash and card top-ups that follows a revoked till's cutoff. It was invented, or is credited."""
     sold_minor: int
-    """Wristband sales less refunds."""
+    """The ledger's sales account: wristband sales less refunds, and less the credits."""
+    credits_minor: int
+    """The credits without a receipt, such as crew allowances."""
     cash_payouts_minor: int
     bank_payouts_minor: int
     """Pending and released transfers."""
@@ -111,6 +113,10 @@ class ClosingSummary:
     has_unattributed: bool
     """True if taps are missing or in suspense, even if their amounts are unknown or cancel out."""
     finality: Finality
+
+    @property
+    def wristband_turnover_minor(self) -> int:
+        return self.sold_minor + self.credits_minor
 
     @property
     def other_unposted_minor(self) -> int:
@@ -239,6 +245,7 @@ def _common_fields(config: VenueConfig, takings: TakingsReport, payouts: PayoutT
         "duplicate_credit_minor": duplicate_minor,
         "card_top_ups_minor": total.card_top_ups_minor,
         "adjusted_top_ups_minor": adjusted_minor,
+        "credits_minor": total.credits_minor,
         "cash_payouts_minor": total.paid_out_minor,
         "pending_minor": by_state[PayoutState.PENDING],
         "returned_minor": by_state[PayoutState.RETURNED],
@@ -307,6 +314,8 @@ def summary_fields(summary: ClosingSummary) -> dict[str, object]:
         "credited_top_ups_minor": summary.credited_top_ups_minor,
         "untrusted_top_ups_minor": summary.untrusted_top_ups_minor,
         "sold_minor": summary.sold_minor,
+        "wristband_turnover_minor": summary.wristband_turnover_minor,
+        "credits_minor": summary.credits_minor,
         "cash_payouts_minor": summary.cash_payouts_minor,
         "bank_payouts_minor": summary.bank_payouts_minor,
         "donated_minor": summary.donated_minor,

@@ -11,6 +11,7 @@ from mesh.payments.formatting.table import format_section, format_table, join_se
 from mesh.payments.remedies import SettleDoubts, advise
 from mesh.payments.views.night.remedies import at_office
 from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.reports.labels import CREDITS_TITLE
 
 
 def paid_in_rows(summary: ClosingSummary) -> dict[str, int]:
@@ -31,7 +32,8 @@ def paid_in_rows(summary: ClosingSummary) -> dict[str, int]:
 
 def use_rows(summary: ClosingSummary) -> dict[str, int]:
     return {
-        "  Wristband sales less refunds": summary.sold_minor,
+        "  Wristband sales less refunds": summary.wristband_turnover_minor,
+        **_term(CREDITS_TITLE, -summary.credits_minor),
         **_term("Sales not synced", summary.missing_sales_minor),
         **_term("Other taps not posted", -summary.other_unposted_minor),
         **_term("Corrections for traders", summary.trader_corrections_minor),

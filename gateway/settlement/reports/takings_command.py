@@ -16,7 +16,14 @@ from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.checkpoint import ServiceHoldings
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.reports import takings_report
-from gateway.settlement.reports.sellers import Sellers, SellerSales, seller_fields, seller_rows, seller_tables
+from gateway.settlement.reports.sellers import (
+    Sellers,
+    SellerSales,
+    seller_credits,
+    seller_fields,
+    seller_rows,
+    seller_tables,
+)
 from mesh.commands.options import FILE, check_csv_outputs, decimal_comma_option
 from mesh.commands.output import echo, echo_lines
 from mesh.commands.report_source import ReportRequest, open_source, source_options
@@ -85,8 +92,8 @@ def show_takings(
 
     SOURCE is the directory of the ledger or of a device, or the archive of a night.
 
-    Each bar is owed its wristband and voucher sales, less its refunds. Hours follow the devices' clocks, in this
-    machine's time zone.
+    Sales are net of refunds. Credits without a receipt, such as crew allowances, are listed separately. Hours follow
+    the devices' clocks, in this machine's time zone.
 
     \b
     Examples:
@@ -147,8 +154,10 @@ def _text_lines(
 ) -> Iterator[str]:
     money = partial(format_plain_amount, currency=config.currency)
     tables = seller_tables(sales) if any(key.seller for key in sales) else {}
+    credited, format_items = seller_credits(sales), partial(format_sales, currency=config.currency, quantities=False)
     return join_sections(
         [f"Takings for {config.name}, {scope.title}, amounts in {config.currency.code}"],
+        takings_report.total_sales_lines(report, money),
         takings_report.takings_lines(report, money, format_local_minute),
         takings_report.payment_lines(report, money),
         takings_report.deposit_lines(report, money),
@@ -157,7 +166,7 @@ def _text_lines(
         takings_report.adjustment_lines(report, money, cashiers),
         takings_report.product_lines(report.products, config.currency, with_rates=not tables),
         *(
-            format_section(f"Seller: {name}", format_sales("Item", rows, config.currency, quantities=False))
+            format_section(f"Seller: {name}", format_items("Item", rows, credits_minor=credited[name]))
             for name, rows in tables.items()
         ),
     )

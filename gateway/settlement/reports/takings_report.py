@@ -22,7 +22,7 @@ from mesh.payments.formats.csv_export import NameCell
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.sales_table import format_sales
-from mesh.payments.formatting.table import format_section, join_sections
+from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.lists.staff import cashier_label
 from mesh.payments.views.night.holdings import Holdings
@@ -33,23 +33,38 @@ from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
 from mesh.payments.views.register.day import AdjustmentGroup, CashierTotal
 from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL, amount_cells, format_plain_amount, product_names
 from mesh.payments.views.register.z_report import CREDIT_LABELS
-from mesh.payments.views.reports.labels import product_title, rate_title, register_labels
+from mesh.payments.views.reports.labels import CREDITS_TITLE, SALES_TITLE, product_title, rate_title, register_labels
 from mesh.payments.views.sales.takings import Takings, sum_takings
 from mesh.payments.views.sales.totals import SalesTotal
 from mesh.payments.views.wristbands.number import wristband_number
 
 _COLUMNS: Final = ("device", "hour", "sales", "sold", "given back", "to be paid", "put on wristbands", "paid out")
 _EXTRA_COLUMNS: Final = ("deposits charged", "deposits returned", "tips", "rounding", "top-ups by card")
-REFUNDS_NOTE: Final = "Note: Refunds are those to wristbands, including voided sales and credits without receipt."
+REFUNDS_NOTE: Final = "Note: Refunds are those to wristbands, including voided sales and returned deposits."
 NO_DEVICE: Final = "No bar or till"
+CREDITS_COLUMN: Final = "Credits"
 _SALES_COUNT: Final = "No. of sales"
+
+
+def total_sales_lines(report: TakingsReport, money: MoneyFormat) -> list[str]:
+    """Return the two figures that head the Sales page."""
+    total = report.total()
+    rows = [(SALES_TITLE, money(total.turnover_minor))]
+    if total.credits_minor:
+        rows.append((f"{CREDITS_TITLE}, not included", money(total.credits_minor)))
+    return format_section("Total sales, all payment methods", format_table(rows, "<>"))
+
+
+def total_sales_fields(takings: Takings) -> dict[str, object]:
+    """Return the same figures for JSON, whose released keys for sales deduct the credits."""
+    return {"turnover_minor": takings.turnover_minor, "credits_minor": takings.credits_minor}
 
 
 def takings_lines(report: TakingsReport, money: MoneyFormat, format_hour: Callable[[int], str]) -> Iterable[str]:
     """Return the takings of each device, and those of the whole venue in each hour."""
     if not (report.hours or report.adjusted):
         return ["No sales or top-ups."]
-    table = partial(format_amounts, money=money, optional=["Voucher sales"], counts=[_SALES_COUNT])
+    table = partial(format_amounts, money=money, optional=["Voucher sales", CREDITS_COLUMN], counts=[_SALES_COUNT])
     devices = [(label, _figures(takings)) for label, takings in takings_by_label(report)]
     hours = [(format_hour(start_ms), _figures(takings)) for start_ms, takings in report.by_hour()]
     if report.adjusted:
@@ -65,9 +80,10 @@ def _figures(takings: Takings) -> dict[str, int]:
     return {
         _SALES_COUNT: takings.sales,
         "Wristband sales": takings.sold_minor,
-        "Refunds": takings.refunded_minor,
+        "Refunds": takings.refunded_minor - takings.credits_minor,
         "Voucher sales": takings.by_method[PaymentMethod.VOUCHER],
-        "Owed to bar": takings.owed_minor,
+        "By wristband or voucher": takings.owed_minor + takings.credits_minor,
+        CREDITS_COLUMN: takings.credits_minor,
         "Top-ups": takings.topped_up_minor,
         "Payouts": takings.paid_out_minor,
     }
@@ -145,10 +161,18 @@ def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[i
             void_rows.append((who, figures))
         else:
             credit_rows.append((f"{who}: {CREDIT_LABELS[reason]}", figures))
-    table = partial(format_amounts, money=money, counts=["Number"])
+    table = partial(format_amounts, money=money, optional=[CREDITS_COLUMN], counts=["Number"])
     due_rows = [(labels[serial], {"Amount": minor}) for serial, minor in report.card_refunds_due().items()]
     adjusted = [
-        (name, {"Sales less refunds": one.owed_minor, "Top-ups": one.topped_up_minor, "Payouts": one.paid_out_minor})
+        (
+            name,
+            {
+                "Sales less refunds": one.turnover_minor,
+                CREDITS_COLUMN: one.credits_minor,
+                "Top-ups": one.topped_up_minor,
+                "Payouts": one.paid_out_minor,
+            },
+        )
         for name, _, one in _adjusted(report)
     ]
     return join_sections(
@@ -163,14 +187,16 @@ def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[i
 
 def product_lines(products: ProductTotals, currency: Currency, *, with_rates: bool = True) -> Iterable[str]:
     """Return the sales by product, largest first, and by VAT rate."""
-    if set(products.by_name) <= {OPEN_AMOUNT_LABEL}:
+    sold = products.sales_by_name()
+    if set(sold) <= {OPEN_AMOUNT_LABEL}:
         return []
-    by_name = sorted(products.by_name.items(), key=lambda item: (-item[1].gross_minor, item[0]))
+    table = partial(format_sales, currency=currency, credits_minor=products.credits_minor)
+    by_name = sorted(sold.items(), key=lambda item: (-item[1].gross_minor, item[0]))
     names = [(product_title(name), total) for name, total in by_name]
-    by_rate = sorted(products.by_rate.items(), key=lambda item: -1 if item[0] is None else item[0])
-    rates = format_sales("Rate", [(rate_title(rate), total) for rate, total in by_rate], currency, quantities=False)
+    by_rate = sorted(products.sales_by_rate().items(), key=lambda item: -1 if item[0] is None else item[0])
+    rates = table("Rate", [(rate_title(rate), total) for rate, total in by_rate], quantities=False)
     return join_sections(
-        format_section("By product, all payment methods", format_sales("Product", names, currency)),
+        format_section("By product, all payment methods", table("Product", names)),
         format_section("By VAT rate, all payment methods", rates if with_rates else []),
     )
 
@@ -218,11 +244,14 @@ def takings_rows(
     """Yield a CSV header and a row per device and hour. The rows of managers' adjustments have no hour.
 
     An event with bars has a further column for them, and a row for each bar that a register was in during the hour.
+    "Given back" includes the credits without a receipt. If there are any, two further columns state them and the sales.
     """
     methods = takings_columns(report.total().by_method)
+    has_credits = any(takings.credits_minor for takings in report.bar_hours.values())
     has_tickets = any(takings.ticket_top_ups_minor for takings in report.hours.values())
     extras = (*_EXTRA_COLUMNS, *["ticket credit"] * has_tickets, *["bar"] * bool(report.bars))
-    yield (*_COLUMNS, *(method.name.lower() for method in methods), *extras)
+    totals = (SALES_TITLE.lower(), CREDITS_TITLE.lower()) if has_credits else ()
+    yield (*_COLUMNS, *(method.name.lower() for method in methods), *extras, *totals)
 
     def name_of(serial: int | None) -> str:
         return NO_DEVICE if serial is None else report.devices[serial].name
@@ -240,7 +269,12 @@ def takings_rows(
         others = (takings.by_method[method] for method in methods)
         tickets = [takings.ticket_top_ups_minor] * has_tickets
         amounts = map(amount_cell, (*_amounts(takings), *others, *_extras(takings), *tickets))
-        yield [name_cell(name), hour, takings.sales, *amounts, *[name_cell(bar or name)] * bool(report.bars)]
+        row: list[str | int] = [name_cell(name), hour, takings.sales, *amounts]
+        if report.bars:
+            row.append(name_cell(bar or name))
+        if has_credits:
+            row += amount_cell(takings.turnover_minor), amount_cell(takings.credits_minor)
+        yield row
 
 
 def wristband_rows(posted: dict[bytes, int], unposted: dict[bytes, int], config: VenueConfig) -> Iterator[list[str]]:
@@ -323,6 +357,7 @@ def _takings_fields(takings: Takings) -> dict[str, object]:
         "cups_sold": takings.cups_sold,
         "cups_returned": takings.cups_returned,
         "owed_minor": takings.owed_minor,
+        **total_sales_fields(takings),
     }
 
 

@@ -26,7 +26,7 @@ from mesh.payments.views.night.report import (
     Severity,
 )
 from mesh.payments.views.night.wording import Wording
-from mesh.payments.views.reports.labels import loss_label
+from mesh.payments.views.reports.labels import CREDITS_TITLE, loss_label
 
 _ROUTINE_LINES_MAX: Final = 20
 _MARKS: Final = {Severity.BLOCKING: "!!", Severity.WARNING: " !"}
@@ -36,6 +36,7 @@ PLACE_LABELS: Final = {
     "on phones": "sales not settled: on courier phones",
     "at the gateway": "sales not settled: at the gateway",
     "in the ledger": "sales settled",
+    "unspent allowances": "unspent crew allowances",
     "bank payouts": "signed bank payouts",
     "donations": "donated",
     "paid by hand": "paid to guests by hand",
@@ -145,6 +146,9 @@ def _night_money(report: NightReport, amounts: PartialAmounts, wording: Wording)
     event = {"owed to guests": report.owed_to_guests_minor} | {key: minor for key, minor in unpaid.items() if minor}
     return {
         f"Sales less refunds {title}": _place_lines(report.sales_places(), amounts),
+        f"Credits {title}": _amount_lines(
+            {CREDITS_TITLE: report.credits_minor} if report.credits_minor else {}, wording
+        ),
         f"Top-ups {title}": [*top_ups, *_unsettled_top_ups(report, wording)],
         "Whole event so far": _amount_lines(event, wording),
     }
@@ -174,13 +178,15 @@ def _nights_table(nights: Sequence[NightFigures], caveat: str, wording: Wording)
     """Return nothing while the event has a single night."""
     if len(nights) < 2:
         return []
-    amounts = [
-        ("Corrections" if one.is_corrections else f"Night {one.night}", one.sales_minor, one.top_ups_minor)
-        for one in nights
-    ]
-    amounts.append(("Whole event", sum(one.sales_minor for one in nights), sum(one.top_ups_minor for one in nights)))
-    rows = [(label, wording.money(sales), wording.money(top_ups)) for label, sales, top_ups in amounts]
-    table = format_table([("Period", "Sales less refunds", "Top-ups less payouts"), *rows], "<>")
+    columns = {
+        "Sales less refunds": [one.turnover_minor for one in nights],
+        "Top-ups less payouts": [one.top_ups_minor for one in nights],
+    }
+    if any(one.credits_minor for one in nights):
+        columns[CREDITS_TITLE] = [one.credits_minor for one in nights]
+    labels = ["Corrections" if one.is_corrections else f"Night {one.night}" for one in nights]
+    cells = (map(wording.money, [*amounts, sum(amounts)]) for amounts in columns.values())
+    table = format_table([("Period", *columns), *zip([*labels, "Whole event"], *cells, strict=True)], "<>")
     return [*table, caveat] if caveat else table
 
 

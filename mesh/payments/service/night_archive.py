@@ -76,6 +76,9 @@ def archive_night(
 def archived_figures(directory: Path) -> dict[int, NightFigures]:
     """Return the figures in a manager's newest archive of each night. The record is advisory, and may be missing."""
     try:
-        return {one["night"]: NightFigures(**one) for one in json.loads((directory / ARCHIVED_FILE).read_bytes())}
+        return {
+            one["night"]: NightFigures(one["night"], one["is_corrections"], one["sales_minor"], one["top_ups_minor"])
+            for one in json.loads((directory / ARCHIVED_FILE).read_bytes())
+        }
     except (OSError, ValueError, LookupError, TypeError):
         return {}

@@ -18,7 +18,8 @@ def check_night_amounts(outcome):
         )
         assert not event.losses
         assert sum(report.money.top_ups_minor for report in reports) == loaded
-        assert sum(sum(report.sales_places().values()) for report in reports) == sales
+        assert sum(report.credits_minor for report in reports) == accounts["credits"]
+        assert sum(sum(report.sales_places().values()) for report in reports) == sales + accounts["credits"]
         for station in outcome.stations:
             serial, tally = str(station.host.serial), station.tally
             other_methods = sum(tally.payments[method] for method in ("cash", "card", "voucher"))

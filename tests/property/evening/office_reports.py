@@ -65,6 +65,9 @@ def check_takings_by_bar_and_hour(outcome):
         group = row.pop("device"), row.pop("hour")
         amounts = {column: cents(amount) for column, amount in row.items()}
         amounts["wristbands"] = amounts.pop("sold") - amounts.pop("given back")
+        credited = amounts.setdefault("credits and allowances", 0)
+        sales = amounts["wristbands"] + credited + sum(amounts[method] for method in ("cash", "card", "voucher"))
+        assert amounts.pop("sales, deposits and tips", sales) == sales
         found += flatten({group: amounts}).items()
     records = outcome.tally.records
     expected = [pair for r in records for pair in flatten({(r.tags.bar, r.tags.hour): _takings(Tally([r]))}).items()]
@@ -80,6 +83,7 @@ def _takings(tally):
         "sales": sum(receipt.total > 0 and not receipt.refunds for receipt in tally.receipts),
         "wristbands": accounts["wristbands"],
         "to be paid": tally.owed,
+        "credits and allowances": accounts["credits"],
         "put on wristbands": -accounts["top_ups"],
         "paid out": accounts["payouts"],
         **{method: tally.payments[method] for method in ("cash", "card", "voucher")},

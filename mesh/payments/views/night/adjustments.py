@@ -76,4 +76,5 @@ def sum_adjustments(adjustments: Sequence[NightAdjustment], night: int | None, e
         paid_by_hand_minor=-sum(body.wristband_minor for body in bodies if body.reason is Reason.PAID_BY_HAND),
         expired_minor=expired_minor,
         traders_minor=sum(body.trader_minor for body in bodies),
+        credits_minor=-sum(body.sales_minor for body in in_scope if adjusts_allowance(body)),
     )

@@ -7,8 +7,9 @@ losses depend on a wristband's whole history, so they are always those of the ev
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from operator import attrgetter
 
 from mesh.core.kinds import SELLING, Role
 from mesh.limits import ENTRY_SEQ_MAX
@@ -263,26 +264,27 @@ def _device_money(parts: Sequence[LogTotals], missing: MissingMoney) -> DeviceMo
 
 
 def _places(holdings: Holdings, amounts: _Amounts, on_wristbands_minor: int) -> MoneyPlaces:
-    """Count each sale once, at the furthest place that it has reached (spec/sales.md, "The night report").
-
-    Only a gateway knows what it has. Elsewhere, those sales count as being at bars or on phones.
-    """
+    """Count each sale once, at the furthest place that it has reached (spec/sales.md, "The night report")."""
     settled = add_up(part.settled for part in amounts.stored)
     unsettled = add_up(part.unsettled for part in amounts.stored)
-    on_phones_minor = at_gateway_minor = 0
-    if Role.GATEWAY in holdings.certificate.roles:
-        at_gateway_minor = unsettled.sales_minor
-    else:
-        on_phones_minor = sum(part.carried.sales_minor for part in amounts.stored)
-    at_bars_minor = unsettled.sales_minor - on_phones_minor - at_gateway_minor
+    carried = add_up(part.carried for part in amounts.stored)
+
+    def by_place(amount_of: Callable[[Totals], int]) -> tuple[int, int, int, int]:
+        # Only a gateway knows what it has. Elsewhere, those amounts count as being at bars or on phones.
+        if Role.GATEWAY in holdings.certificate.roles:
+            return 0, 0, amount_of(unsettled), amount_of(settled)
+        return amount_of(unsettled) - amount_of(carried), amount_of(carried), 0, amount_of(settled)
+
+    at_bars_minor, on_phones_minor, at_gateway_minor, in_ledger_minor = by_place(attrgetter("sales_minor"))
     return MoneyPlaces(
         on_wristbands_minor=on_wristbands_minor,
         at_bars_minor=at_bars_minor + amounts.unsettled_missing_minor,
         on_phones_minor=on_phones_minor,
         at_gateway_minor=at_gateway_minor,
-        in_ledger_minor=settled.sales_minor + sum(found.settled_minor for found in amounts.missing.values()),
+        in_ledger_minor=in_ledger_minor + sum(found.settled_minor for found in amounts.missing.values()),
         top_ups_minor=settled.top_ups_minor + unsettled.top_ups_minor,
         unsettled_top_ups_minor=unsettled.top_ups_minor,
+        credits=by_place(attrgetter("credits_minor")),
     )
 
 

@@ -21,7 +21,7 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.record import merge_heads
 from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.sales.log_order import money_logs_by_id
-from mesh.payments.views.sales.running_totals import Run, Totals, add_up, read_movements
+from mesh.payments.views.sales.running_totals import Run, Totals, add_up, net_refunds, read_movements
 
 
 class LogTotals(NamedTuple):
@@ -55,7 +55,7 @@ def read_registers(
     """
     reader = _LogReader(holdings, unposted, index)
     return {
-        device.serial: [reader.read(log.log_id) for log in money_logs_by_id(log_ids, holdings.geneses)]
+        device.serial: reader.read([log.log_id for log in money_logs_by_id(log_ids, holdings.geneses)])
         for device in holdings.views.devices.all()
         if serial in {None, device.serial} and (log_ids := holdings.views.closes.money_logs(device.serial))
     }
@@ -73,10 +73,19 @@ class _LogReader:
         phones = holdings.views.carried.carrying(lambda log_id, seq: seq <= holdings.settled_seq(log_id))
         self._carried = merge_heads(head for phone in phones for head in phone.logs)
 
-    def read(self, log_id: bytes) -> MoneyLog:
+    def read(self, log_ids: Sequence[bytes]) -> list[MoneyLog]:
+        """Read one register's logs together, because a restart may have come between a refund and its receipt."""
+        logs = {log_id: self._read_runs(log_id) for log_id in log_ids}
+        refunds = net_refunds(refund for runs in logs.values() for run in runs for refund in run.keys.refunds)
+        return [self._sum_log(log_id, [_with_credits(run, refunds) for run in runs]) for log_id, runs in logs.items()]
+
+    def _progress(self, log_id: bytes) -> tuple[int, int]:
+        """Return the last seq that is settled, and the last that is settled or on a phone."""
         settled_seq = self._holdings.settled_seq(log_id)
-        carried_seq = self._carried.get(log_id, settled_seq)
-        runs = self._read_runs(log_id, {settled_seq, carried_seq, *self._index.boundaries(log_id)})
+        return settled_seq, self._carried.get(log_id, settled_seq)
+
+    def _sum_log(self, log_id: bytes, runs: Sequence[Run]) -> MoneyLog:
+        settled_seq, carried_seq = self._progress(log_id)
         by_night: defaultdict[int, list[Run]] = defaultdict(list)
         for run in runs:
             by_night[self._index.night_of(log_id, run.last_seq)].append(run)
@@ -90,14 +99,15 @@ class _LogReader:
         nights = [LogTotals(serial, night, *(totals(night, *stage) for stage in stages)) for night in by_night]
         return MoneyLog(log_id, genesis, runs, nights)
 
-    def _read_runs(self, log_id: bytes, boundaries: Collection[int]) -> list[Run]:
-        """Return runs that cover a log once, and do not extend across the end of any entry in `boundaries`."""
+    def _read_runs(self, log_id: bytes) -> list[Run]:
+        """Return runs that cover a log once. Each is in one night, and is wholly settled, carried or neither."""
+        boundaries = {*self._progress(log_id), *self._index.boundaries(log_id)}
         seen = self._nonces.setdefault(self._holdings.geneses[log_id].certificate.serial, set())
         is_forked = self._holdings.views.trust.contested_from(log_id) is not None
         invalid = {*self._unposted.get(log_id, {}).values(), *self._rejected.get(log_id, ())}
         runs, next_seq = list[Run](), 0
         for run in () if is_forked else self._cached.get(log_id, ()):
-            first_seq, last_seq, totals, nonces, _ = run
+            first_seq, last_seq, totals, (nonces, _), _ = run
             if (
                 totals is None
                 or first_seq < next_seq
@@ -118,10 +128,18 @@ class _LogReader:
     def _read_entries(self, log_id: bytes, first_seq: int, last_seq: int, seen: set[bytes]) -> Iterator[Run]:
         genesis, unposted = self._holdings.geneses[log_id], self._unposted.get(log_id, {})
         entries = posted_entries(self._holdings.batches(log_id, first_seq, last_seq), genesis, unposted)
-        for seq, totals, nonces, cash_count in read_movements(entries, genesis, self._holdings.views.root):
-            if seen.isdisjoint(nonces):
-                seen.update(nonces)
-                yield Run(seq, seq, totals, nonces, cash_count)
+        for seq, totals, keys, cash_count in read_movements(entries, genesis, self._holdings.views.root):
+            if seen.isdisjoint(keys.nonces):
+                seen.update(keys.nonces)
+                yield Run(seq, seq, totals, keys, cash_count)
+
+
+def _with_credits(run: Run, refunds: Mapping[bytes, int]) -> Run:
+    """Fill in the credits of a run, given the net refunds of its whole register."""
+    if run.totals is None or not run.keys.refunds:
+        return run
+    credits_minor = sum(amount_minor for tap_id, amount_minor in run.keys.refunds if refunds.get(tap_id, 0) > 0)
+    return run._replace(totals=run.totals._replace(credits_minor=credits_minor))
 
 
 def posted_entries(batches: Iterable[EntryBatch], genesis: Genesis, unposted: Collection[bytes]) -> Iterator[Fields]:

@@ -203,7 +203,8 @@ class MoneyPlaces:
     """The money within the report's scope.
 
     The four places after the first divide the sales less refunds, by all payment methods. Each sale counts where its
-    entry has come furthest.
+    entry has come furthest. As in released reports, they deduct the credits without a receipt:
+    :meth:`NightReport.sales_places` has the figures to show.
     """
 
     on_wristbands_minor: int = 0
@@ -216,6 +217,8 @@ class MoneyPlaces:
     top_ups_minor: int = 0
     """The stored top-ups less payouts."""
     unsettled_top_ups_minor: int = 0
+    credits: tuple[int, int, int, int] = field(default=(0, 0, 0, 0), compare=False)
+    """The credits that each of the four places deducts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,6 +256,8 @@ class AdjustedTotals:
     paid_by_hand_minor: int = 0
     expired_minor: int = 0
     traders_minor: int = 0
+    credits_minor: int = field(default=0, compare=False)
+    """The allowances that were accepted, less those voided. `sales_minor` deducts them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -392,7 +397,7 @@ class NightFigures:
     sales_minor: int
     top_ups_minor: int
     credits_minor: int = field(default=0, compare=False)
-    """The credits without a receipt, which `sales_minor` deducts. Archives do not state them."""
+    """The credits without a receipt, which `sales_minor` deducts. Earlier archives do not state them."""
 
     @property
     def turnover_minor(self) -> int:
@@ -440,35 +445,47 @@ class NightReport:
         return max(0, self._balances_minor - self.totals.crew_allowances_minor)
 
     @property
+    def credits_minor(self) -> int:
+        """The credits without a receipt, such as allowances, within the report's scope."""
+        return sum(self.money.credits)
+
+    @property
     def _balances_minor(self) -> int:
         return self.money.on_wristbands_minor - self.totals.missing_sales_minor + self.totals.other_unposted_minor
 
     def sales_places(self) -> dict[str, int]:
-        """Return the sales less refunds, by how far their entries have come."""
+        """Return the sales less refunds, by how far their entries have come. A credit reverses no sale."""
         money = self.money
+        at_bars_minor, on_phones_minor, at_gateway_minor, in_ledger_minor = money.credits
         return {
-            "at bars only": money.at_bars_minor,
-            "on phones": money.on_phones_minor,
-            "at the gateway": money.at_gateway_minor,
-            "in the ledger": money.in_ledger_minor,
+            "at bars only": money.at_bars_minor + at_bars_minor,
+            "on phones": money.on_phones_minor + on_phones_minor,
+            "at the gateway": money.at_gateway_minor + at_gateway_minor,
+            "in the ledger": money.in_ledger_minor + in_ledger_minor,
         }
 
     def adjusted_takings(self) -> dict[str, int]:
-        """Return the parts of the sales and top-ups that managers have posted, if any."""
-        amounts = {"sales": self.adjusted.sales_minor, "top-ups less payouts": self.adjusted.top_ups_minor}
+        """Return the parts of the sales, top-ups and credits that managers have posted, if any."""
+        adjusted = self.adjusted
+        amounts = {
+            "sales": adjusted.sales_minor + adjusted.credits_minor,
+            "top-ups less payouts": adjusted.top_ups_minor,
+            "credits and allowances": adjusted.credits_minor,
+        }
         return {label: amount_minor for label, amount_minor in amounts.items() if amount_minor}
 
     def money_places(self) -> dict[str, int]:
         """Return where the money is, with each amount in one place. For the event, `money_sources` has the same sum."""
-        payouts = {
+        others = {
+            "unspent allowances": max(0, self._balances_minor) - self.owed_to_guests_minor,
             "bank payouts": self.totals.bank_payouts_minor,
             "donations": self.totals.donations_minor,
             "paid by hand": self.adjusted.paid_by_hand_minor,
             "expired": self.adjusted.expired_minor,
             "corrections for traders": self.adjusted.traders_minor,
         }
-        paid_out = {place: amount_minor for place, amount_minor in payouts.items() if amount_minor}
-        return {"on wristbands": max(0, self._balances_minor), **self.sales_places(), **paid_out}
+        used = {place: amount_minor for place, amount_minor in others.items() if amount_minor}
+        return {"on wristbands": self.owed_to_guests_minor, **self.sales_places(), **used}
 
     def money_sources(self) -> dict[str, int]:
         """Return who paid for the balances and sales. The venue pays for what is lost or in suspense."""
@@ -478,6 +495,7 @@ class NightReport:
             "top-ups after a revoked till's cutoff": -totals.untrusted_top_ups_minor,
             "top-ups credited by a manager": totals.credited_top_ups_minor,
             "cash, card and voucher sales": totals.other_sales_minor,
+            "credits and allowances": self.credits_minor,
             "lost": totals.lost_minor,
             "in suspense": totals.suspense_minor + totals.untrusted_top_ups_minor,
             "other taps not posted": totals.other_unposted_minor,

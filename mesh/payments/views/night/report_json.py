@@ -109,7 +109,7 @@ _KEYS: Final[dict[type, tuple[str, ...]]] = {
         "other_unposted_minor",
         "untrusted_top_ups_minor",
     ),
-    report.NightFigures: ("night", "is_corrections", "sales_minor", "top_ups_minor"),
+    report.NightFigures: ("night", "is_corrections", "sales_minor", "top_ups_minor", "turnover_minor", "credits_minor"),
     report.AdjustedTotals: ("sales_minor", "top_ups_minor", "paid_by_hand_minor", "expired_minor", "traders_minor"),
     BackendStatus: (
         "id",

@@ -11,6 +11,9 @@ from mesh.payments.views.register.sales import OPEN_AMOUNT_LABEL
 from mesh.payments.views.wristbands.losses import LossAccount, LossReason
 
 CREDITS_LABEL: Final = "refunds without a receipt"
+SALES_TITLE: Final = "Sales, deposits and tips"
+CREDITS_TITLE: Final = "Credits and allowances"
+"""Reports give these two totals the same titles as the Sales page does."""
 UNPOSTED_LABEL: Final = "taps that are not posted"
 _LOSS_LABELS: Final[Mapping[str, str]] = {
     LossAccount.LOSS: "Loss",

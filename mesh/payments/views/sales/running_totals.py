@@ -5,12 +5,15 @@ back to the entries wherever a run is missing, or a fork, a duplicate or a tap t
 (:mod:`mesh.payments.views.night.registers`).
 
 A wristband payment counts with its tap. The other payments of a receipt count with its SALE entry.
+
+A refund tap alone does not say what it was for. With a receipt, such as for returned cups, it reduces the sales.
+Without one it is a credit, such as an allowance. The receipt may be in another run, so the reader decides.
 """
 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from functools import lru_cache
@@ -36,10 +39,12 @@ from mesh.payments.views.sales.sale_reader import read_sale
 RUN_ENTRIES: Final = 64
 """A run is closed at this length. Longer runs take less space, but more time to split."""
 _PAGE_ENTRIES: Final = 2048
-_OTHER_TENDER: Final = re.compile(
-    b"\x83[%b]" % re.escape(bytes(method for method in PAYMENT_METHODS if method is not PaymentMethod.WRISTBAND))
+_OTHER_METHODS: Final = bytes(method for method in PAYMENT_METHODS if method is not PaymentMethod.WRISTBAND)
+_NOTABLE_TENDER: Final = re.compile(
+    b"\x83(?:[%b]|%c[\x20-\x3b])" % (re.escape(_OTHER_METHODS), PaymentMethod.WRISTBAND)
 )
-"""The first CBOR bytes of a tender that is not a wristband. Searching for them avoids decoding most other sales."""
+"""The first CBOR bytes of a tender that is no wristband, or is negative. Searching avoids decoding most other sales."""
+_REFUND_OPERATIONS: Final[frozenset[int]] = frozenset({Operation.REFUND, Operation.DEPOSIT_RETURN})
 _CONTROL_SIGNS: Final[dict[int, int]] = {Operation.SALE: 1, Operation.VOID: -1}
 # Plain integers, because looking up an enum member is slow.
 _TAP, _SALE, _TILL = int(Kind.TAP), int(Kind.SALE), int(Kind.TILL)
@@ -62,7 +67,7 @@ class Totals(NamedTuple):
     other_sales_minor: int = 0
     """The part of `sales_minor` that was not paid with wristbands."""
     credits_minor: int = 0
-    """The credits without a receipt that `sales_minor` deducts, if they have a reason or a cashier."""
+    """The credits without a receipt, which `sales_minor` deducts. Zero until the reader has matched the refunds."""
 
 
 def add_up(parts: Iterable[Totals]) -> Totals:
@@ -78,6 +83,34 @@ class CashCount(NamedTuple):
     is_comparable: bool = True
 
 
+class RunKeys(NamedTuple):
+    """The ids in a run that a reader must compare with those of the register's other runs."""
+
+    nonces: tuple[bytes, ...] = ()
+    """The nonces of the sales that count in the run's totals."""
+    refunds: tuple[tuple[bytes, int], ...] = ()
+    """By tap id, the refund taps (positive) and receipts' refunds to wristbands (negative) that have not cancelled."""
+
+    def join(self, other: RunKeys) -> RunKeys:
+        refunds = tuple(net_refunds(self.refunds + other.refunds).items()) if other.refunds else self.refunds
+        return RunKeys(self.nonces + other.nonces, refunds)
+
+
+_NO_KEYS: Final = RunKeys()
+
+
+def net_refunds(refunds: Iterable[tuple[bytes, int]]) -> dict[bytes, int]:
+    """Cancel each refund tap against its receipt. The positive amounts that remain are credits without a receipt.
+
+    >>> net_refunds([(b"cups", 400), (b"allowance", 3000), (b"cups", -400)])
+    {b'allowance': 3000}
+    """
+    net = Counter[bytes]()
+    for tap_id, amount_minor in refunds:
+        net[tap_id] += amount_minor
+    return {tap_id: amount_minor for tap_id, amount_minor in net.items() if amount_minor}
+
+
 class Run(NamedTuple):
     """Consecutive entries of a log. A supplement is in the same run as the entry that it describes."""
 
@@ -85,13 +118,12 @@ class Run(NamedTuple):
     last_seq: int
     totals: Totals | None
     """None for an entry that arrived before its predecessor, which may be its supplement."""
-    nonces: tuple[bytes, ...] = ()
-    """The nonces of the sales that count in `totals`."""
+    keys: RunKeys = _NO_KEYS
     cash_count: CashCount | None = None
     """The last entry, if it is a float or a count. No other entry of a run is."""
 
 
-Movement: TypeAlias = tuple[int, Totals, tuple[bytes, ...], CashCount | None]
+Movement: TypeAlias = tuple[int, Totals, RunKeys, CashCount | None]
 """The seq of one entry, followed by the last three fields of its run."""
 
 
@@ -103,15 +135,17 @@ def read_movements(entries: Iterable[Fields], genesis: Genesis, root: VenueRoot)
         supplement = latest if seq == described_seq else None
         try:
             if kind == _TAP:
-                _, operation, amount_minor = peek_tap(body)
+                tap_id, operation, amount_minor = peek_tap(body)
                 if amount_minor <= AMOUNT_MINOR_MAX:
-                    yield seq, _tap_totals(operation, amount_minor, supplement), (), None
+                    keys = RunKeys(refunds=((tap_id, amount_minor),)) if operation in _REFUND_OPERATIONS else _NO_KEYS
+                    yield seq, _tap_totals(operation, amount_minor, supplement), keys, None
             elif kind == _SALE:
-                if supplement is not None or _OTHER_TENDER.search(body):
+                if supplement is not None or _NOTABLE_TENDER.search(body):
                     SALE.read_valid(body, genesis, root)
-                    _, nonce, _, _, _, postings, _ = read_sale(body)
+                    _, nonce, _, _, taps, postings, _ = read_sale(body)
                     rounding = rounding_postings(0 if supplement is None else supplement.rounding_minor)
-                    yield seq, _receipt_totals(postings + rounding), (nonce,), None
+                    refunds = tuple((tap_id, amount_minor) for tap_id, amount_minor in taps if amount_minor < 0)
+                    yield seq, _receipt_totals(postings + rounding), RunKeys((nonce,), refunds), None
             elif kind == _TILL:
                 yield _till_movement(seq, body, supplement)
             elif kind in SUPPLEMENT_KINDS:
@@ -129,7 +163,6 @@ def _tap_totals(operation: int, amount_minor: int, supplement: Supplement | None
         *_cash(postings),
         amount_minor,
         _CONTROL_SIGNS.get(operation, 0) * amount_minor,
-        credits_minor=0 if supplement is None else _debit(postings, SalesAccount.CREDITS),
     )
 
 
@@ -149,7 +182,7 @@ def _till_movement(seq: int, body: bytes, supplement: Supplement | None) -> Move
         cash_count = CashCount(amount_minor, till.closing.z, till.closing.expected_minor, till.note != NO_FLOAT)
     elif till.what is TillAction.FLOAT:
         cash_count = CashCount(amount_minor)
-    return seq, Totals(0, 0, *_cash(till_postings(till.what, amount_minor))), (), cash_count
+    return seq, Totals(0, 0, *_cash(till_postings(till.what, amount_minor))), _NO_KEYS, cash_count
 
 
 def _debit(postings: Iterable[Posting], account: SalesAccount) -> int:
@@ -163,16 +196,20 @@ def _cash(postings: Iterable[Posting]) -> tuple[int, int]:
 
 def _encode_page(page: list[Run]) -> list[object]:
     return [
-        (run.first_seq, run.last_seq, _encode_totals(run.totals), run.nonces, _encode_count(run.cash_count))
-        for run in page
+        (first_seq, last_seq, _encode_totals(totals), keys.nonces, keys.refunds, _encode_count(cash_count))
+        for first_seq, last_seq, totals, keys, cash_count in page
     ]
 
 
 def _decode_page(rows: Any) -> list[Run]:
     return [
-        Run(first_seq, last_seq, _decode_totals(totals), tuple(nonces), _decode_count(cash_count))
-        for first_seq, last_seq, totals, nonces, cash_count in rows
+        Run(first_seq, last_seq, _decode_totals(totals), _decode_keys(nonces, refunds), _decode_count(cash_count))
+        for first_seq, last_seq, totals, nonces, refunds, cash_count in rows
     ]
+
+
+def _decode_keys(nonces: Iterable[bytes], refunds: Iterable[Any]) -> RunKeys:
+    return RunKeys(tuple(nonces), tuple(map(tuple, refunds)))
 
 
 def _encode_totals(totals: Totals | None) -> tuple[int, ...] | None:
@@ -186,14 +223,13 @@ def _encode_totals(totals: Totals | None) -> tuple[int, ...] | None:
         totals.recorded_minor,
         totals.control_minor,
         totals.other_sales_minor,
-        totals.credits_minor,
     )
 
 
 def _decode_totals(row: Sequence[int] | None) -> Totals | None:
     if row is None:
         return None
-    sales, top_ups, cash, cash_postings, recorded, control, other_sales, credited = row
+    sales, top_ups, cash, cash_postings, recorded, control, other_sales = row
     return Totals(
         sales_minor=sales,
         top_ups_minor=top_ups,
@@ -202,7 +238,6 @@ def _decode_totals(row: Sequence[int] | None) -> Totals | None:
         recorded_minor=recorded,
         control_minor=control,
         other_sales_minor=other_sales,
-        credits_minor=credited,
     )
 
 
@@ -236,16 +271,17 @@ class RunningTotalsView:
         if first_seq and entries[0][KIND] not in SUPPLEMENT_KINDS and not self._covers(log_id, first_seq - 1):
             self._add(log_id, Run(first_seq, first_seq, None))
             entries, first_seq = entries[1:], first_seq + 1
-        parts, nonces = list[Totals](), tuple[bytes, ...]()
-        for seq, totals, nonce, cash_count in read_movements(entries, genesis, self._root):
+        parts, keys = list[Totals](), _NO_KEYS
+        for seq, totals, entry_keys, cash_count in read_movements(entries, genesis, self._root):
             parts.append(totals)
-            nonces += nonce
+            if entry_keys is not _NO_KEYS:
+                keys = keys.join(entry_keys)
             if cash_count is not None or seq - first_seq >= RUN_ENTRIES - 1:
-                self._add(log_id, Run(first_seq, seq, add_up(parts), nonces, cash_count))
-                first_seq, parts, nonces = seq + 1, [], ()
+                self._add(log_id, Run(first_seq, seq, add_up(parts), keys, cash_count))
+                first_seq, parts, keys = seq + 1, [], _NO_KEYS
         last_seq = next((fields[SEQ] for fields in reversed(entries) if fields[KIND] not in SUPPLEMENT_KINDS), -1)
         if first_seq <= last_seq:
-            self._add(log_id, Run(first_seq, last_seq, add_up(parts), nonces))
+            self._add(log_id, Run(first_seq, last_seq, add_up(parts), keys))
 
     def runs(self) -> dict[bytes, list[Run]]:
         """Return each log's runs, ordered by their first seqs."""
@@ -281,4 +317,4 @@ def _join(first: Run, second: Run) -> Run | None:
     if first.totals is None or second.totals is None or first.cash_count is not None or is_too_long:
         return None
     totals = Totals(*map(add, first.totals, second.totals))
-    return Run(first.first_seq, second.last_seq, totals, first.nonces + second.nonces, second.cash_count)
+    return Run(first.first_seq, second.last_seq, totals, first.keys.join(second.keys), second.cash_count)

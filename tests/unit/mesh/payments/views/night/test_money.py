@@ -11,7 +11,8 @@ from mesh.payments.entries.end import EndBody, UnfinishedTap
 from mesh.payments.entries.night import CloseBody
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.rules import RULES_ACCOUNTS, RULES_LATEST
-from mesh.payments.entries.sale import Tender
+from mesh.payments.entries.sale import LineKind, Tender
+from mesh.payments.entries.supplement import Supplement
 from mesh.payments.entries.till import TillAction
 from mesh.payments.entries.wristband_record import RECORD_BYTES
 from mesh.payments.views.monitoring.money_at_risk import sum_money_at_risk
@@ -105,6 +106,23 @@ def test_a_device_has_the_amount_that_its_status_shows(event):
 
     assert money.held_minor == money.unsettled_minor == sum_money_at_risk(register.log.entries).amount_minor == 1850
     assert (money.sales_minor, money.top_ups_minor) == (-250, 1000)
+
+
+@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("restarts", [False, True])
+def test_only_a_refund_without_a_receipt_is_a_credit(event, seed, restarts):
+    band, register = event.wristband(), RegisterLog(event.venue)
+    register.log = event.till
+    band.tap(event.till, Operation.REFUND, 3000)
+    event.till.append(Kind.SUPPLEMENT, Supplement(cashier=1).encode())
+    cups = band.tap(event.till, Operation.REFUND, 400)
+    if restarts:
+        register.log = LogWriter(event.till.device, number=1, known=[event.till])
+    register.sell([line(-400, kind=LineKind.CUP_BACK)], Tender(PaymentMethod.WRISTBAND, -400, cups.tap_id))
+
+    (night,) = event.money(*[register.log] * restarts, seed=seed).nights
+
+    assert (night.turnover_minor, night.credits_minor) == (-400, 3000)
 
 
 def test_only_the_entries_around_the_acknowledged_one_are_read(event):
