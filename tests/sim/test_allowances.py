@@ -12,10 +12,27 @@ from reader.payments.refunds import plan_refund
 from reader.tap.commands import NewOrder
 from reader.tap.events import Arm, Green, Remainder
 from tests.simulators.people.money.scenes import after
+from tests.simulators.people.money.search import parse_history, run_history
 from tests.simulators.people.truth import Flow
 from tests.support.register.orders import BEER, CASH, CUP, TIP, WRISTBAND, sale_of
 
 CREW = "top_up=10 give_allowance=30"
+OWN_TILLS = "place_register#3 place_register@B#3"
+STORIES = {
+    "unspent_allowance_is_no_sale": f"{CREW} buy=5 Bob.top_up Bob.refund",
+    "voided_allowance_is_gone": f"{CREW} void_allowance=20 buy=5",
+    "void_follows_a_replacement": f"{CREW} lose_wristband ask_at_till void_allowance pay_out",
+    "allowance_is_spent_at_a_lost_bar": f"{CREW} partition@C buy@C=20 lose@C check_balance pay_out",
+    "allowance_outlives_its_till": f"{CREW} lose buy@C write_off void_allowance pay_out@B",
+    "lost_till_is_found_with_an_allowance": f"{CREW} partition@B give_allowance@B=20 lose@B buy write_off find",
+}
+
+
+@pytest.mark.parametrize("manager", ["informed", "hurried"])
+@pytest.mark.parametrize("name", STORIES)
+def test_story(name, manager):
+    outcome = run_history(parse_history(f"{OWN_TILLS} {STORIES[name]}" + " hurried" * (manager == "hurried")))
+    assert not outcome.violations, f"\n{outcome}"
 
 
 def own_and_allowance(festival):
@@ -34,6 +51,7 @@ def own_and_allowance(festival):
         (f"{CREW} buy=35 void_sale", (10_00, 30_00)),
         (f"{CREW} buy=5 refund_purchase", (10_00, 30_00)),
         ("top_up=10 buy=4 refund_purchase give_allowance=30 buy=5", (10_00, 25_00)),
+        ("top_up=10 buy=4 give_allowance=30 buy_cups void_allowance=20", (4_00, 5_50)),
         (f"{CREW} buy_cups", (8_00, 25_50)),
         (f"{CREW} buy_cups void_sale", (10_00, 30_00)),
         ("partition@C give_allowance=30 buy_cups@C return_cups@C connect_all", (0, 25_50)),
@@ -103,3 +121,16 @@ def test_partial_payout_explains_the_rest(story, remainder):
         till = festival.devices[0]
         till.enter(Arm(NewOrder(Operation.PAYOUT, 0).to_basket(b"p" * 16, 0)))
         assert till.present(festival.people[0, ""].chips[0])[-1].remainder == remainder
+
+
+@pytest.mark.parametrize(
+    ("story", "violation"),
+    [
+        (f"{CREW} partition@B give_allowance@B=20 lose@B buy write_off", "turned EUR 20.00 of an allowance into money"),
+        ("top_up refund@B=50!dc", "the sales should be EUR 0.00, and are EUR -5.00"),
+    ],
+    ids=["lost allowance is taken for a top-up", "torn credit is taken for a refund"],
+)
+def test_people_check_reports_the_credits_that_no_log_identifies(story, violation):
+    """The accounting rules cannot tell these apart, and the check does not excuse that."""
+    assert violation in str(run_history(parse_history(f"{OWN_TILLS} {story} hurried")))

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import accumulate
 
 from mesh.core.kinds import Kind, Operation
+from mesh.office.adjustments.manual import Party, PartyType, plan_correction
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.allowance_notice import NOTICE_BODY
 from reader.register.allowances import uninformed_tills
@@ -12,7 +14,7 @@ from reader.tap.commands import NewOrder
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
 from tests.simulators.people.money.steps import Step
-from tests.simulators.people.truth import Flow, Guest, Wristband, euros, total
+from tests.simulators.people.truth import SELLERS, Flow, Guest, Wristband, euros, total
 
 
 @action
@@ -29,6 +31,29 @@ def give_allowance(festival: Festival, step: Step) -> None:
         before = len(person.guest.deals)
         festival.counters.order(till, person, chip_for_credit(festival, person), order, step.mishap)
         person.guest.allowances += person.guest.deals[before:]
+
+
+@action
+def void_allowance(festival: Festival, step: Step) -> None:
+    """The manager moves what the office shows to be left of the last allowance back to the till that gave it."""
+    guest, office = festival.person(step).guest, festival.venue.office.name
+    given = [deal for deal in guest.allowances if deal.cents > 0 and festival.truth.is_trusted(deal, office)]
+    if not given or (first := given[-1].wristband) is None:
+        return
+    allowance, band = given[-1], _current(first)
+    cents = min(step.amount, allowance.cents, festival.payable(band).crew_allowance_minor)
+    bar = allowance.bar if allowance.bar in SELLERS else "no bar"
+    plan = partial(
+        plan_correction,
+        amount=f"{cents / 100:.2f}",
+        source=Party(PartyType.WRISTBAND, festival.number(band)),
+        target=Party(PartyType.BAR, f"{festival.venue.enrolled[allowance.place].certificate.fingerprint} ({bar})"),
+        note=f"void {len(guest.allowances)}",
+    )
+    if cents and festival.adjust(f"adjust correct {euros(cents)} --from {band.name} --to {allowance.place}", plan):
+        void = festival.truth.add(guest, Flow.GOODS, office, -cents)
+        void.wristband, void.bar, void.night = band, allowance.bar, allowance.night
+        guest.allowances.append(void)
 
 
 def unspent(festival: Festival, guest: Guest) -> int:

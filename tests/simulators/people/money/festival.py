@@ -64,6 +64,7 @@ class Assertion(IntEnum):
     FRAUD_UNREWARDED = auto()
     ALLOWANCE_KEPT = auto()
     UPDATES_AGREE = auto()
+    SALES_TRUE = auto()
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")

@@ -10,14 +10,29 @@ from typing import Final
 
 from gateway.settlement.journal.reading import read_journal
 from tests.simulators.people import runner
-from tests.simulators.people.money import bars, blocks, checks, closing, coverage, crew, cups, drawers, frauds, journal  # noqa: F401  # Some only register actions.
+from tests.simulators.people.money import (  # noqa: F401  # Some only register actions.
+    bars,
+    blocks,
+    checks,
+    closing,
+    coverage,
+    crew,
+    cups,
+    drawers,
+    frauds,
+    journal,
+    sales,
+)
 from tests.simulators.people.money.festival import Festival
 from tests.simulators.people.money.refunds import settle_refunds
 from tests.simulators.people.money.steps import NO_MISHAP, Mishap, Step, parse_step
 from tests.simulators.people.money.table import (
     AFTER,
     CREW,
+    CREW_LOSS_REMAINDERS,
+    CREW_LOSSES,
     CREW_REMAINDERS,
+    CREW_VOIDS,
     CREW_WORDS,
     DURING,
     HURRIED,
@@ -69,6 +84,10 @@ def draw_history(seed: int, themes: Sequence[str] = (), *, is_hurried: bool = Fa
         layout = replace(layout, commission=rng.choice((0, 10)))
     if not themes and seed % RARE_PERIOD in CREW_REMAINDERS:
         return History(tuple(_draw_crew_steps(rng, layout, _crew_episodes(rng))), layout, is_hurried)
+    if not themes and seed % RARE_PERIOD in CREW_LOSS_REMAINDERS:
+        episodes = [rng.choice(CREW_VOIDS), rng.choice(CREW_LOSSES), *rng.sample(CREW + CREW_WORDS, 2)]
+        rng.shuffle(episodes)
+        return History(tuple(_draw_crew_steps(rng, layout, episodes)), layout, is_hurried)
     if not themes and seed % RARE_PERIOD in MIXED_REMAINDERS:
         mixed = map(rng.choice, rng.sample(MIXED, len(MIXED)))
         return History(tuple(_draw_crew_steps(rng, layout, mixed)), layout, is_hurried)
@@ -157,6 +176,7 @@ def play(festival: Festival, history: History) -> Outcome:
         crew.check_allowances(festival)
         frauds.check_rewards(festival, tolerance)
         journal.check_journal(festival, tolerance, books, statements)
+        sales.check_sales(festival, tolerance, books)
         checks.check_updates(festival)
     unprovable = tolerance.unproven(deal for guest in festival.truth.guests for deal in guest.deals)
     features = coverage.reached(festival.venue.office) | ({"unprovable taps"} if unprovable else set())

@@ -209,9 +209,37 @@ CREW: Final = (
     "partition@A lose_wristband ask_at_till@B thief.buy@A connect_all pay_out",
     "copy partition@A buy@A thief.buy@B connect_all ask_at_till pay_out",
 )
-CREW_WORDS: Final = ("give_allowance", "top_up", "buy_cups", "split_order", "pay_by_hand", "never_claim", "next_night")
+CREW_WORDS: Final = (
+    "give_allowance",
+    "void_allowance",
+    "top_up",
+    "buy_cups",
+    "split_order",
+    "pay_by_hand",
+    "never_claim",
+    "next_night",
+)
 CREW_REMAINDERS: Final = range(61, 68)
-"""The seeds that draw only from those two. They lose no till, whose allowances nobody can tell from top-ups."""
+"""The seeds that draw only from those two."""
+
+CREW_VOIDS: Final = (
+    "void_allowance pay_out",
+    "buy void_allowance buy pay_out",
+    "void_allowance give_allowance buy",
+    "partition@A buy@A void_allowance connect_all pay_out",
+    "lose_wristband ask_at_till void_allowance pay_out",
+)
+CREW_LOSSES: Final = (
+    "partition@A buy@A lose@A check_balance pay_out",
+    "partition@A buy_cups@A lose@A buy write_off",
+    "partition@A buy@A lose@A revoke buy find",
+    "partition@A top_up@A buy@A lose@A check_balance write_off",
+    "give_allowance@A lose@A buy write_off void_allowance",
+    "partition@A give_allowance@A lose@A buy write_off find",
+    "give_allowance@A steal@A revoke buy",
+)
+CREW_LOSS_REMAINDERS: Final = range(69, 74)
+"""The seeds that add a void and a lost device to the crew's episodes."""
 
 MIXED: Final = (
     CREW,
