@@ -30,7 +30,7 @@ from mesh.payments.views.night.scope import find_scope, select_night
 from mesh.payments.views.register.day import CashierTotal
 from mesh.payments.views.register.z_report import z_report_lines, z_report_title
 from mesh.payments.views.reports.journals import JournalSource, build_journals
-from mesh.payments.views.reports.labels import CREDITS_LABEL, product_title, register_labels
+from mesh.payments.views.reports.labels import product_title, register_labels
 from mesh.payments.views.sales.takings import sum_takings
 from mesh.payments.views.sales.totals import sum_totals
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
@@ -51,8 +51,8 @@ def sales_page(visit: Visit) -> Page:
     sales = _read_sales(visit)
     period, report = sales.select(night)
     hours, bars = list(report.by_hour()), takings_report.takings_by_label(report)
-    by_name = sorted(report.products.by_name.items())
-    products = [(product_title(name), total) for name, total in by_name if name != CREDITS_LABEL]
+    by_name = sorted(report.products.sales_by_name().items())
+    products = [(product_title(name), total) for name, total in by_name]
     items = {key: sold for key, sold in sales.sellers.sales(report).items() if key.item != sellers.CREDITS_ITEM}
     minutes = sales.index.by_minute(period.scope.night)
     amounts = minutes or [(start_ms, takings.turnover_minor) for start_ms, takings in hours]

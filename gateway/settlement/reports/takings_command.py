@@ -15,7 +15,7 @@ from gateway.settlement.accounting.takings import TakingsReport
 from gateway.settlement.accounting.venue_ledger import VenueLedger
 from gateway.settlement.checkpoint import ServiceHoldings
 from gateway.settlement.opening import locate_ledger
-from gateway.settlement.reports import takings_report
+from gateway.settlement.reports import replacement_payouts, takings_report
 from gateway.settlement.reports.sellers import (
     Sellers,
     SellerSales,
@@ -37,10 +37,12 @@ from mesh.payments.formatting.sales_table import format_sales
 from mesh.payments.formatting.table import format_section, join_sections
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.lists.staff import cashier_names
+from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.provisional import find_finality
 from mesh.payments.views.night.scope import Scope, find_scope, with_nights
 from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.wristbands.cases import CaseSource
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.files import write_new_file
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
@@ -55,6 +57,7 @@ class _Source:
     cashiers: Mapping[int, str]
     takings: Callable[[Scope], TakingsReport]
     balances: Callable[[], tuple[dict[bytes, int], dict[bytes, int]]]
+    cases: CaseSource
 
     @classmethod
     def of_ledger(cls, ledger: VenueLedger, certificate: DeviceCertificate) -> _Source:
@@ -62,13 +65,18 @@ class _Source:
         logs.fold_closes()
         config, cashiers, reports = ledger.document(), ledger.reports.cashier_names(), ledger.reports
         held = ServiceHoldings(certificate, ledger, logs)
-        return cls(held, config, cashiers, takings, lambda: (reports.wristband_balances(), reports.unposted_changes()))
+
+        def balances() -> tuple[dict[bytes, int], dict[bytes, int]]:
+            return reports.wristband_balances(), reports.unposted_changes()
+
+        return cls(held, config, cashiers, takings, balances, reports.cases())
 
     @classmethod
     def of_holdings(cls, holdings: Holdings) -> _Source:
         views, takings = holdings.views, partial(takings_report.stored_takings, holdings)
         balances = partial(takings_report.stored_balances, holdings)
-        return cls(holdings, views.venue.document(), cashier_names(views.staff.known()), takings, balances)
+        cashiers = cashier_names(views.staff.known())
+        return cls(holdings, views.venue.document(), cashiers, takings, balances, HeldCases(holdings))
 
 
 @click.command("takings")
@@ -111,15 +119,20 @@ def show_takings(
             find_finality(source.logs, scope.night),
         )
         sales = Sellers(source.logs).sales(report)
+        payouts = replacement_payouts.sum_replacement_payouts(source.cases, scope, source.cashiers)
         if as_json:
             context = {"currency": currency.code, "exponent": currency.exponent, **scope.fields()}
             tables = takings_report.takings_fields(report, source.cashiers) | {"sellers": seller_fields(sales)}
+            tables["replacement_payouts"] = replacement_payouts.replacement_payout_fields(payouts)
             echo(json.dumps(context | tables | finality.fields()))
         else:
             # Events on earlier rules print what their release printed.
             shown = sales if rules_of(source.logs.views.money_rules()).has_bars else {}
             lines = _text_lines(report, shown, source.config, source.cashiers, scope)
-            echo_lines(join_sections(lines, finality.lines()))
+            money = partial(format_plain_amount, currency=currency)
+            echo_lines(
+                join_sections(lines, replacement_payouts.replacement_payout_lines(payouts, money), finality.lines())
+            )
         encode = partial(encode_csv, decimal_comma=decimal_comma)
         for file, rows in (
             (to_products, takings_report.product_rows(report.products, currency)),

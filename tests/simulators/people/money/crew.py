@@ -101,6 +101,8 @@ def _check_spent_first(festival: Festival, guest: Guest, bands: list[Wristband])
     deals = [deal for deal in reversed(guest.of(Flow.GOODS)) if deal.by_owner and deal.wristband in {None, *bands}]
     most = max(accumulate((deal.cents - deal.deposit for deal in deals), initial=0))
     most += _returned(guest)  # Returned cups pay for the goods of their own order.
+    if festival.is_hurried and any(deal.is_after_report for deal in deals):  # A reimbursement restores the allowance.
+        most += guest.promised_by_blocks(festival.venue.layout.copy_cap)
     left = sum(festival.payable(band).crew_allowance_minor for band in bands)
     message = f"{guest.name} has at most {euros(most)} of an allowance left, and the office keeps {euros(left)}"
     festival.require(left <= most, Assertion.ALLOWANCE_KEPT, message)

@@ -183,6 +183,8 @@ RARE: Final = {
     26: "top_up@A=10 partition@B lose_wristband ask_at_till@B lose@B buy=10 revoke find#0",
     27: "top_up@B=10 buy@A=5!ac top_up@B steal@B#2 top_up@A",
     44: "top_up@A pay_out@A copy top_up@A=30#0!ac thief.buy@A#0 copy refund@A=50!ac thief.buy@A#0 buy@A=5",
+    52: "enter_float@A top_up@A=20#4!bc count_drawer@A next_night top_up@B=20",
+    53: "enter_float@A top_up@A answer_falsely@A count_drawer@A",
     75: "top_up@A lose_wristband report_loss claim_as_finder hand_in buy",
     76: "top_up@A lose_wristband claim_as_finder report_loss try_every_way@A ask_at_till@B buy",
     77: "top_up@A partition@B lose_wristband report_loss thief.buy@B connect_all claim_as_finder report_loss",

@@ -1,5 +1,7 @@
 """Two frauds break no rule, so the pages and commands must show them side by side with honest figures."""
 
+import json
+
 import pytest
 
 from mesh.core.kinds import Kind, Operation
@@ -87,3 +89,8 @@ def test_payouts_from_replacements_are_listed_by_cashier(replaced, night, rows):
     table = " ".join(f"{cashier} Till {number} {euros}.00" for cashier, number, euros in rows)
     assert f"Payouts from replacement wristbands Cashier Till Number Amount {table} These" in page.text
     assert "<b>Ben" not in page.html
+    for source in replaced.home / "manager", replaced.ledger:
+        command = "settlement", "takings", source, *(["--night", night] if night else [])
+        assert table.replace(" Till", ", Till") in words(tapmesh(*command))
+        listed = json.loads(tapmesh(*command, "--json"))["replacement_payouts"]
+        assert [(row["cashier"], row["payouts"], row["amount_minor"] / 100) for row in listed] == rows
