@@ -243,6 +243,7 @@ class Guest:
     def bought_after_report(self, band: Wristband) -> int:
         """Return what the holder of a blocked wristband bought, less the top-ups that were not paid out again."""
         deals = [deal for deal in self.deals if deal.wristband is band and deal.is_after_report]
+        deals = [deal for deal in deals if deal not in self.allowances]  # Those are the owner's.
         paid_in = max(0, total(deal for deal in deals if deal.flow is Flow.MONEY))
         return max(0, -total(deal for deal in deals if deal.flow is Flow.GOODS) - paid_in)
 
