@@ -10,9 +10,9 @@ from gateway.office.bank_debits import debit_warnings
 from gateway.office.payout_steps import Status, Step
 from gateway.settlement.journal.accounts import DEBTS, Account, parent_of
 from gateway.settlement.journal.entries import EventJournal
-from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.text import FINISHED, journal_verdict
 from mesh.messages import capitalise, join
+from mesh.office.closing.open_items import Risk
 from mesh.office.payouts.runs import Run
 from mesh.payments.service.night_archive import archived_figures
 from mesh.payments.views.device_views import DeviceViews
@@ -140,7 +140,7 @@ def _settle_step(views: DeviceViews, journal: EventJournal) -> Step:
         return Step(Status.CHECK, f"Decide whether to reimburse {amount} for cloned wristbands.")
     if views.approvals.all_open():
         return Step(Status.CHECK, "Say whether a lost till paid out the amounts that it had reserved.")
-    if journal.summary.at_risk_minor or journal.summary.has_unattributed:
+    if journal.summary.at_risk_minor or journal.summary.has_unattributed or journal.undecided:
         return Step(Status.CHECK, "Some items have no standard outcome. See the summary.")
     return Step(Status.DONE, "Nothing is left to sign.")
 

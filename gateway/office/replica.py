@@ -69,7 +69,7 @@ class Replica:
         if isinstance(self.sales, Progress):
             raise StillLoading(self.sales)
         _, takings = self.sales.select("")
-        return build_journal(self.holdings, self.reporter.money, self.report, takings, self.sales.sellers)
+        return build_journal(self.holdings, self.reporter, self.report, takings, self.sales.sellers)
 
     @cached_property
     def runs(self) -> list[Run]:

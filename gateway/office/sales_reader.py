@@ -120,4 +120,4 @@ def cached_journal(venue: Path, holdings: Holdings, reporter: NightReporter) -> 
     takings = index.report(None, product_names(views.catalogue.known()))
     adjustments = (signed.body for signed in night_adjustments(views, nights))
     takings.add_adjustments(place_adjustments(adjustments, views), None)
-    return build_journal(holdings, reporter.money, reporter.report(), takings, Sellers(holdings))
+    return build_journal(holdings, reporter, reporter.report(), takings, Sellers(holdings))

@@ -16,7 +16,7 @@ from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.office.payouts.planning import plan_run
 from mesh.payments.views.night.assemble import night_report
 from mesh.payments.views.night.cases import HeldCases
-from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats_minor
+from mesh.payments.views.night.stale_adjustments import cancelled_as_repeats
 from tests.simulators.people.money import closing
 from tests.simulators.people.money.scenes import TICKET, after, play
 
@@ -168,11 +168,11 @@ def test_a_stolen_tills_reservation_is_released_and_named():
 
 def test_a_correction_for_a_tap_that_has_arrived_since_is_cancelled_and_named():
     with after("top_up=50 partition@B top_up@B=20 lose@B write_off give_to_guest=20 find") as event:
-        assert cancelled_as_repeats_minor(event.office.views) == 0
-        plan_closing(event.office)
+        assert not list(cancelled_as_repeats(event.office.views))
+        plan = plan_closing(event.office)
         [(_, wristband)] = event.wristbands()
         assert event.payable(wristband).amount_minor == 7000
-        assert cancelled_as_repeats_minor(event.office.views) == 2000
+        assert plan.risk_minor == 2000
 
 
 def test_a_torn_ticket_load_that_another_till_repeated_counts_once():

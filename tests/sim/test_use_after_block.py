@@ -7,9 +7,9 @@ import random
 
 import pytest
 
-from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.reading import read_journal
 from mesh.office.cases import case_entries
+from mesh.office.closing.open_items import Risk
 from mesh.office.closing.outcome import Answers
 from mesh.office.closing.plan import has_unsigned_outcomes, plan_closing
 from mesh.office.payouts.planning import event_config

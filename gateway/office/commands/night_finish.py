@@ -19,7 +19,7 @@ from gateway.settlement.journal.reading import add_claims, read_unpaid_claims
 from mesh.commands.inspection import print_json
 from mesh.commands.output import echo, echo_lines, is_declined
 from mesh.office.adjustments.plan import CannotAdjust
-from mesh.office.closing.outcome import Answers
+from mesh.office.closing.outcome import CLONE_ANSWERS, Answers
 from mesh.office.closing.plan import ClosingPlan, settle_doubts
 from mesh.office.manager import manager_holdings
 from mesh.office.revoke import resolve_devices
@@ -73,8 +73,7 @@ def finish(
     devices = resolve_devices(open_authority(venue / AUTHORITY_DIRECTORY), venue, not_stolen)
     answers = Answers(
         not_stolen={device.serial for device in devices},
-        reimburses_clones=clones == "reimburse",
-        refuses_clones=clones == "refuse",
+        clones=CLONE_ANSWERS[clones or "later"],
         changes=dict(text.split("=", 1) for text in change),
     )
 

@@ -7,10 +7,11 @@ from typing import Final
 
 from gateway.office.handlers import Action, Done, Routes, Submission
 from gateway.office.text.closing import by_topic, summarise_closing
-from mesh.office.closing.outcome import OPEN, Answers
+from mesh.office.closing.outcome import CLONE_ANSWERS, OPEN, Answers
 from mesh.office.closing.plan import ClosingPlan, has_unsigned_outcomes, plan_closing, settle_doubts
 from mesh.office.manager import manager_holdings
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.questions import Choice
 
 routes = Routes()
 
@@ -66,7 +67,6 @@ def _read_answers(form: Submission) -> Answers:
     cleared = (serial for serial, answer in with_prefix("stolen-").items() if answer == "no")
     return Answers(
         not_stolen={int(serial) for serial in cleared if serial.isdecimal()},
-        reimburses_clones=form.answers.get("clones") == ["reimburse"],
-        refuses_clones=form.answers.get("clones") == ["refuse"],
+        clones=CLONE_ANSWERS.get(form.answers.get("clones", [""])[0], Choice.DEFER),
         changes=with_prefix("row-"),
     )

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
+from gateway.settlement.journal.text import item_fields
 from mesh.core.text import format_count
 from mesh.office.closing.outcome import Answers, Outcome
 from mesh.office.closing.plan import ClosingPlan
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.questions import Choice
 from mesh.shell.system.output import Json
 
 
@@ -36,13 +38,24 @@ def preview_lines(plan: ClosingPlan, answers: Answers) -> Iterator[str]:
             yield f"    Otherwise: --change {row.id}={others}"
         yield ""
     if plan.outcomes:
-        yield f"Cost to the organiser: {money(plan.cost_minor)}. May cost besides: {money(plan.risk_minor)}."
+        yield from _other_item_lines(plan)
+        yield f"Cost to the organiser: {money(plan.cost_minor)}. May cost besides: {money(plan.total_risk_minor)}."
     for device in plan.revoked:
         if device.serial not in answers.not_stolen:
             yield f"{device.name} counts as stolen. If it was not, add --not-stolen '{device.fingerprint}'."
-    if plan.clones_minor and not (answers.reimburses_clones or answers.refuses_clones):
+    if plan.clones_minor and answers.clones is Choice.DEFER:
         yield f"Reimbursing clones would cost {money(plan.clones_minor)}. Add --clones reimburse or --clones refuse."
     yield from plan.notes
+
+
+def _other_item_lines(plan: ClosingPlan) -> Iterator[str]:
+    if not plan.other_items:
+        return
+    yield f"Other open items: {len(plan.other_items):,}"
+    for item in plan.other_items:
+        ending = item.warning.remedy if item.warning else f"May cost {plan.currency.format(item.risk_minor)}."
+        yield f"  {item.wristband}  {item.text} {ending}" if item.wristband else f"  {item.text} {ending}"
+    yield ""
 
 
 def settled_text(plan: ClosingPlan) -> str:
@@ -85,6 +98,7 @@ def closing_document(plan: ClosingPlan) -> dict[str, Json]:
         "outcomes": [fields(row) for row in plan.outcomes],
         "cost_minor": plan.cost_minor,
         "risk_minor": plan.risk_minor,
+        "other_items": [item_fields(item) for item in plan.other_items],
         "clones_minor": plan.clones_minor,
         "revoked": [{"name": device.name, "fingerprint": device.fingerprint} for device in plan.revoked],
         "notes": list(plan.notes),

@@ -76,6 +76,7 @@ def _journal_fields(journal: EventJournal) -> dict[str, object]:
         "verdict": verdict,
         "result_minor": text.result_minor(journal),
         "risks_minor": journal.risks,
+        "open_items": [text.item_fields(item) for item in journal.open_items],
         "needs_totals": journal.totals.is_needed,
         "unanswered_claims": journal.unanswered_claims,
         "lost_devices": [

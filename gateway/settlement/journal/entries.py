@@ -6,20 +6,20 @@ No entry is a remainder. What the entries leave owed to guests can therefore be 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, local_date
 from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.draft import Heading, JournalDraft, JournalEntry, due_to, is_item, sum_balances
-from gateway.settlement.journal.open_items import Risk, find_risks
 from gateway.settlement.journal.totals import TotalsCheck, cash_and_card, post_totals
 from gateway.settlement.journal.traders import TraderEntries
 from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.summary import ClosingSummary, is_plain_load, replica_summary
 from mesh.core.device_name import same_device_name
 from mesh.messages import capitalise
+from mesh.office.closing.open_items import OpenItem, Risk, find_open_items, sum_risks
 from mesh.office.closing.plan import has_unsigned_outcomes
 from mesh.office.payouts.planning import event_config
 from mesh.office.traders.lost_tills import find_lost_tills
@@ -32,11 +32,12 @@ from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.deposit_returns import unsold_returns_minor
 from mesh.payments.views.night.adjustments import adjusted_sales
+from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.drawers import DrawerShift
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.lost_devices import LostDevice, lost_devices
 from mesh.payments.views.night.money import EventMoney
-from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.report import NightReport, Problem
 from mesh.payments.views.register.vat import apportion, net_amount
 from mesh.payments.views.sales.postings import Posting, SalesAccount
 from mesh.payments.views.sales.totals import merge_postings
@@ -57,7 +58,7 @@ class EventJournal:
     """The ticket credit that imports have cancelled. Only the shop knows whether it has been refunded."""
     totals: TotalsCheck
     lost_devices: Sequence[LostDevice]
-    risks: Mapping[Risk, int]
+    open_items: Sequence[OpenItem]
     awaits_lost_tills: bool
     """True until the treasurer has recorded what traders' lost tills took."""
     unsold_returns_minor: int
@@ -66,6 +67,15 @@ class EventJournal:
     """Always False during the event, when searching every wristband would slow the office down."""
     unanswered_claims: int | None = None
     """None if the claims were not read. Only the office has them."""
+
+    @property
+    def risks(self) -> dict[Risk, int]:
+        """What the organiser may yet bear, beyond the losses."""
+        return sum_risks(self.open_items)
+
+    @property
+    def undecided(self) -> list[Problem]:
+        return [item.warning for item in self.open_items if item.warning is not None]
 
     def balances(self) -> Counter[str]:
         return sum_balances(self.entries)
@@ -77,9 +87,10 @@ class EventJournal:
 
 @show_step("Preparing the journal")
 def build_journal(
-    holdings: Holdings, money: EventMoney, report: NightReport, takings: TakingsReport, sellers: Sellers
+    holdings: Holdings, reporter: NightReporter, report: NightReport, takings: TakingsReport, sellers: Sellers
 ) -> EventJournal:
     """Build the journal from the whole event's reports on one snapshot."""
+    money = reporter.money
     summary = replica_summary(holdings, event_config(holdings.views), report, money.wristbands, takings)
     draft = _start_draft(holdings, takings)
     builder = _Builder(draft, holdings, money, takings, sellers)
@@ -102,7 +113,7 @@ def build_journal(
         withdrawn_minor=sum(imported.withdrawn_minor for imported in holdings.views.tickets.imported()),
         totals=totals,
         lost_devices=lost,
-        risks=find_risks(holdings, takings.placed, sellers, lost, lost_tills),
+        open_items=find_open_items(holdings, reporter.undecided),
         awaits_lost_tills=any(till.credits.awaits_takings for till in lost_tills.values()),
         unsold_returns_minor=0 if summary.finality.is_provisional else unsold_returns_minor(holdings.views),
         spent_expired_minor=sum(spent_expired_minor(holdings.views.cards.account(card)) for card in overdrawn),

@@ -30,7 +30,7 @@ def read_journal(holdings: Holdings, claims: Sequence[StoredClaim] | None = None
         holdings.takings(scope=scope) if isinstance(holdings, ServiceHoldings) else stored_takings(holdings, scope)
     )
     reporter = NightReporter(holdings, unix_ms(), None, None)
-    journal = build_journal(holdings, reporter.money, reporter.report(), takings, Sellers(holdings))
+    journal = build_journal(holdings, reporter, reporter.report(), takings, Sellers(holdings))
     return add_claims(journal, holdings, claims)
 
 

@@ -16,34 +16,23 @@ from gateway.settlement.journal.accounts import (
     unused_subaccounts,
 )
 from gateway.settlement.journal.entries import EventJournal
-from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.reports.sellers import rate_cell, seller_label
 from gateway.settlement.reports.summary_text import information_rows, open_problem
 from mesh.core.text import format_list
 from mesh.messages import join
+from mesh.office.closing.open_items import RISK_LABELS, OpenItem, Risk
 from mesh.payments.formats.csv_export import NameCell, escape_formula
 from mesh.payments.formatting.labels import format_local_minute
 from mesh.payments.remedies import AcceptReturns, EnterTotals, ListClaims, RecordTaken, Remedy, SettleDoubts, advise
 from mesh.payments.views.night.scope import CORRECTIONS
 from mesh.payments.views.register.sales import format_plain_amount
+from mesh.shell.system.output import Json
 
 FINISHED: Final = "Finished"
 _COLUMNS: Final = ("date", "night", "seller", "description", "debit", "credit", "amount", "currency", "VAT rate")
 _NAMES_MAX: Final = 8
 _EARNED: Final = SECTIONS[Account.SALES][0]
 _LOST: Final = SECTIONS[Account.LOSSES][0]
-_RISK_LABELS: Final = {
-    Risk.CLONES: "Cloned wristbands, not reimbursed",
-    Risk.REPLACEMENTS: "Possible replacements at lost tills, paid twice",
-    Risk.ALLOWANCES: "Lost tills' top-ups, if crew allowances or replacements",
-    Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
-    Risk.BLOCKS: "Spent after a block and not reimbursed, if a finder spent it",
-    Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
-    Risk.GUESSED: "Sales and refunds whose seller is a guess",
-    Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
-    Risk.RESERVATIONS: "Released reservations, if a lost device used them",
-    Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
-}
 
 
 def journal_rows(
@@ -88,9 +77,19 @@ def balance_tables(journal: EventJournal) -> dict[str, dict[str, int]]:
     information = information_rows(without_accounts)
     if journal.spent_expired_minor:
         information["Counted as both expired and lost, until you expire balances again"] = journal.spent_expired_minor
-    return tables | {
-        "May still cost you": {_RISK_LABELS[risk]: minor for risk, minor in journal.risks.items() if minor},
-        "For information": information,
+    risks = {RISK_LABELS[risk]: minor for risk, minor in journal.risks.items() if minor}
+    if len(risks) > 1:
+        risks["In all"] = sum(risks.values())
+    return tables | {"May still cost you": risks, "For information": information}
+
+
+def item_fields(item: OpenItem) -> dict[str, Json]:
+    return {
+        "wristband": item.wristband,
+        "text": item.text,
+        "warning": None if item.warning is None else item.warning.code,
+        "risk": item.risk,
+        "risk_minor": item.risk_minor,
     }
 
 
@@ -155,6 +154,9 @@ def _remaining_steps(journal: EventJournal) -> list[str]:
         **{step: account in open_debts for account, step in DEBTS.items()},
         _step(totals, EnterTotals()): journal.totals.is_needed and journal.last_night is not None,
     }
+    if not (journal.has_unsigned_outcomes or summary.at_risk_minor) and journal.last_night is not None:
+        wristbands = sorted({warning.subject for warning in journal.undecided})
+        steps[f"act on the night's warnings about {format_list(wristbands, _NAMES_MAX)}"] = len(wristbands)
     return [step for step, is_open in steps.items() if is_open]
 
 

@@ -98,7 +98,7 @@ class _CaseDrafter:
             return row
         amount = self._config.currency.format(added_minor)
         note = f"The guest is charged {amount} for a cash payout after the replacement, which may have been a finder's."
-        return replace(row, detail=f"{row.detail} {note}", risk_minor=added_minor)
+        return replace(row, detail=f"{row.detail} {note}")
 
     def _next_question(self, card: bytes, asked: set[str]) -> Question | None:
         for question in questions_of(self._source, card):
@@ -109,10 +109,8 @@ class _CaseDrafter:
 
     def _choose(self, question: Question) -> str:
         choice = question.standard
-        if choice == Choice.DEFER and self._answers.reimburses_clones:
-            choice = Choice.REIMBURSE
-        elif choice == Choice.DEFER and self._answers.refuses_clones:
-            choice = Choice.GUEST
+        if choice == Choice.DEFER:
+            choice = self._answers.clones
         return self._answers.changes.get(question.id, choice)
 
     def _describe(self, question: Question) -> Outcome:

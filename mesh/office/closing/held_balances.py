@@ -40,7 +40,7 @@ def reservation_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outco
     money = event_config(holdings.views).currency.format
     for reserved in find_open_approvals(holdings.views):
         approval = reserved.approval
-        row_id = _digest(approval).hex()[:12]
+        row_id = reservation_id(approval)
         row = Outcome(
             id=row_id,
             topic="Reserved amounts",
@@ -49,7 +49,6 @@ def reservation_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outco
             options={"release": "Release it to the guest"},
             chosen="release",
             entries=[(Kind.APPROVAL_RELEASE, approval.encode_release())],
-            risk_minor=approval.amount_minor,
         )
         payout = _draft_lost_payout(holdings, approval)
         if payout is not None:
@@ -59,8 +58,12 @@ def reservation_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outco
             if row.chosen == "paid":
                 row = replace(row, entries=[*row.entries, *as_entries([payout])], guest_minor=payout.wristband_minor)
             elif row.chosen == OPEN:
-                row = replace(row, entries=(), risk_minor=0)
+                row = replace(row, entries=())
         yield row
+
+
+def reservation_id(approval: Approval) -> str:
+    return _digest(approval).hex()[:12]
 
 
 def _digest(approval: Approval) -> bytes:
@@ -141,5 +144,4 @@ def stale_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
             chosen=chosen,
             entries=as_entries(superseding(views.cards.account(part.card), part) for part in parts),
             guest_minor=-body.wristband_minor if chosen == "cancel" else 0,
-            risk_minor=abs(body.wristband_minor) if "keep" in options else 0,
         )

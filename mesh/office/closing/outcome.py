@@ -8,9 +8,12 @@ from typing import Final
 
 from mesh.core.kinds import Kind
 from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.views.wristbands.questions import Choice
 
 OPEN: Final = "open"
 """The option, which every row has, to sign nothing for now."""
+CLONE_ANSWERS: Final = {"later": Choice.DEFER, "reimburse": Choice.REIMBURSE, "refuse": Choice.GUEST}
+"""By their names in the form and on the command line."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -19,9 +22,8 @@ class Answers:
 
     not_stolen: Collection[int] = ()
     """The serials of revoked devices that were in honest hands."""
-    reimburses_clones: bool = False
-    refuses_clones: bool = False
-    """With neither of these, the reimbursement stays undecided."""
+    clones: Choice = Choice.DEFER
+    """The answer for every cloned wristband whose row is not changed."""
     changes: Mapping[str, str] = field(default_factory=dict)
     """The chosen option of each changed row, by the row's id."""
 
@@ -46,7 +48,7 @@ class Outcome:
     cost_minor: int = 0
     """What the organiser bears. The plan takes this from the accounts, as Summary does."""
     risk_minor: int = 0
-    """What the organiser may bear besides, which the logs cannot tell."""
+    """What the organiser may bear besides, which the logs cannot tell. The plan takes this from the open items."""
     suspects: Collection[int] = ()
     """The serials of the devices about which to ask whether they were stolen."""
 

@@ -7,16 +7,16 @@ The order is that of the money. First the taps are settled, which fixes what eac
 are released, the cases charge or credit what is left, and duplicate ticket credit is taken from the rest. An outcome
 can raise an earlier kind of doubt again, so the drafters repeat until a round adds no entry.
 
-No drafter computes a cost. That is what the wristbands' accounts have lost once all rows are folded, less what the
-venue had already agreed to bear. Suppose that a stolen till topped up 50.00 on a wristband with 10.00, and that the
-guest then spent 30.00. Rejecting the top-up overdraws the account by 20.00, which is the row's cost. Its risk is the
-rejected top-up, which may have been real. A row that is left open has no cost yet, so its loss counts as a risk.
+No drafter computes a cost or a risk. Both are read once all rows are folded, from where Summary reads them. The cost is
+what the wristbands' accounts have lost, less what the venue had already agreed to bear. The risk is that of the row's
+:mod:`.open_items`. Suppose that a stolen till topped up 50.00 on a wristband with 10.00, and that the guest then spent
+30.00. Rejecting the top-up overdraws the account by 20.00, which is the row's cost. Its risk is the rejected top-up,
+which may have been real. A row that is left open has no cost yet, so its loss counts as a risk.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -26,8 +26,9 @@ from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.messages import join
 from mesh.office.adjustments.plan import CannotAdjust
-from mesh.office.closing.cases import case_outcomes, unreimbursed_after_blocks
+from mesh.office.closing.cases import case_outcomes
 from mesh.office.closing.held_balances import reservation_outcomes, stale_outcomes, ticket_outcomes
+from mesh.office.closing.open_items import OpenItem, Risk, find_open_items
 from mesh.office.closing.outcome import OPEN, Answers, Outcome
 from mesh.office.closing.taps import interrupted_tap_outcomes, missing_tap_outcomes
 from mesh.office.closing.untrusted_sales import untrusted_sales_outcomes
@@ -46,10 +47,14 @@ from mesh.payments.remedies import advise, option
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.undecided import find_undecided
+from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.adjustments import spent_expired_minor
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount, explain_losses, suspense_transactions
+from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.questions import Choice
 from mesh.progress import show_step
 
 _Drafter: TypeAlias = Callable[[Holdings, Answers], Iterator[Outcome]]
@@ -71,6 +76,8 @@ _ROUNDS_MAX: Final = 4
 class ClosingPlan:
     currency: Currency
     outcomes: Sequence[Outcome]
+    other_items: Sequence[OpenItem] = ()
+    """The open items that no row is about: earlier decisions, and warnings that have no standard outcome."""
     revoked: Sequence[DeviceCertificate]
     """The devices on whose theft an outcome depends."""
     clones_minor: int = 0
@@ -90,6 +97,11 @@ class ClosingPlan:
     @property
     def risk_minor(self) -> int:
         return sum(outcome.risk_minor for outcome in self.outcomes)
+
+    @property
+    def total_risk_minor(self) -> int:
+        """With that of earlier decisions, as Summary will show it."""
+        return self.risk_minor + sum(item.risk_minor for item in self.other_items)
 
 
 def settle_doubts(venue: Path, answers: Answers, review: Callable[[ClosingPlan], None]) -> ClosingPlan:
@@ -120,7 +132,7 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     if obstacle := _obstacle(holdings):
         raise CannotAdjust(obstacle)
     awaited = list(closing_obstacles(holdings))
-    reimbursed = unreimbursed_clones(HeldCases(holdings)) if answers.reimburses_clones else {}
+    reimbursed = unreimbursed_clones(HeldCases(holdings)) if answers.clones is Choice.REIMBURSE else {}
     planner = _Planner(holdings, answers)
     planner.add(stale_outcomes)  # Only once: staleness depends on when an adjustment was signed.
     for _ in range(_ROUNDS_MAX):
@@ -129,12 +141,14 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
             planner.add(drafter)
         if planner.entry_count == drafted:
             break
-    deferred = unreimbursed_clones(HeldCases(holdings))
-    outcomes = planner.finish(Counter(deferred) + Counter(unreimbursed_after_blocks(holdings)))
+    currency = event_config(views).currency
+    warnings = [] if awaited else find_undecided(holdings, Wording(currency, max(holdings.last_ms.values()))).warnings
+    items = find_open_items(holdings, warnings)
+    outcomes, other_items = planner.finish(items)
     suspects = {serial for outcome in outcomes for serial in outcome.suspects}
     early = advise("Cases, interrupted taps and ticket credit are settled later: ", join(". Also, ", awaited), ".")
-    clones = {} if awaited else reimbursed | deferred
-    currency = event_config(views).currency
+    clones: dict[str | None, int] = {wristband_number(card): minor for card, minor in reimbursed.items()}
+    clones |= {item.wristband: item.risk_minor for item in items if item.risk is Risk.CLONES}
     notes: list[str] = [early] if awaited else []
     if covered_minor := planner.covered_minor():
         covered = currency.format(covered_minor)
@@ -142,7 +156,8 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
     return ClosingPlan(
         currency=currency,
         outcomes=outcomes,
-        clones_minor=sum(clones.values()),
+        other_items=other_items,
+        clones_minor=0 if awaited else sum(clones.values()),
         revoked=[device for device in views.devices.all() if device.serial in suspects],
         covered_minor=covered_minor,
         notes=notes,
@@ -208,18 +223,25 @@ class _Planner:
         settled = (card for card, row_id in self._last_rows.items() if self._rows[row_id].chosen != OPEN)
         return sum(spent_expired_minor(self._holdings.views.cards.account(card)) for card in settled)
 
-    def finish(self, unreimbursed_minor: Mapping[bytes, int]) -> list[Outcome]:
-        """Return the rows with their costs, which are known only once all of a wristband's outcomes are."""
+    def finish(self, items: Iterable[OpenItem]) -> tuple[list[Outcome], list[OpenItem]]:
+        """Return the rows with their costs and risks, and the items that belong to none of them."""
         rows = dict(self._rows)
         for card, row_id in self._last_rows.items():
             row = rows[row_id]
             lost_minor = _lost_minor(self._holdings.views, card, *LossAccount) - self._borne_before_minor[card]
-            risk_minor = row.risk_minor + unreimbursed_minor.get(card, 0)
             if row.chosen == OPEN:
-                rows[row_id] = replace(row, risk_minor=risk_minor + max(0, lost_minor))
+                rows[row_id] = replace(row, risk_minor=row.risk_minor + max(0, lost_minor))
             else:
-                rows[row_id] = replace(row, cost_minor=row.cost_minor + lost_minor, risk_minor=risk_minor)
-        return list(rows.values())
+                rows[row_id] = replace(row, cost_minor=row.cost_minor + lost_minor)
+        last_rows: dict[str | None, str] = {wristband_number(card): row for card, row in self._last_rows.items()}
+        others = []
+        for item in items:
+            owner = item.row_id if item.row_id in rows else last_rows.get(item.wristband)
+            if owner is None:
+                others.append(item)
+            else:
+                rows[owner] = replace(rows[owner], risk_minor=rows[owner].risk_minor + item.risk_minor)
+        return list(rows.values()), others
 
 
 def _lost_minor(views: DeviceViews, card: bytes, *accounts: LossAccount) -> int:

@@ -135,8 +135,17 @@ def interrupted_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[O
         elif parts[0].is_split_guessed:
             yield rows.draft(parts, _INTERRUPTED, CountAs.DEPOSITS)  # The organiser bears a guess, and no trader.
         else:
-            reason = "" if top_up.kept is None else "Staff said that they kept the payment."
-            yield rows.draft(parts, _INTERRUPTED, Verdict.ACCEPT, reason)
+            yield rows.draft(parts, _INTERRUPTED, Verdict.ACCEPT, _describe_answer(holdings, top_up))
+
+
+def _describe_answer(holdings: Holdings, top_up: UnfinishedTopUp) -> str:
+    if top_up.kept is None:
+        return ""
+    difference_minor = find_difference_minor(holdings, top_up.cash_position) if top_up.cash_position else None
+    if difference_minor is None or difference_minor >= 0:
+        return "Staff said that they kept the payment."
+    shortage = event_config(holdings.views).currency.format(-difference_minor)
+    return f"Staff said that they kept the payment, but with it their shift is {shortage} short."
 
 
 def _explain_repeat(holdings: Holdings, top_up: UnfinishedTopUp) -> str | None:
@@ -178,7 +187,6 @@ class _Rows:
         options = self._options(parts)
         chosen = self._answers.changes.get(row_id, standard)
         option = options.get(chosen, options[OPEN])
-        is_guess = first.is_party_guessed or _row_key(first.draft) in self._changed_hands
         parts = self._redraft(parts, option)
         adjustments = [taps.under(option.verdict) for taps in parts] if option.verdict else []
         return Outcome(
@@ -190,7 +198,6 @@ class _Rows:
             chosen=str(chosen),
             entries=as_entries(adjustments),
             guest_minor=sum(adjustment.wristband_minor for adjustment in adjustments),
-            risk_minor=sum(_risk_minor(taps, option.verdict, is_guess=is_guess) for taps in parts),
             suspects=first.suspects if topic == _SUSPECT else (),
         )
 
@@ -252,17 +259,6 @@ class _Rows:
                 yield f"The guest is not charged, and so gains {self._money(gain_minor)}."
             elif gain_minor < 0:
                 yield f"The guest does not get {self._money(-gain_minor)}."
-
-
-def _risk_minor(taps: UnpostedTaps, verdict: Verdict | None, *, is_guess: bool) -> int:
-    """Return what the organiser pays if a verdict turns out to be wrong."""
-    if verdict is None:
-        return 0
-    if verdict is not Verdict.ACCEPT:
-        return taps.rejected_minor(taps.under(verdict))
-    if is_guess:
-        return abs(taps.draft.sales_minor) + abs(taps.draft.top_ups_minor)
-    return 0 if taps.doubt is None else max(0, taps.draft.top_ups_minor)
 
 
 def _label_amounts(draft: ManagerAdjustment) -> dict[str, int]:

@@ -52,15 +52,14 @@ def untrusted_sales_outcomes(holdings: Holdings, answers: Answers) -> Iterator[O
             options={name: _OPTIONS[name] for name in (standard, *_OPTIONS)},
             chosen=chosen,
             entries=as_entries([draft if chosen == "withhold" else draft.cancelled()]),
-            risk_minor=-draft.trader_minor if chosen == "withhold" else 0,
             suspects=[serial],
         )
 
 
-def withheld_sales_minor(holdings: Holdings) -> int:
-    """Return what traders are still due if the withheld sales were honest."""
+def withheld_sales(holdings: Holdings) -> list[ManagerAdjustment]:
+    """Return the corrections that withhold sales. Traders are still due these amounts if the sales were honest."""
     bodies = (signed.body for signed in holdings.views.cards.account(NO_WRISTBAND).adjustments)
-    return -sum(body.trader_minor for body in bodies if body.note == _NOTE)
+    return [body for body in bodies if body.note == _NOTE]
 
 
 def _draft_corrections(holdings: Holdings) -> Iterator[tuple[BarNight, ManagerAdjustment]]:

@@ -115,9 +115,13 @@ def _rejected_credits(holdings: Holdings) -> Iterator[ManagerAdjustment]:
     """Draft the tills' rejected credits again, because a rejection stores no amounts."""
     views = holdings.views
     tills = {device.serial for device in views.devices.all() if Role.TILL in device.roles}
-    for taps, posted in find_decided(views, entry_reader(holdings)):
+
+    def may_reject_credit(posted: ManagerAdjustment) -> bool:
+        return posted.serial in tills and not posted.top_ups_minor
+
+    for taps, posted in find_decided(views, entry_reader(holdings), may_reject_credit):
         draft = taps.draft
-        if posted.serial not in tills or posted.top_ups_minor or not taps.rejected_minor(posted):
+        if not taps.rejected_minor(posted):
             continue
         if draft.is_unverified and draft.top_ups_minor > 0:
             yield replace(draft, serial=posted.serial, night=posted.night)

@@ -8,7 +8,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
 
 from mesh.core.certificate import DeviceCertificate
@@ -188,12 +188,15 @@ class TapSearch:
         return max(0, -balance_minor)
 
 
-def find_decided(views: DeviceViews, read_entry: ReadEntry) -> Iterator[tuple[UnpostedTaps, ManagerAdjustment]]:
-    """Draft the taps of each adjustment again, because it stores neither its doubt nor what it rejects."""
+def find_decided(
+    views: DeviceViews, read_entry: ReadEntry, is_wanted: Callable[[ManagerAdjustment], bool] = lambda posted: True
+) -> Iterator[tuple[UnpostedTaps, ManagerAdjustment]]:
+    """Draft the taps of adjustments again, because those store neither their doubt nor what they reject."""
     bodies = (signed.body for signed in views.cards.adjustments(Reason.MISSING_TAPS, Reason.UNTRUSTED_TAP))
     decided = {(body.card, body.subject): body for body in bodies}
-    credited_minor = {card: _credited_top_ups_minor(views.cards.account(card)) for card, _ in decided}
-    for taps in TapSearch(views, read_entry).find(credited_minor, with_posted=True):
+    cards = {body.card for body in decided.values() if is_wanted(body)}
+    credited_minor = {card: _credited_top_ups_minor(views.cards.account(card)) for card in cards}
+    for taps in TapSearch(views, read_entry).find(cards, with_posted=True):
         draft = taps.draft
         posted = decided.get((draft.card, draft.subject))
         if posted is None:
@@ -205,7 +208,8 @@ def find_decided(views: DeviceViews, read_entry: ReadEntry) -> Iterator[tuple[Un
         draft = replace(draft, wristband_minor=draft.wristband_minor - counted_minor)
         if draft.gap:
             draft = replace(draft, top_ups_minor=draft.top_ups_minor - counted_minor)
-        yield replace(taps, draft=draft), posted
+        if is_wanted(posted):
+            yield replace(taps, draft=draft), posted
 
 
 def _credited_top_ups_minor(account: WristbandAccount) -> int:

@@ -14,6 +14,7 @@ modules in this order:
 5. `phase` decides which advice is timely. `bars` and `verdict` then give each register's state and the headline, with
    `remedies` and `wording`. `report_json` lists the published fields.
 
-Most other modules add one kind of warning or section, and can be read on their own, such as `cases`, `giveaways`,
-`tickets` or `faults`. `unnumbered` and `inferred` serve only the logs and archives of earlier releases.
+`undecided` collects the warnings about a guest's money. Most other modules add one kind of warning or section, and can
+be read on their own, such as `cases`, `giveaways`, `tickets` or `faults`. `unnumbered` and `inferred` serve only the
+logs and archives of earlier releases.
 """

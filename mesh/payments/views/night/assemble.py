@@ -13,7 +13,6 @@ from mesh.payments.views.night.backends import BackendsSection
 from mesh.payments.views.night.backlogs import backlogs_section, stops_section
 from mesh.payments.views.night.bars import BarDescription, retired_ledger_problems, unsettled_problems
 from mesh.payments.views.night.card_refunds import card_refund_problems
-from mesh.payments.views.night.cases import cases_section
 from mesh.payments.views.night.completeness import measure_nights
 from mesh.payments.views.night.exceeded_caps import exceeded_cap_problems, unsold_return_problems
 from mesh.payments.views.night.faults import LocalState, fault_problems
@@ -22,7 +21,6 @@ from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.inferred import inferred_nights
 from mesh.payments.views.night.list_conflicts import list_conflict_problems
 from mesh.payments.views.night.losses import outdated_till_problems
-from mesh.payments.views.night.lost_wristbands import used_after_block_problems
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.night.phase import NightTiming
@@ -41,7 +39,7 @@ from mesh.payments.views.night.report import (
     Severity,
 )
 from mesh.payments.views.night.scope import NightChoice, scope_kind, select_night
-from mesh.payments.views.night.tickets import ticket_problems
+from mesh.payments.views.night.undecided import find_undecided
 from mesh.payments.views.night.verdict import Verdict
 from mesh.payments.views.night.wording import Wording
 from mesh.progress import show_step
@@ -83,11 +81,9 @@ class NightReporter:
         self._active = {serial for serial, evidence in self._presence.devices.items() if evidence.is_active}
         self._nights = inferred_nights(views, self._active) if views.closes.is_inferred else find_nights(views)
         self._remedies = _remedies(holdings, local)
-        self._cases, self._case_problems = cases_section(holdings, self._wording, self._remedies)
+        self.undecided, self._cases = find_undecided(holdings, self._wording, self._remedies)
         self.money = EventMoney(holdings, self._nights, self._cases, self._wording)
         self._backends = BackendsSection(holdings, self._presence, now_ms)
-        self._ticket_problems = list(ticket_problems(holdings, self._wording))
-        self._block_problems = list(used_after_block_problems(holdings, self._wording))
         nights = self._nights
         self._giveaways_of = cache(lambda number: giveaways_section(holdings, nights[number - 1]))
         self._backlogs, self._backlog_problems = backlogs_section(holdings, self._presence.devices)
@@ -117,7 +113,7 @@ class NightReporter:
             bar.name for bar in bars if not bar.is_complete and (bar.has_unknown_payments or bar.missing_entries)
         ]
         problems = [
-            *self._case_problems,
+            *self.undecided,
             *presence_problems(holdings, presence, self._live, wording, is_complete=is_complete),
             *fault_problems(holdings, presence, self._live, self._local, wording),
             *filter(None, (bar.problem() for bar in described)),
@@ -126,8 +122,6 @@ class NightReporter:
             *(problem for problem in money.problems if not (is_routine_gap and problem.code == "missing_taps")),
             *card_refund_problems(holdings.views, wording),
             *reissue_override_problems(holdings, nights, number, wording),
-            *self._ticket_problems,
-            *self._block_problems,
             *backend_problems(self._backends.rows(()), wording, is_complete=is_complete),
             *outdated_till_problems(holdings.views),
             *large_giveaways,

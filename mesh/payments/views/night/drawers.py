@@ -100,16 +100,28 @@ def _with_kept_cash(log: MoneyLog, kept: Iterable[CashChange]) -> list[tuple[Run
 
 def find_difference_minor(holdings: Holdings, position: LogPosition) -> int | None:
     """Return by how much the shift that has this entry is over, or None if it has no count to compare."""
-    views, serial = holdings.views, holdings.geneses[position.log_id].certificate.serial
-    nights = find_nights(views)
-    index = NightIndex(nights)
-    # Taps in suspense have moved cash too, and finding them would take a pass over every wristband.
-    logs = read_registers(holdings, {}, index, serial)[serial]
+    logs, shifts = _read_till(holdings, holdings.geneses[position.log_id].certificate.serial)
     first, *later = dropwhile(lambda log: log.log_id != position.log_id, logs)
     runs = chain((run for run in first.runs if run.last_seq >= position.seq), *(log.runs for log in later))
     z = next((run.cash_count.z for run in runs if run.cash_count and run.cash_count.z), None)
-    shifts = adjust_drawers(list(drawer_shifts(holdings, logs, index)), night_adjustments(views, nights), nights, views)
     return next((shift.drawer.difference_minor for shift in shifts if shift.drawer.z == z), None)
+
+
+def counted_late_minor(holdings: Holdings, serial: int) -> int:
+    """Return the cash without a TAP entry that a till's counts were compared with."""
+    _, shifts = _read_till(holdings, serial)
+    return sum(shift.late_minor for shift in shifts if shift.drawer.difference_minor is not None)
+
+
+def _read_till(holdings: Holdings, serial: int) -> tuple[Sequence[MoneyLog], list[DrawerShift]]:
+    views = holdings.views
+    nights = find_nights(views)
+    index = NightIndex(nights)
+    # Taps in suspense have moved cash too, and finding them would take a pass over every wristband.
+    logs = read_registers(holdings, {}, index, serial).get(serial, [])
+    shifts = list(drawer_shifts(holdings, logs, index)) if logs else []
+    adjustments = (adjustment for adjustment in night_adjustments(views, nights) if adjustment.body.serial == serial)
+    return logs, adjust_drawers(shifts, adjustments, nights, views)
 
 
 def adjust_drawers(

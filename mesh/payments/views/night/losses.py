@@ -173,9 +173,9 @@ def top_up_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
         )
 
 
-def charge_problems(holdings: Holdings, replaced: Iterable[bytes], wording: Wording) -> Iterator[Problem]:
+def charge_problems(holdings: Holdings, wording: Wording) -> Iterator[Problem]:
     """Yield a problem for each replaced wristband whose charge a manager must make or revise, or that has money."""
-    for card in replaced:
+    for card in holdings.views.cards.case_candidates():
         if has_stale_correction(holdings.views, card):
             continue  # The correction may be all that overdraws it, and is reported with its own remedy.
         for new, amount_minor in paid_again(holdings.views.cards, card).items():

@@ -19,13 +19,7 @@ from mesh.payments.views.night.adjustments import adjusted_takings, night_adjust
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.drawers import adjust_drawers, drawer_problems, drawer_shifts, drawers_of_night
 from mesh.payments.views.night.holdings import Holdings
-from mesh.payments.views.night.losses import (
-    charge_problems,
-    list_losses,
-    loss_problems,
-    shorten_losses,
-    top_up_problems,
-)
+from mesh.payments.views.night.losses import list_losses, loss_problems, shorten_losses
 from mesh.payments.views.night.missing_money import (
     MissingMoney,
     doubted_devices,
@@ -103,7 +97,6 @@ class EventMoney:
         shifts = [shift for register in registers.values() for shift in drawer_shifts(holdings, register, index)]
         self.shifts = adjust_drawers(shifts, self.adjustments, nights, holdings.views)
         self._losses = list_losses(holdings, self.wristbands.losses)
-        self._charge_problems = list(charge_problems(holdings, self.wristbands.replaced, wording))
         self._other_unposted_minor = self._untrusted_top_ups_minor = 0
         if rules_of(holdings.views.money_rules()).reports_all_missing_taps:
             # Missing sales lower the balances, and are reported separately. Adding them back leaves the other taps.
@@ -134,8 +127,6 @@ class EventMoney:
             problems=(
                 *drawer_problems(drawers, closed, wording, has_totals=holdings.views.takings.latest() is not None),
                 *loss_problems(self._losses, self._cases, wording, rules, self._untrusted_top_ups_minor),
-                *self._charge_problems,
-                *top_up_problems(holdings, wording),
                 *unposted.values(),
                 *_unattributed_problems(holdings, event.missing, self._before_reissues, unposted, wording),
             ),

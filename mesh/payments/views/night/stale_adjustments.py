@@ -54,7 +54,7 @@ def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: Tickets
             yield StaleAdjustment(body, text, remedy)
         elif tickets.untied_minor(body):
             decided_ms = _time_ms(batches, views.cards.log_ids()[signed.log], signed.seq)
-            if _is_credit_withdrawn_since(decided_ms, batches, tickets):
+            if is_credit_withdrawn_since(decided_ms, batches, tickets):
                 text = f"Wristband {number} has credit from an unknown ticket, and the shop has cancelled credit since."
                 accept = SettleMissingTaps().phrase(
                     wristband=number, decide="accept", note="NOTE", **{"count-as": "ticket"}
@@ -66,7 +66,7 @@ def stale_adjustments(views: DeviceViews, batches: BatchReader, tickets: Tickets
                 yield StaleAdjustment(body, text, remedy)
 
 
-def _is_credit_withdrawn_since(time_ms: int, batches: BatchReader, tickets: TicketsView) -> bool:
+def is_credit_withdrawn_since(time_ms: int, batches: BatchReader, tickets: TicketsView) -> bool:
     """Return True if a ticket list of that time or later withdraws credit that is not known to be loaded."""
     for key, ticket_list in tickets.lists().items():
         if _time_ms(batches, ticket_list.log_id, ticket_list.seq) < time_ms:
@@ -123,15 +123,13 @@ def _recovered_taps(views: DeviceViews, cards: Wristbands, correction: ManagerAd
     return recovered
 
 
-def cancelled_as_repeats_minor(views: DeviceViews) -> int:
-    """Sum the cancelled corrections that match a recovered tap. Each may have had another purpose."""
-    total_minor = 0
+def cancelled_as_repeats(views: DeviceViews) -> Iterator[ManagerAdjustment]:
+    """Yield the cancelled corrections that match a recovered tap. Each may have had another purpose."""
     for cancellation in (signed.body for signed in views.cards.adjustments(Reason.CORRECTION)):
         for body, *_ in signed_adjustments(views.cards.account(cancellation.card).claims):
             is_cancelled = replace(body.cancelled(), number=body.number + 1) == cancellation
             if is_cancelled and repeats_recovered_tap(views, views.cards, body):
-                total_minor += abs(body.wristband_minor)
-    return total_minor
+                yield body
 
 
 def is_stale_correction(views: DeviceViews, body: ManagerAdjustment) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from mesh.office.closing.outcome import OPEN, Answers
 from mesh.office.closing.plan import ClosingPlan, has_unsigned_outcomes, plan_closing
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
+from mesh.payments.views.wristbands.questions import Choice
 from tests.simulators.people.money import blocks, treasurer
 from tests.simulators.people.money.festival import STEP_S, Assertion, Festival, action
 from tests.simulators.people.money.steps import Step
@@ -29,7 +30,8 @@ def _sign_preview(festival: Festival, changes: dict[str, str]) -> ClosingPlan:
     venue.wait(STEP_S)  # A decision must be later than what it answers.
     blocks.note_use_after_reports(festival)
     snapshot = festival.copy_office("Office", venue.office)  # Planning changes it.
-    plan = plan_closing(snapshot.as_holdings(), Answers(reimburses_clones=festival.reimburses_clones, changes=changes))
+    clones = Choice.REIMBURSE if festival.reimburses_clones else Choice.DEFER
+    plan = plan_closing(snapshot.as_holdings(), Answers(clones=clones, changes=changes))
     names = {card: band.name for band, card in festival.counters.cards.items()}
     for row in plan.outcomes:
         amounts = f"guest {euros(row.guest_minor)}, cost {euros(row.cost_minor)}, risk {euros(row.risk_minor)}"

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 
 from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.entries import EventJournal
-from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.text import FINISHED, journal_verdict
+from mesh.office.closing.open_items import Risk
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.statement import Contents
 from tests.simulators.people.money import crew

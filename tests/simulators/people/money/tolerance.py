@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.entries import EventJournal
-from gateway.settlement.journal.open_items import Risk
 from mesh.office.closing.cases import unreimbursed_after_blocks
+from mesh.office.closing.open_items import Risk
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor

@@ -3,10 +3,10 @@
 import pytest
 
 from gateway.settlement.journal.accounts import Account
-from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.reading import read_journal
 from gateway.settlement.reports.takings_report import stored_takings
 from mesh.core.kinds import Kind, Lane, Operation
+from mesh.office.closing.open_items import Risk
 from mesh.payments.entries.adjustment import Adjustment, CreditReason
 from mesh.payments.entries.allowance_notice import NOTICE_BODY
 from mesh.payments.entries.supplement import Supplement

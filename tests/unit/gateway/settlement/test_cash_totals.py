@@ -7,11 +7,11 @@ from functools import partial
 import pytest
 
 from gateway.settlement.journal.accounts import Account
-from gateway.settlement.journal.open_items import Risk
 from gateway.settlement.journal.reading import read_journal
 from gateway.settlement.journal.text import balance_tables, journal_verdict, result_minor
 from mesh.core.kinds import Kind, Lane, Operation, Role
 from mesh.office.adjustments.missing_taps import plan_missing_taps
+from mesh.office.closing.open_items import Risk
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.payments.archive import archive
 from mesh.payments.archive.manifest import Manifest

@@ -14,6 +14,7 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night import assemble
 from mesh.payments.views.wristbands.number import wristband_number
+from mesh.payments.views.wristbands.questions import Choice
 from mesh.payments.views.wristbands.reissues import record_after_reissue
 from tests.support.factory import LogWriter, Wristband
 from tests.support.guest_page import IBAN
@@ -409,7 +410,7 @@ def test_disputed_and_twice_replaced_wristbands_expire_only_once_nobody_waits(ev
     assert settle_doubts(event.home, Answers(), lambda plan: None).clones_minor == 24_00
     text = event.command("adjust", "expire")
     assert "EUR 222.00 stays owed" in text and "reimbursements of EUR 24.00 are undecided" in text
-    assert settle_doubts(event.home, Answers(refuses_clones=True), lambda plan: None).clones_minor == 0
+    assert settle_doubts(event.home, Answers(clones=Choice.GUEST), lambda plan: None).clones_minor == 0
     event.command("adjust", "expire")
     assert event.books() == (200_00, 0, 0)
 

@@ -17,7 +17,7 @@ from mesh.payments.views.wristbands.answers import draft_answer, unreimbursed_cl
 from mesh.payments.views.wristbands.cases import branch_name
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
 from mesh.payments.views.wristbands.other_hands import select_dispute
-from mesh.payments.views.wristbands.questions import questions_of
+from mesh.payments.views.wristbands.questions import Choice, questions_of
 from mesh.payments.views.wristbands.reissues import record_after_reissue
 from mesh.payments.views.wristbands.replacements import paid_again
 from mesh.payments.views.wristbands.resolution import draft_decision
@@ -96,7 +96,7 @@ def test_a_later_cash_payout_is_charged_and_named_until_it_is_called_a_finders(l
         scene.old.sell(scene.bar_b, bought_minor)
     cash_out(scene, 4000)
     [row] = [row for row in sign_outcomes(scene) if row.card == scene.old.card]
-    assert row.risk_minor == named_cash(scene) == 4000 and "a finder's" in row.detail
+    assert named_cash(scene) == 4000 and "40.00 for a cash payout" in row.detail and "a finder's" in row.detail
     assert not sign_outcomes(scene)
     assert close(scene, scene.new) == 6500 + late_minor
     answer_finder(scene)
@@ -220,7 +220,7 @@ def test_a_clone_is_reimbursed_only_by_a_decision_which_can_follow_the_payout():
     assert close(scene, scene.band) == 1000
     scene.release(scene.pay(scene.band))
     assert undecided(scene, scene.band) == 3000
-    assert close(scene, scene.band, reimburses_clones=True) == 3000
+    assert close(scene, scene.band, clones=Choice.REIMBURSE) == 3000
     assert not undecided(scene, scene.band)
 
 
@@ -229,19 +229,19 @@ def test_a_refusal_to_reimburse_stands(is_from_closing):
     scene = Scene()
     if is_from_closing:
         close(scene, scene.band)
-        close(scene, scene.band, refuses_clones=True)
+        close(scene, scene.band, clones=Choice.GUEST)
     else:
         scene.decide(CaseAction.WRITE_OFF, scene.own)
     scene.copy.sell(scene.bar_b, 100)
     assert not undecided(scene, scene.band)
-    assert close(scene, scene.band, reimburses_clones=True) == 900
+    assert close(scene, scene.band, clones=Choice.REIMBURSE) == 900
 
 
 def test_reimbursing_clones_leaves_out_cash_payouts():
     scene = Scene()
     scene.copy.tap(scene.till, Operation.PAYOUT, 2000)
     assert undecided(scene, scene.band) == 2000
-    assert close(scene, scene.band, reimburses_clones=True) == 2000
+    assert close(scene, scene.band, clones=Choice.REIMBURSE) == 2000
 
 
 @pytest.mark.parametrize(("cap_minor", "due_minor"), [(15000, 3300), (3100, 3100)])
@@ -250,7 +250,7 @@ def test_a_case_within_a_case_is_reimbursed_once_and_within_the_cap(cap_minor, d
     scene.band.clone().sell(scene.bar_c, 300)
     scene.band.sell(scene.bar_a, 100)
     assert (close(scene, scene.band), undecided(scene, scene.band)) == (600, due_minor)
-    assert close(scene, scene.band, reimburses_clones=True) == 600 + due_minor
+    assert close(scene, scene.band, clones=Choice.REIMBURSE) == 600 + due_minor
 
 
 @pytest.mark.parametrize("is_by_till", [False, True])
@@ -262,7 +262,7 @@ def test_a_clone_that_spends_again_keeps_the_earlier_branch_and_credit(is_by_til
         scene.decide(CaseAction.UNBLOCK, scene.stolen)
     scene.band.sell(scene.bar_a, 500)
     assert (close(scene, scene.band), undecided(scene, scene.band)) == (1500, 500)
-    assert close(scene, scene.band, reimburses_clones=True) == 2000
+    assert close(scene, scene.band, clones=Choice.REIMBURSE) == 2000
 
 
 def test_the_guests_own_purchase_is_charged_if_it_arrives_after_a_thiefs_was_credited():
@@ -273,7 +273,7 @@ def test_the_guests_own_purchase_is_charged_if_it_arrives_after_a_thiefs_was_cre
     scene.office.append(credit.decision.kind, credit.decision.encode())
     scene.other.reissue(scene.till, scene.copy, 5000)
     assert close(scene, scene.other) == 4000
-    assert close(scene, scene.other, reimburses_clones=True) == 4000
+    assert close(scene, scene.other, clones=Choice.REIMBURSE) == 4000
 
 
 @pytest.mark.parametrize("moved_minor", [1000, 4000])
@@ -284,7 +284,7 @@ def test_replacing_a_cloned_wristband_gains_nothing(moved_minor, has_finder):
     if has_finder:
         scene.band.sell(scene.bar_b, 400)
     assert (close(scene, scene.other), undecided(scene, scene.band)) == (1000, 3000)
-    assert close(scene, scene.other, reimburses_clones=True) == 4000
+    assert close(scene, scene.other, clones=Choice.REIMBURSE) == 4000
 
 
 @pytest.mark.parametrize(
@@ -293,8 +293,8 @@ def test_replacing_a_cloned_wristband_gains_nothing(moved_minor, has_finder):
 def test_no_history_leaves_a_case_open(seeds):
     for seed in seeds:
         scene = PaidOutHistory(seed)
-        for reimburses in (False, True):
-            rounds = [sign_outcomes(scene, reimburses_clones=reimburses) for _ in range(3)]
+        for clones in (Choice.DEFER, Choice.REIMBURSE):
+            rounds = [sign_outcomes(scene, clones=clones) for _ in range(3)]
             assert not rounds[-1], seed
         replica = scene.replica()
         assert all(case.resolution for case in replica.cases()) and not unreimbursed_clones(replica.source), seed

@@ -15,10 +15,13 @@ from mesh.payments.entries.sale import LineKind, Tender
 from mesh.payments.entries.supplement import Supplement
 from mesh.payments.entries.till import TillAction
 from mesh.payments.entries.wristband_record import RECORD_BYTES
+from mesh.payments.formats.currency import Currency
 from mesh.payments.views.monitoring.money_at_risk import sum_money_at_risk
 from mesh.payments.views.night.drawers import LISTED_MAX
 from mesh.payments.views.night.losses import ITEMS_PER_REASON_MAX
 from mesh.payments.views.night.report import Case, MoneyPlaces
+from mesh.payments.views.night.undecided import find_undecided
+from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.register.voucher_number import make_voucher_number
 from mesh.payments.views.sales.running_totals import RUN_ENTRIES
 from mesh.payments.views.wristbands.number import wristband_number
@@ -202,7 +205,9 @@ def test_spending_on_a_replaced_wristband_is_explained(event):
     event.wristband(0).reissue(event.till, lost, 5000)
     lost.sell(event.far, 750)
 
-    problem, charge = event.money().problems
+    [problem] = event.money().problems
+    held = event.hold([event.till, event.bar, event.far])
+    [charge] = find_undecided(held, Wording(Currency("EUR", 2), 0)).warnings
 
     assert charge.code == "undecided_charge"
     assert (problem.code, problem.subject) == ("loss_replaced_wristband", wristband_number(lost.card))
