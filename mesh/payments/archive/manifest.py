@@ -19,7 +19,12 @@ from mesh.payments.views.night.presence import LiveStatus
 
 _Value = TypeVar("_Value")
 EARLIER_GAPS_MAX: Final = 1000
-_OPTIONAL_AMOUNTS: Final = ("giveaway_limit_minor", "deposit_limit_minor")
+_OPTIONAL_NUMBERS: Final = (
+    "giveaway_limit_minor",
+    "deposit_limit_minor",
+    "extra_returns_minor",
+    "unchecked_return_nights",
+)
 _HEX: Final = re.compile("(?:[0-9a-f]{2})+")
 _SERIAL: Final = re.compile(r"[0-9]{1,50}")
 
@@ -97,7 +102,7 @@ def encode_manifest(manifest: Manifest, root: VenueRoot) -> bytes:
             "courier_zones": dict(config.courier_zones),
             "rules": config.rules,
             "per_tap_cap_minor": config.per_tap_cap_minor,
-            **{key: minor for key in _OPTIONAL_AMOUNTS if (minor := getattr(config, key)) is not None},
+            **{key: number for key in _OPTIONAL_NUMBERS if (number := getattr(config, key)) is not None},
             "bars": [value for _, value in config.bars.encode()],
             "limits": {key: limit for key in BOUNDS if (limit := getattr(config.stated, key)) is not None},
         },
@@ -153,7 +158,7 @@ def _decode_settings(settings: dict[str, Any]) -> VenueConfig:
     limits = _field(settings, "limits", dict)
     stated = {key: _number(limits, key) for key in BOUNDS if key in limits}
     couriers = _field(settings, "courier_zones", dict) if "courier_zones" in settings else {}
-    amounts: dict[str, Any] = {key: _number(settings, key) for key in _OPTIONAL_AMOUNTS if key in settings}
+    numbers: dict[str, Any] = {key: _number(settings, key) for key in _OPTIONAL_NUMBERS if key in settings}
     bars = _field(settings, "bars", list) if "bars" in settings else []
     if not all(isinstance(one, str) and _HEX.fullmatch(one) for one in bars):
         raise _invalid("bars")
@@ -171,7 +176,7 @@ def _decode_settings(settings: dict[str, Any]) -> VenueConfig:
         rules=_number(settings, "rules"),
         courier_zones=tuple((_name(zone, "courier_zones"), _number(couriers, zone, 1)) for zone in couriers),
         bars=decode_bars(map(bytes.fromhex, bars)),
-        **amounts,
+        **numbers,
     )
 
 

@@ -70,8 +70,8 @@ class Stall(Bar):
 class TraderEvent(Event):
     """The organiser's till has put EUR 200.00 on `guest`. Commands read the ledger, after uploading to it."""
 
-    def __init__(self, directory, bars="AB", rules=RULES_LATEST):
-        super().__init__(step_ms=60_000, rules=rules)
+    def __init__(self, directory, bars="AB", rules=RULES_LATEST, **settings):
+        super().__init__(step_ms=60_000, rules=rules, **settings)
         self.rules = rules
         self.directory, self.out, self.late = directory, directory / "statements", set()
         self.till, *self.bars = (Stall(self, name) for name in ("Till", *(f"Bar {letter}" for letter in bars)))

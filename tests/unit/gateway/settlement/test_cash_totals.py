@@ -35,13 +35,13 @@ from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
 from tests.support.register.money_log import RegisterLog
 from tests.support.settlement.hledger import hledger_balances
-from tests.support.settlement.trader_event import BEER, CASH, TraderEvent
+from tests.support.settlement.trader_event import BEER, CASH, CUP_BACK, TraderEvent
 from tests.support.wording import Figure
 
 
 class CashEvent(TraderEvent):
-    def __init__(self, directory):
-        super().__init__(directory)
+    def __init__(self, directory, **settings):
+        super().__init__(directory, **settings)
         self.drawer = RegisterLog(self.venue)
         self.drawer.log = self.till.log
 
@@ -146,6 +146,21 @@ def test_archive_of_an_earlier_office_ignores_an_answer(event, tmp_path, monkeyp
     tapmesh("night", "close", event.ledger, "--out", tmp_path / "night.zip")
     (drawer,) = archive.verify_archive(tmp_path / "night.zip", event.venue.root).report.drawers
     assert drawer.difference_minor == difference
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("settings", "is_warned"),
+    [({}, True), ({"extra_returns_minor": 2_00}, False), ({"unchecked_return_nights": 1}, False)],
+)
+def test_archive_warns_only_of_cups_that_nobody_has_accepted(tmp_path, settings, is_warned):
+    event = CashEvent(tmp_path, **settings)
+    event.bars[0].order(event.guest, CUP_BACK)
+    event.end()
+    event.upload()
+    tapmesh("night", "close", event.ledger, "--out", tmp_path / "night.zip")
+    problems = archive.verify_archive(tmp_path / "night.zip", event.venue.root).report.problems
+    assert any(problem.code == "unsold_returns" for problem in problems) == is_warned
 
 
 def test_a_recount_is_advised_only_until_the_totals_are_entered(event):
