@@ -207,7 +207,7 @@ def test_amounts_due_list_recovered_returns_apart_and_the_office_warns_of_lost_d
         sold_minor = sum(bar.owed_minor for bar in event.venue.ledger.reports.sold_by_device())
         assert overview.fields()["owed_to_bars_minor"] == sold_minor == 650 + 1000
         assert overview.fields()["recovered_returns_minor"] == 200
-        assert "-2.00 Total, as in 'tapmesh settlement show' 14.50" in " ".join(" ".join(overview.lines()).split())
+        assert "-2.00 Total 14.50" in " ".join(" ".join(overview.lines()).split())
 
 
 @pytest.mark.parametrize(("between", "borne"), [("", 800), ("lose_wristband ask_at_till", 0)])

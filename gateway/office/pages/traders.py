@@ -72,7 +72,13 @@ def amounts_due(form: Submission) -> Page:
     with open_holdings(form.venue / MANAGER_DIRECTORY) as holdings:
         overview = text.Overview(holdings, TraderBook.read(holdings))
         deposits = text.deposit_table(overview.contents)
-        return Page("traders_due.html", overview=overview.fields(), deposits=deposits, deposits_note=text.DEPOSITS_NOTE)
+        return Page(
+            "traders_due.html",
+            overview=overview.fields(),
+            owed=overview.owed_rows(),
+            deposits=deposits,
+            deposits_note=text.DEPOSITS_NOTE,
+        )
 
 
 @routes.action("/traders/assign", "Assigning the bars")

@@ -23,7 +23,7 @@ from mesh.office.traders.documents import (
 )
 from mesh.office.traders.drafts import ALL_NIGHTS
 from mesh.office.traders.evidence import VerifiedStatement
-from mesh.office.traders.figures import amount_due, settlement, sum_amounts
+from mesh.office.traders.figures import Item, amount_due, settlement, sum_amounts
 from mesh.office.traders.office import Issue, local_day
 from mesh.office.traders.statement import WHOLE_EVENT, Contents, Statement
 from mesh.payments.entries.trader import Amounts, Assignment, Commission, Payment
@@ -33,7 +33,9 @@ from mesh.payments.formatting.table import format_section, format_table, join_se
 from mesh.payments.remedies import Caution, RecordTaken, SettleDoubts, advise
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.reports.labels import CREDITS_TITLE
 from mesh.payments.views.workplaces import bars_with_sales
+from mesh.payments.views.wristbands.allowance import adjusts_allowance
 from mesh.shell.system.output import Json
 
 DEPOSITS_NOTE: Final = "The organiser pays for every return. To check an excess, count that trader's cups."
@@ -137,6 +139,9 @@ class Overview:
             self._returns_minor = sum(max(0, -one.sales_minor) for one in unnamed if one.posts_taps)
         bars = (*accounts.own_bars, *(bar for account, _ in self._rows for bar in account.bars))
         self._excluded_minor = sum(bar.excluded_owed_minor for bar in bars)
+        credited = (line for bar in bars for line in bar.figures.lines if line.item is Item.CREDITS)
+        allowances = (signed.body for signed in reader.adjustments if adjusts_allowance(signed.body))
+        self._credits_minor = -sum(line.gross_minor for line in credited) - sum(body.sales_minor for body in allowances)
         self.contents = [contents for _, contents in self._rows]
         self._total = sum_amounts(contents.amounts for contents in self.contents)
 
@@ -184,21 +189,27 @@ class Overview:
             ],
         }
 
-    def lines(self) -> Iterator[str]:
-        if not self._rows:
-            return iter(["No trader has a bar. Assign bars with 'tapmesh traders assign'.", *self._warnings()])
+    def owed_rows(self) -> list[tuple[str, str]]:
+        """Return a label and an amount for each part of what is owed to bars, their total, and the credits."""
         owed = {
             "Traders' bars": self._total.owed,
             "The organiser's own bars": self._own_minor,
             **({"Refunds after a cutoff, left out": self._excluded_minor} if self._excluded_minor else {}),
             **({"Recovered deposit returns": -self._returns_minor} if self._returns_minor else {}),
         }
-        owed["Total, as in 'tapmesh settlement show'"] = sum(owed.values())
+        owed["Total"] = sum(owed.values())
+        if self._credits_minor:
+            owed[f"{CREDITS_TITLE}, already deducted"] = self._credits_minor
+        return [(label, self._money(amount_minor)) for label, amount_minor in owed.items()]
+
+    def lines(self) -> Iterator[str]:
+        if not self._rows:
+            return iter(["No trader has a bar. Assign bars with 'tapmesh traders assign'.", *self._warnings()])
         return join_sections(
             [f"Traders at {self._config.name}, whole event, amounts in {self._config.currency.code}"],
             format_section("Due to each trader", self._due_lines()),
             _deposit_lines(self.contents),
-            format_section("Owed to bars", format_table(((key, self._money(owed[key])) for key in owed), "<>")),
+            format_section("Owed to bars, as in 'tapmesh settlement show'", format_table(self.owed_rows(), "<>")),
             *(format_section(account.trader.name, self._trader_lines(account)) for account, _ in self._rows),
             self._warnings(),
         )

@@ -157,6 +157,12 @@ def test_overview_and_closing(browser):
     assert f"{FIRST.sales} 200.00 {FIRST.credits}" in closing and f"{SECOND.sales} 0.00 {SECOND.credits}" in closing
 
 
+def test_traders_are_shown_no_second_total_and_the_credits_apart(event, browser):
+    owed = f"Total -37.80 Credits and allowances, already deducted {EVENT.credits}"  # 34.35 + 4.35 - 76.50
+    assert owed in browser.submit(browser.get("/traders"), "/traders/due").text
+    assert owed in " ".join(tapmesh("traders", "list", event.ledger).split())
+
+
 @each_period
 def test_takings(event, period):
     text = tapmesh("settlement", "takings", event.ledger, *period.options)
