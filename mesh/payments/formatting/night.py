@@ -179,12 +179,12 @@ def _nights_table(nights: Sequence[NightFigures], caveat: str, wording: Wording)
     if len(nights) < 2:
         return []
     columns = {
-        "Sales less refunds": [one.turnover_minor for one in nights],
-        "Top-ups less payouts": [one.top_ups_minor for one in nights],
+        "Sales less refunds": [night.turnover_minor for night in nights],
+        "Top-ups less payouts": [night.top_ups_minor for night in nights],
     }
-    if any(one.credits_minor for one in nights):
-        columns[CREDITS_TITLE] = [one.credits_minor for one in nights]
-    labels = ["Corrections" if one.is_corrections else f"Night {one.night}" for one in nights]
+    if any(night.credits_minor for night in nights):
+        columns[CREDITS_TITLE] = [night.credits_minor for night in nights]
+    labels = ["Corrections" if night.is_corrections else f"Night {night.night}" for night in nights]
     cells = (map(wording.money, [*amounts, sum(amounts)]) for amounts in columns.values())
     table = format_table([("Period", *columns), *zip([*labels, "Whole event"], *cells, strict=True)], "<>")
     return [*table, caveat] if caveat else table

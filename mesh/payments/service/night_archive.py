@@ -77,8 +77,10 @@ def archived_figures(directory: Path) -> dict[int, NightFigures]:
     """Return the figures in a manager's newest archive of each night. The record is advisory, and may be missing."""
     try:
         return {
-            one["night"]: NightFigures(one["night"], one["is_corrections"], one["sales_minor"], one["top_ups_minor"])
-            for one in json.loads((directory / ARCHIVED_FILE).read_bytes())
+            night["night"]: NightFigures(
+                night["night"], night["is_corrections"], night["sales_minor"], night["top_ups_minor"]
+            )
+            for night in json.loads((directory / ARCHIVED_FILE).read_bytes())
         }
     except (OSError, ValueError, LookupError, TypeError):
         return {}

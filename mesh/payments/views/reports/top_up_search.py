@@ -15,7 +15,7 @@ from datetime import datetime, time, tzinfo
 from typing import Final, TypeAlias
 
 from mesh.core.device_name import folded_name
-from mesh.core.kinds import Kind, Lane, Operation, Role
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.errors import LocalError, PeerError
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.messages import _
@@ -24,10 +24,9 @@ from mesh.payments.entries.fields import BODY, TIME_MS
 from mesh.payments.entries.tap_body import TAP_ID_BYTES, decode_tap, peek_tap
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
-from mesh.payments.formats.tap_labels import ALLOWANCE
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
-from mesh.payments.views.wristbands.allowance import is_allowance
+from mesh.payments.views.wristbands.allowance import gives_allowance, is_allowance
 
 WITHIN_MINUTES: Final = 15
 MATCHES_SHOWN: Final = 20
@@ -94,8 +93,7 @@ class _TillLog:
                     # A tap that raises a top-up is not a top-up of its own.
                     if kind == Kind.TAP and not (corrections and seq == corrections[-1][1] + 2):
                         tap_id, operation, amount_minor = peek_tap(body)
-                        gives_allowance = operation == Operation.REFUND and tap_id.startswith(ALLOWANCE)
-                        if operation in CASH_IN_OPERATIONS or gives_allowance:
+                        if operation in CASH_IN_OPERATIONS or gives_allowance(operation, tap_id):
                             rows.append(_ROW.pack(entry_id, seq, time_ms, amount_minor, tap_id))
                     elif kind == Kind.ADJUSTMENT and (adjustment := decode_adjustment(body)).top_up:
                         corrections.append((time_ms, seq, adjustment.corrected_minor, adjustment.top_up))

@@ -63,7 +63,11 @@ def _unspent_minor(changes: Iterable[_Change]) -> int:
 
 
 def is_allowance(tap: Transaction) -> bool:
-    return tap.operation == Operation.REFUND and tap.tap_id.startswith(ALLOWANCE)
+    return gives_allowance(tap.operation, tap.tap_id)
+
+
+def gives_allowance(operation: int, tap_id: bytes) -> bool:
+    return operation == Operation.REFUND and tap_id.startswith(ALLOWANCE)
 
 
 def is_interrupted_allowance(adjustment: ManagerAdjustment) -> bool:
