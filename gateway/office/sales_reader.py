@@ -22,14 +22,14 @@ from mesh.payments.views.config.bars import Bars
 from mesh.payments.views.lists.staff import cashier_names
 from mesh.payments.views.night.adjustments import night_adjustments
 from mesh.payments.views.night.assemble import NightReporter
-from mesh.payments.views.night.drawers import adjust_drawers, drawer_shifts, drawers_of_night
+from mesh.payments.views.night.drawers import drawers_of_night
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.provisional import Finality, find_finality
-from mesh.payments.views.night.registers import read_registers
 from mesh.payments.views.night.report import Drawer
 from mesh.payments.views.night.scope import WHOLE_EVENT, NightIndex, Scope, scope_kind
 from mesh.payments.views.register.sales import ProductNameLookup, product_names
+from mesh.payments.views.reports.drawers import Drawers, read_drawers
 from mesh.payments.views.reports.top_up_search import TopUpIndex
 from mesh.progress import show_step
 
@@ -58,6 +58,7 @@ class Sales:
     cashier_names: Mapping[int, str]
     bars: Bars
     sellers: Sellers
+    drawers: Drawers
     _reports: dict[str, TakingsReport] = field(default_factory=dict)
 
     def select(self, night: str) -> tuple[Period, TakingsReport]:
@@ -95,18 +96,17 @@ class SalesReader:
             if done == self._resume_at:  # Each turn gets further, however long it takes to return to this register.
                 resumed_at = time.thread_time()
         self._resume_at = 0
-        registers = read_registers(holdings, unposted, night_index).values()
-        shifts = [shift for logs in registers for shift in drawer_shifts(holdings, logs, night_index)]
-        in_effect = night_adjustments(views, nights)
-        shifts = adjust_drawers(shifts, in_effect, nights, views)
+        drawers = read_drawers(holdings, unposted)
+        shifts = drawers.shifts
         periods = {"": Period(WHOLE_EVENT, find_finality(holdings), [shift.drawer for shift in shifts])}
         for night in nights:
             scope, finality = Scope(scope_kind(night), night.number), find_finality(holdings, night.number)
             periods[str(night.number)] = Period(scope, finality, drawers_of_night(shifts, night.number))
-        adjustments = place_adjustments((one.body for one in in_effect), views)
+        adjustments = place_adjustments((signed.body for signed in night_adjustments(views, nights)), views)
         currency, name_of = event_config(views).currency, product_names(views.catalogue.known())
         cashiers, bars = cashier_names(views.staff.known()), views.venue.bars()
-        return Sales(currency, copy(self._index), name_of, periods, adjustments, cashiers, bars, Sellers(holdings))
+        sellers = Sellers(holdings)
+        return Sales(currency, copy(self._index), name_of, periods, adjustments, cashiers, bars, sellers, drawers)
 
 
 def cached_journal(venue: Path, holdings: Holdings, reporter: NightReporter) -> EventJournal:

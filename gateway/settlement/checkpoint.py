@@ -21,7 +21,6 @@ from gateway.settlement.opening import locate_ledger
 from mesh.core.certificate import DeviceCertificate, VenueRoot
 from mesh.core.tables import Tables
 from mesh.errors import StorageError, TapmeshError
-from mesh.payments.views.night.faults import StoredHoldings
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.storage.checkpoint_file import CheckpointFile, CheckpointUnusable
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
@@ -45,11 +44,11 @@ class ServiceHoldings:
         self.certificate, self.quotas, self.takings = certificate, logs.quotas, ledger.reports.takings
         self.views, self.geneses, self.last_ms = logs.views, logs.geneses, logs.last_ms
         self.held_seq, self.settled_seq, self.batches = logs.held_seq, logs.settled_seq, logs.batches
-        self.is_verified = logs.is_verified
+        self.is_verified, self.ledger = logs.is_verified, ledger
 
 
 @contextmanager
-def open_ledger_holdings(directory: Path, certificate: DeviceCertificate, root: VenueRoot) -> Iterator[StoredHoldings]:
+def open_ledger_holdings(directory: Path, certificate: DeviceCertificate, root: VenueRoot) -> Iterator[ServiceHoldings]:
     """Read a snapshot of the ledger, which is not changed. The service may be running."""
     for may_refresh in (True, False):
         file = CheckpointFile(directory / VIEWS_FILE, read_only=True)

@@ -14,11 +14,12 @@ from gateway.settlement.api.app import ServiceEvents, ServiceOptions, run_settle
 from gateway.settlement.api.service import UploadSummary
 from gateway.settlement.api.shop import listen_for_shop
 from gateway.settlement.audit import audit
+from gateway.settlement.checkpoint import open_ledger_holdings
 from gateway.settlement.file_store import MIGRATED_FILE
 from gateway.settlement.journal.command import show_journal
 from gateway.settlement.opening import configured_database, locate_ledger
 from gateway.settlement.options import ledger_options
-from gateway.settlement.reports.report import ledger_report
+from gateway.settlement.reports.report import ledger_report_with_drawers
 from gateway.settlement.reports.show import format_ledger
 from gateway.settlement.reports.stock_report import stock_lines, stock_report, stock_rows, withdrawal_rows
 from gateway.settlement.reports.summary import closing_summary, summary_fields
@@ -35,7 +36,8 @@ from mesh.payments.formatting.table import join_sections
 from mesh.payments.service.program import EndpointType, metrics_option
 from mesh.payments.service.settings import SETTINGS_FILE
 from mesh.payments.service.status_text import TEST_EVENT
-from mesh.shell.identity.keys import load_identity
+from mesh.payments.views.reports.drawers import read_drawers
+from mesh.shell.identity.keys import load_identity, read_device_certificates
 from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint
 from mesh.shell.system.files import write_new_file
@@ -144,11 +146,12 @@ def run(
 def show(directory: Path, as_json: bool) -> None:
     """Show what is owed to guests and bars, cash drawers, losses and warnings. Works while the service runs."""
     store = _locate(directory)
-    with store.read() as ledger:
+    root, certificate = read_device_certificates(directory)
+    with open_ledger_holdings(directory, certificate, root) as holdings:
         if as_json:
-            echo(json.dumps(ledger_report(ledger)))
+            echo(json.dumps(ledger_report_with_drawers(holdings)))
             return
-        echo_lines(format_ledger(ledger, SYSTEM_RUNTIME.unix_ms(), store.contacts()))
+        echo_lines(format_ledger(holdings.ledger, SYSTEM_RUNTIME.unix_ms(), store.contacts(), read_drawers(holdings)))
 
 
 @settlement.command()

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from operator import attrgetter, itemgetter
 from pathlib import Path
+from typing import NamedTuple
 
 import click
 
@@ -23,13 +24,14 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_local_minute, format_time
 from mesh.payments.formatting.sales_table import format_giveaways, format_sales
 from mesh.payments.formatting.table import format_section, format_table, join_sections
-from mesh.payments.storage.stored_state import StoredState
+from mesh.payments.storage.stored_state import StoredState, read_surviving_state
 from mesh.payments.storage.stores import read_surviving, require_store
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.provisional import Finality, find_finality
 from mesh.payments.views.night.scope import Scope, find_scope
 from mesh.payments.views.register import z_report
 from mesh.payments.views.register.sales import COLUMNS, SalesGroup, format_plain_amount, sales_rows
+from mesh.payments.views.reports.drawers import NO_DRAWERS, Drawers, ShiftKey, read_drawers
 from mesh.payments.views.reports.journals import (
     JournalSource,
     RegisterJournal,
@@ -78,13 +80,13 @@ def report(
     if request.night is not None and number is not None:
         raise click.UsageError("--z and --night cannot be combined: a Z report is always shown in full.")
     check_csv_outputs(to_csv, decimal_comma=decimal_comma)
-    (logs, scope, finality), damage = _read(request, name)
+    (logs, scope, finality, drawers), damage = _read(request, name, with_drawers=not as_json)
     if as_json:
         for journal in logs.journals:
             _print_json(journal, logs, scope, finality)
     else:
         # A signed Z report is final, and is checked against its entries.
-        echo_lines(join_sections(*_report_sections(logs, scope, number), () if number else finality.lines()))
+        echo_lines(join_sections(*_report_sections(logs, drawers, scope, number), () if number else finality.lines()))
     if to_csv is not None:
         rows = finality.mark_rows(scope.mark_rows(_csv_rows(logs)))
         write_new_file(to_csv, encode_csv(rows, decimal_comma=decimal_comma))
@@ -94,21 +96,42 @@ def report(
     _raise_if_inconsistent(logs)
 
 
-def _read(request: ReportRequest, name: str | None) -> tuple[tuple[RegisterJournals, Scope, Finality], list[str]]:
+class _Source(NamedTuple):
+    logs: RegisterJournals
+    scope: Scope
+    finality: Finality
+    drawers: Drawers = NO_DRAWERS
+
+
+def _read(request: ReportRequest, name: str | None, *, with_drawers: bool) -> tuple[_Source, list[str]]:
     path, _, night, _ = request
 
-    def read(
-        holdings: Holdings, finality: Callable[[int | None], Finality]
-    ) -> tuple[RegisterJournals, Scope, Finality]:
+    def read(holdings: Holdings, finality: Callable[[int | None], Finality]) -> _Source:
         scope = find_scope(holdings.views, night)
         logs = build_journals(JournalSource.of_holdings(str(path), holdings), name, _format_hour, scope)
-        return logs, scope, finality(scope.night)
+        return _Source(logs, scope, finality(scope.night))
+
+    def needs_drawers(source: _Source) -> bool:
+        """Reading them takes every register's logs, and only a till can have cash that was not rung up."""
+        return with_drawers and any(Role.TILL in journal.register.roles for journal in source.logs.journals)
 
     if path.is_file() or Role.SETTLEMENT in read_device_certificates(path)[1].roles:
         with open_source(request) as holdings:
-            return read(holdings, partial(find_finality, holdings)), []
+            source = read(holdings, partial(find_finality, holdings))
+            return source._replace(drawers=read_drawers(holdings)) if needs_drawers(source) else source, []
     require_store(path)
-    return read_surviving(path, lambda stores: read(state := StoredState.of_closes(stores), state.find_finality))
+    source, damage = read_surviving(
+        path, lambda stores: read(state := StoredState.of_closes(stores), state.find_finality)
+    )
+    if damage or not needs_drawers(source):
+        return source, damage
+    drawers, damage = read_surviving_state(path, _read_stored_drawers)
+    return source._replace(drawers=drawers), damage
+
+
+def _read_stored_drawers(state: StoredState) -> tuple[Drawers, list[str]]:
+    state.fold_money()
+    return read_drawers(state), state.stores.problems
 
 
 def _raise_if_inconsistent(logs: RegisterJournals) -> None:
@@ -128,7 +151,9 @@ def _raise_if_inconsistent(logs: RegisterJournals) -> None:
 # -- Text output -------------------------------------------------------------------------------------------------------
 
 
-def _report_sections(logs: RegisterJournals, scope: Scope, number: int | None) -> Iterator[Iterable[str]]:
+def _report_sections(
+    logs: RegisterJournals, drawers: Drawers, scope: Scope, number: int | None
+) -> Iterator[Iterable[str]]:
     journals = logs.journals
     if number is not None:
         journals = tuple(journal for journal in journals if _find_z(journal, number) is not None)
@@ -141,7 +166,7 @@ def _report_sections(logs: RegisterJournals, scope: Scope, number: int | None) -
     for journal in journals:
         title = f"{labels[journal.register.serial]}{period}, amounts in {logs.currency.code}"
         yield [title, "=" * display_width(title), *journal.caveats()]
-        yield from _register_sections(journal, logs, scope, number)
+        yield from _register_sections(journal, logs, drawers, scope, number)
 
 
 def _find_z(journal: RegisterJournal, number: int) -> ReportedDay | None:
@@ -149,7 +174,7 @@ def _find_z(journal: RegisterJournal, number: int) -> ReportedDay | None:
 
 
 def _register_sections(
-    journal: RegisterJournal, logs: RegisterJournals, scope: Scope, number: int | None
+    journal: RegisterJournal, logs: RegisterJournals, drawers: Drawers, scope: Scope, number: int | None
 ) -> Iterator[Iterable[str]]:
     currency = logs.currency
     if not journal.days:
@@ -157,9 +182,10 @@ def _register_sections(
         return
     if number is not None and (selected := _find_z(journal, number)) is not None:
         yield z_report.z_report_lines(selected.day, journal.heading(logs.cashiers, format_local_minute), currency)
+        yield drawers.z_report_notes(ShiftKey.of_day(journal.register.serial, selected.day), currency.format)
         yield from _breakdown_sections(f"Z {number}", [selected], currency)
         return
-    yield format_section("Receipts by shift", _shift_table(journal.days, currency))
+    yield format_section("Receipts by shift", _shift_table(journal, drawers, currency))
     yield format_section("Without a receipt (not included above)", _without_receipt_table(journal.days, currency))
     yield format_section(
         "Giveaways and cash out", format_giveaways(journal.giveaways, partial(format_plain_amount, currency=currency))
@@ -172,8 +198,9 @@ def _register_sections(
         yield from _breakdown_sections(f"Z {latest.day.z}" if latest.signed else "Open shift", [latest], currency)
 
 
-def _shift_table(days: Sequence[ReportedDay], currency: Currency) -> list[str]:
+def _shift_table(journal: RegisterJournal, drawers: Drawers, currency: Currency) -> list[str]:
     """Return one row per shift, and the totals if there are several."""
+    days, key_of = journal.days, partial(ShiftKey.of_day, journal.register.serial)
     methods = sorted(
         {method for daily in days for method, paid in daily.day.tenders.items() if paid.in_minor or paid.back_minor}
     )
@@ -184,7 +211,11 @@ def _shift_table(days: Sequence[ReportedDay], currency: Currency) -> list[str]:
             sum(daily.day.turnover.vat_minor for daily in included),
             *(sum(_net_paid_minor(daily, method) for daily in included) for method in methods),
         ]
-        differences = [daily.day.difference_minor for daily in included if daily.day.difference_minor is not None]
+        differences = [
+            daily.day.difference_minor - drawers.added_minor(key_of(daily.day))
+            for daily in included
+            if daily.day.difference_minor is not None
+        ]
         amounts += [sum(differences)] if differences else []
         receipts = sum(daily.day.receipts for daily in included)
         return [f"{receipts:,}", *(format_plain_amount(amount, currency) for amount in amounts)]
@@ -193,7 +224,13 @@ def _shift_table(days: Sequence[ReportedDay], currency: Currency) -> list[str]:
     rows += [(*_shift_cells(daily), *figures([daily])) for daily in days]
     rows += [("Total", "", *figures(days))] if len(days) > 1 else []
     mismatches = [f"Z {daily.day.z} DOES NOT MATCH THE SIGNED Z REPORT." for daily in days if not daily.ties_out]
-    return [*format_table(rows, "<<>"), *mismatches]
+    notes = [
+        f"Z {daily.day.z}: {reason}"
+        for daily in days
+        if daily.day.difference_minor is not None
+        for reason in drawers.explain(key_of(daily.day), partial(format_plain_amount, currency=currency))
+    ]
+    return [*format_table(rows, "<<>"), *mismatches, *notes]
 
 
 def _shift_cells(daily: ReportedDay) -> tuple[str, str]:

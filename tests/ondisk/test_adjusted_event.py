@@ -58,6 +58,13 @@ CORRECTIONS = {
     "Total  21.00  18.84  2.16": "Total  24.00  21.84  2.16\nCredits  3.00",
 }
 """That release printed sales of 21.00, because it deducted cem's credit of 3.00."""
+DRAWER_CORRECTIONS = {
+    "Bar A  100.00  0.00  0.00  100.00": "Bar A  100.00  0.00  0.00  0.00  100.00",
+    "Gate B  0.00  0.00  0.00  0.00": "Gate B  0.00  0.00  0.00  10.00  10.00",
+    "Total  100.00  0.00  0.00  100.00": "Total  100.00  0.00  0.00  10.00  110.00",
+    "Gate B  Open  100.00  100.00  not yet": "Gate B  Open  100.00  110.00  not yet",
+}
+"""Its `settlement show` left out the posted top-up of 10.00, which its night report expected in the drawer."""
 
 
 @pytest.fixture
@@ -69,9 +76,8 @@ def event(tmp_path, monkeypatch):
 
 def test_read_only_commands_print_what_the_release_printed(event):
     payer = {"Riverside e.V.", "DE02 1203 0000 0000 2020 51"}
-    assert_same_reports(
-        event, values={"Anna", "Ben (supervisor)", "Bar A", "Gate B", "Beer", *payer}, corrections=CORRECTIONS
-    )
+    values = {"Anna", "Ben (supervisor)", "Bar A", "Gate B", "Beer", *payer}
+    assert_same_reports(event, values=values, corrections=CORRECTIONS | DRAWER_CORRECTIONS)
 
 
 def test_remaining_credit_loads_once_and_every_guest_is_paid_once(event, tmp_path):

@@ -29,6 +29,7 @@ from mesh.payments.views.night.provisional import find_finality
 from mesh.payments.views.night.scope import find_scope, select_night
 from mesh.payments.views.register.day import CashierTotal
 from mesh.payments.views.register.z_report import z_report_lines, z_report_title
+from mesh.payments.views.reports.drawers import NO_DRAWERS, ShiftKey
 from mesh.payments.views.reports.journals import JournalSource, build_journals
 from mesh.payments.views.reports.labels import product_title, register_labels
 from mesh.payments.views.sales.takings import sum_takings
@@ -95,9 +96,14 @@ def cashiers_page(visit: Visit) -> Page:
     with visit.replica() as replica:
         scope = find_scope(replica.holdings.views, period.scope.night)
         payouts = sum_replacement_payouts(HeldCases(replica.holdings), scope, sales.cashier_names)
-    return Page(
-        "cashiers.html", night=night, periods=sales.periods, period=period, cashiers=rows, payouts=payouts, **totals
-    )
+    kept = [
+        (drawer, cash)
+        for drawer in sorted(period.drawers, key=lambda drawer: drawer.difference_minor or 0)
+        for cash in sales.drawers.kept.get(ShiftKey.of_drawer(drawer), ())
+        if cash.amount_minor > 0
+    ]
+    tables = {"cashiers": rows, "payouts": payouts, "kept": kept}
+    return Page("cashiers.html", night=night, periods=sales.periods, period=period, **tables, **totals)
 
 
 @routes.page("/sales/giveaways")
@@ -124,12 +130,14 @@ def z_reports_page(visit: Visit) -> Page:
     night, search, sales = visit.query.get("night", ""), visit.query.get("search", "").strip(), _read_sales(visit)
     period, _ = sales.select(night)
     labels = register_labels({register.serial: register for register, _ in sales.index.shifts(None)}.values())
-    # A register that was restored from a backup may have signed one Z number twice.
-    differences = {
-        (int(one.serial), one.z, one.counted_minor): one.difference_minor for one in sales.periods[""].drawers
-    }
+    differences = {key: drawer.difference_minor for key, drawer in sales.drawers.by_key().items()}
     rows = [
-        (labels[register.serial], register, shift, differences.get((register.serial, shift.z, shift.counted_minor)))
+        (
+            labels[register.serial],
+            register,
+            shift,
+            differences.get(ShiftKey(register.serial, shift.z, shift.counted_minor)),
+        )
         for register, shift in sales.index.shifts(period.scope.night)
         if matches_search(search, labels[register.serial], *sales.bars.history(register.name))
     ]
@@ -146,13 +154,21 @@ def z_report_page(visit: Visit) -> Page:
         if register is None:
             raise LocalError("this register is unknown. Choose one from the list of Z reports")
         validated = () if isinstance(replica.sales, Progress) else replica.sales.index.with_valid_sales()
+        drawers = NO_DRAWERS if isinstance(replica.sales, Progress) else replica.sales.drawers
         source = JournalSource.of_holdings("the office", replica.holdings, validated)
         logs = build_journals(source, register.name, hour_of=lambda time_ms: "")
     for journal in logs.journals:
         days = [daily for daily in journal.days if str(daily.signed.z if daily.signed else 0) == z]
         if days and journal.register.serial == register.serial:
             heading = journal.heading(logs.cashiers, format_local_minute)
-            reports = [(daily.ties_out, list(z_report_lines(daily.day, heading, logs.currency))) for daily in days]
+            reports = [
+                (
+                    daily.ties_out,
+                    drawers.z_report_notes(ShiftKey.of_day(register.serial, daily.day), logs.currency.format),
+                    list(z_report_lines(daily.day, heading, logs.currency)),
+                )
+                for daily in days
+            ]
             return Page("z_report.html", title=z_report_title(days[0].day), journal=journal, reports=reports)
     raise LocalError(f"{register.name} has no such shift among its trusted entries. See the list of Z reports")
 

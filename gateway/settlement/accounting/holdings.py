@@ -113,17 +113,21 @@ class LedgerHoldings:
                     self.views.heartbeats.fold(batch)
 
     def fold_tickets(self, tickets: TicketsView) -> set[bytes]:
-        """After :meth:`fold_closes`, add managers' entries and ticket loads. Return tap ids known to be committed."""
+        """After :meth:`fold_closes`, add managers' entries, kept top-ups and ticket loads.
+
+        Return the tap ids that are known to be committed, if the event has tickets.
+        """
         logs = self._logs.by_id.values()
         for log in (log for log in logs if log.lane is Lane.CONTROL and Role.MANAGER in log.certificate.roles):
             for batch in self.batches(log.log_id, 1, ENTRY_SEQ_MAX):
                 self.views.fold_control(batch, log.genesis)
-        if not tickets.is_used:
-            return set()
         written = set[bytes]()
         till_logs = (log for log in logs if log.lane is Lane.MONEY and Role.TILL in log.certificate.roles)
         for log in till_logs:
             for batch in self.batches(log.log_id, 1, ENTRY_SEQ_MAX):
+                self.views.kept_top_ups.fold(batch)
+                if not tickets.is_used:
+                    continue
                 tickets.fold_loads(batch)
                 with suppress(PeerError):
                     written.update(decode_tap(entry[BODY]).tap_id for entry in batch.fields if entry[KIND] == Kind.TAP)

@@ -10,10 +10,13 @@ from gateway.settlement.accounting.ledger import OPTIONAL_ACCOUNTS, Account
 from gateway.settlement.accounting.overview import LedgerOverview
 from gateway.settlement.accounting.results import LedgerTotals, MissingTaps, PostedConflict, VoucherSale
 from gateway.settlement.accounting.venue_ledger import VenueLedger
+from gateway.settlement.checkpoint import ServiceHoldings
 from gateway.settlement.reports.takings_report import manager_adjustment_fields, total_sales_fields
 from mesh.core.certificate import DeviceCertificate
 from mesh.limits import ENTRY_SEQ_MAX
 from mesh.payments.entries.rules import RULES_LATEST
+from mesh.payments.views.night.report_json import report_fields
+from mesh.payments.views.reports.drawers import read_drawers
 from mesh.payments.views.wristbands.losses import REASON_TEXTS
 from mesh.payments.views.wristbands.number import wristband_number
 from mesh.payments.views.wristbands.risk import Risk, assess_event
@@ -49,6 +52,12 @@ def ledger_report(ledger: VenueLedger) -> dict[str, object]:
         **_anomalies_section(ledger, overview),
         **_devices_section(overview),
     }
+
+
+def ledger_report_with_drawers(holdings: ServiceHoldings) -> dict[str, object]:
+    """Add the night report's drawers, which take more than the ledger's own rows to compute."""
+    drawers = [report_fields(shift.drawer) for shift in read_drawers(holdings).shifts]
+    return {**ledger_report(holdings.ledger), "drawers": drawers}
 
 
 def total_risk(ledger: VenueLedger, totals: LedgerTotals, conflicts: Iterable[PostedConflict]) -> Risk:

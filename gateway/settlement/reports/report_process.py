@@ -8,9 +8,9 @@ from pathlib import Path
 
 import trio
 
+from gateway.settlement.checkpoint import open_ledger_holdings
 from gateway.settlement.child_process import run_module
-from gateway.settlement.opening import locate_ledger
-from gateway.settlement.reports.report import ledger_report
+from gateway.settlement.reports.report import ledger_report_with_drawers
 from mesh.errors import TapmeshError
 from mesh.shell.identity.keys import read_device_certificates
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
@@ -41,8 +41,9 @@ class LedgerReporter:
 def _main(directory: Path) -> None:
     freeze_loaded_objects()
     try:
-        with locate_ledger(directory, read_device_certificates(directory)[0]).read() as ledger:
-            sys.stdout.write(json.dumps(ledger_report(ledger)) + "\n")
+        root, certificate = read_device_certificates(directory)
+        with open_ledger_holdings(directory, certificate, root) as holdings:
+            sys.stdout.write(json.dumps(ledger_report_with_drawers(holdings)) + "\n")
     except (TapmeshError, OSError) as error:
         sys.exit(str(error))
 

@@ -32,6 +32,7 @@ from mesh.payments.formatting.table import format_section, format_table, join_se
 from mesh.payments.service.status_text import format_duration
 from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.register.sales import format_plain_amount
+from mesh.payments.views.reports.drawers import NO_DRAWERS, Drawers
 from mesh.payments.views.reports.labels import CREDITS_TITLE, register_labels
 from mesh.payments.views.sales.takings import Takings
 from mesh.payments.views.wristbands.number import wristband_number
@@ -41,7 +42,9 @@ _BALANCES_SHOWN: Final = 5
 _NO_CONTACTS: Final[Mapping[int, int]] = MappingProxyType({})
 
 
-def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] = _NO_CONTACTS) -> Iterator[str]:
+def format_ledger(
+    ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] = _NO_CONTACTS, drawers: Drawers = NO_DRAWERS
+) -> Iterator[str]:
     """Yield the report's lines: totals and warnings first, then the details. `contacts` is from `read_contacts`."""
     overview, config, takings = ledger.reports.overview(), ledger.document(), ledger.reports.takings()
     totals, conflicts = ledger.totals(), ledger.reports.conflicts(ENTRY_SEQ_MAX)
@@ -65,7 +68,7 @@ def format_ledger(ledger: VenueLedger, now_ms: int, contacts: Mapping[int, int] 
         ),
         format_section("Owed to each bar", _owed_lines(takings, money)),
         deposit_lines(takings, money),
-        drawer_lines(takings, money),
+        drawer_lines(takings, drawers, money),
         adjustment_lines(takings, money, ledger.reports.cashier_names()),
         format_section("Largest wristband balances", _balance_lines(ledger, money)),
         format_section("Double spends", incidents.case_lines(conflicts, money)),

@@ -176,9 +176,7 @@ def adjustment_lines(report: TakingsReport, money: MoneyFormat, names: Mapping[i
         for name, _, one in _adjusted(report)
     ]
     return join_sections(
-        format_section(
-            "Missing taps and corrections, included in the totals but in no drawer", table("Bar or till", adjusted)
-        ),
+        format_section("Missing taps and corrections, included in the totals", table("Bar or till", adjusted)),
         format_section("Card refunds still due for voided top-ups", format_amounts("Till", due_rows, money)),
         format_section("Voided top-ups, already deducted from the top-ups", table("Till and cashier", void_rows)),
         format_section("Credits without receipt", table("Till, cashier and reason", credit_rows)),

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.unfinished_top_ups import (
     LogPosition,
@@ -30,14 +31,21 @@ class CashChange(NamedTuple):
 
 def kept_cash(views: DeviceViews, serial: int) -> Iterator[CashChange]:
     """Yield the changes to a till's expected cash."""
+    for _, changes in kept_cash_by_top_up(views, serial):
+        yield from changes
+
+
+def kept_cash_by_top_up(views: DeviceViews, serial: int) -> Iterator[tuple[KeptTopUp, list[CashChange]]]:
+    """Yield each answer that changes a till's expected cash, with its changes."""
     for top_up in kept_top_ups(views, serial).values():
         if top_up.kept is None or top_up.cash_position is None:
             continue
+        answer = CashChange(top_up.cash_position, top_up.kept.cash_minor)
         ending = _find_ending(views, top_up)
         if ending is not None:
-            yield CashChange(ending, -top_up.kept.cash_minor)
-        if ending is not None or _is_due_to_guest(views, top_up):
-            yield CashChange(top_up.cash_position, top_up.kept.cash_minor)
+            yield top_up.kept, [answer, CashChange(ending, -answer.amount_minor)]
+        elif is_due_to_guest(views, top_up):
+            yield top_up.kept, [answer]
 
 
 def _find_ending(views: DeviceViews, top_up: UnfinishedTopUp) -> LogPosition | None:
@@ -49,7 +57,7 @@ def _find_ending(views: DeviceViews, top_up: UnfinishedTopUp) -> LogPosition | N
     return min((ending for ending in endings if views.trust.author(ending.log_id) == top_up.till.serial), default=None)
 
 
-def _is_due_to_guest(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
+def is_due_to_guest(views: DeviceViews, top_up: UnfinishedTopUp) -> bool:
     """Return False if a manager has rejected the top-up, or has charged its cash to the till in another way."""
     if not is_unposted(views.tickets, top_up):
         return False

@@ -99,7 +99,7 @@ def test_office_sees_expected_counted_and_difference_of_each_shift(office):
         [1, 67_000, 63_000, -4000, None],
         [None, 10_000, None, None, -53_900],
     ]
-    _, counted, current, (note,) = section(format_ledger(office.ledger, 0), "Drawer counts")
+    _, counted, current, (note,) = section(office.run(settlement, "show", "--dir", office.directory), "Drawer counts")
     assert counted == ["Bar", "Z 1", "100.00", "670.00", "630.00", "-40.00"]
     assert current == ["Bar", "Open", "100.00", "100.00", "not yet"]
     assert note.startswith("Bar, open shift: opening difference -539.00")
