@@ -36,13 +36,14 @@ class TotalsPreview:
     def rows(self) -> Iterator[tuple[str, int, int, int]]:
         """Yield a label, the amounts expected and received, and their difference."""
         check = self.journal.totals
+        expected = check.expected_with_kept
         rows = [
-            ("Cash", check.expected.cash_minor, self.received.cash_minor),
-            ("Card payments", check.expected.card_minor, self.received.card_minor),
+            ("Cash", expected.cash_minor, self.received.cash_minor),
+            ("Card payments", expected.card_minor, self.received.card_minor),
         ]
-        if check.unverified_minor:
-            rows.append(("Top-ups that no till recorded", check.unverified_minor, 0))
-        rows.append(("Total", sum(check.expected) + check.unverified_minor, sum(self.received)))
+        if check.unknown_method_minor:
+            rows.append(("Top-ups that no till recorded", check.unknown_method_minor, 0))
+        rows.append(("Total", sum(expected) + check.unknown_method_minor, sum(self.received)))
         for label, expected_minor, received_minor in rows:
             yield label, expected_minor, received_minor, received_minor - expected_minor
 

@@ -13,7 +13,7 @@ from functools import partial
 from gateway.settlement.accounting.takings import PlacedAdjustment, TakingsReport, local_date
 from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.draft import Heading, JournalDraft, JournalEntry, due_to, is_item, sum_balances
-from gateway.settlement.journal.totals import TotalsCheck, cash_and_card, post_totals
+from gateway.settlement.journal.totals import TotalsCheck, cash_and_card, post_totals, sum_kept_payments
 from gateway.settlement.journal.traders import TraderEntries
 from gateway.settlement.reports.sellers import Sellers
 from gateway.settlement.reports.summary import ClosingSummary, is_plain_load, replica_summary
@@ -170,6 +170,7 @@ class _Builder:
             recorded=recorded,
             expected=cash_and_card(self._draft),
             unverified_minor=unverified_minor,
+            kept=sum_kept_payments(self._holdings, self._sellers),
             is_proven_by_counts=is_all_counted and is_even and not has_lost_device,
         )
         if check.stated is None:

@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 
+from gateway.office.totals import TotalsPreview
 from gateway.settlement.journal.accounts import Account
 from gateway.settlement.journal.reading import read_journal
 from gateway.settlement.journal.text import balance_tables, journal_verdict, result_minor
@@ -19,7 +20,6 @@ from mesh.payments.entries.end import EndBody, UnfinishedTap
 from mesh.payments.entries.kept_top_up import KeptTopUp
 from mesh.payments.entries.manager_adjustment import Reason
 from mesh.payments.entries.night_mark import NightEvent
-from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.entries.takings import CashAndCard, ReceivedTakings
 from mesh.payments.entries.till import TillAction
 from mesh.payments.service.night import open_holdings
@@ -35,7 +35,7 @@ from tests.support.night.closing import tapmesh
 from tests.support.office import running_office
 from tests.support.register.money_log import RegisterLog
 from tests.support.settlement.hledger import hledger_balances
-from tests.support.settlement.trader_event import BEER, CASH, CUP_BACK, TraderEvent
+from tests.support.settlement.trader_event import BEER, CARD, CASH, CUP_BACK, TraderEvent
 from tests.support.wording import Figure
 
 
@@ -82,9 +82,9 @@ class CashEvent(TraderEvent):
         self.end()
         self.decide()
 
-    def keep(self, amount=20_00, rounding=0):
-        torn = UnfinishedTap(bytes(16), Operation.TOP_UP, amount, self.guest.card)
-        self.till.log.append(Kind.KEPT_TOP_UP, KeptTopUp(torn, PaymentMethod.CASH, rounding).encode())
+    def keep(self, amount=20_00, rounding=0, method=CASH, tap_id=bytes(16)):
+        torn = UnfinishedTap(tap_id, Operation.TOP_UP, amount, self.guest.card)
+        self.till.log.append(Kind.KEPT_TOP_UP, KeptTopUp(torn, method, rounding).encode())
 
     def lose_replacement(self):
         dead, bar = self.bars
@@ -118,6 +118,33 @@ def test_kept_cash_is_cash_or_a_shortage(event, short):
     event.end_with_torn_top_up(counted=220_00 - short)
     assert event.money() == (220_00 - short, 0, 0, short)
     assert event.journal().totals.is_needed == bool(short)
+
+
+@pytest.mark.parametrize("is_decided", [False, True])
+def test_totals_expect_kept_payments_as_the_drawers_do(event, is_decided):
+    event.keep(45_00)  # Nothing was paid.
+    event.keep(18_00, method=CARD, tap_id=b"1" * 16)
+    event.drawer.count(200_00)
+    event.end()
+    if is_decided:
+        event.decide()
+    assert list(TotalsPreview(event.journal(), CashAndCard(200_00, 18_00)).rows()) == [
+        ("Cash", 245_00, 200_00, -45_00),
+        ("Card payments", 18_00, 18_00, 0),
+        ("Total", 263_00, 218_00, -45_00),
+    ]
+    event.enter(200_00, 18_00)
+    assert event.money() == (200_00, 18_00, 0 if is_decided else -63_00, 45_00)
+
+
+@pytest.mark.parametrize("reason", ["rejected", pytest.param("trader", marks=pytest.mark.full)])
+def test_totals_expect_no_payment_that_was_rejected_or_is_a_traders(event, reason):
+    event.keep()
+    if reason == "rejected":
+        event.decide(Verdict.REJECT)
+    else:
+        event.run("assign", "Anna", "Till")
+    assert event.journal().totals.kept.total == CashAndCard(0, 0)
 
 
 def test_kept_cash_is_expected_as_rounded(event):
