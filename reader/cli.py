@@ -5,16 +5,20 @@ from __future__ import annotations
 import sys
 from dataclasses import replace
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Final, Literal
 
 import click
 
-from mesh.commands.options import FILE, dir_option, json_option
-from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER
+from mesh.commands.options import DIRECTORY, FILE, dir_option, interface_option, json_option
+from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, echo
 from mesh.commands.running import run_interruptible
+from mesh.core.join_code import parse_code
+from mesh.payments.service.laptop import register_options, upright_address
 from mesh.payments.service.program import EndpointType, ProgramOptions, device_options
 from mesh.shell.net.network import Endpoint
+from mesh.shell.system.browser import open_in_browser
 from mesh.shell.system.garbage_collector import importing_without_collection
 from mesh.shell.system.output import Output
 from reader.cli_options import CardTerminalType
@@ -28,6 +32,7 @@ DEVICE_HELP: Final = (
 )
 TEXTS_HELP: Final = "Language of the page, receipts and reports: de, fr, or a translation file (.po or .toml)."
 
+_device_option: Final = click.option("--device", "device_path", help=f"{DEVICE_HELP[:-1]} [default: detected].")
 keep_field_option: Final = click.option(
     "--keep-field/--no-keep-field",
     default=True,
@@ -43,8 +48,12 @@ def reader() -> None:
 
 @reader.command()
 @device_options
-@click.option("--device", "device_path", default="usb", show_default=True, help=DEVICE_HELP)
-@click.option("--detect-device", is_flag=True, help="If no NFC reader is configured, use whichever is plugged in.")
+@_device_option
+@click.option(
+    "--detect-device",
+    is_flag=True,
+    help="With --wait-for-device, and if no NFC reader is configured: raise no alarm until one has been found.",
+)
 @click.option(
     "--wait-for-device/--no-wait-for-device",
     default=False,
@@ -59,6 +68,7 @@ def reader() -> None:
     flag_value=SCREEN_PORT,
     help=f"Serve the register's web page to this machine's browser [port: {SCREEN_PORT}].",
 )
+@click.option("--browser/--no-browser", help="With --screen: open the page, upright, in this machine's browser.")
 @click.option("--tablets", type=EndpointType(), help="With --screen: also serve tablets at this local address.")
 @click.option("--card-terminal", type=CardTerminalType(), help="Caisse-AP card terminal, or 'by hand' if standalone.")
 @click.option("--printer", help="Receipt printer: HOST:PORT, or a device file such as /dev/usb/lp0.")
@@ -66,7 +76,7 @@ def reader() -> None:
 @click.option("--view", "fills_terminal", is_flag=True, help="Show a full-screen view in this terminal.")
 def run(  # noqa: PLR0913 - one for each option
     options: ProgramOptions,
-    device_path: str,
+    device_path: str | None,
     screen_port: int | None,
     tablets: Endpoint | None,
     card_terminal: Endpoint | Literal["by hand"] | None,
@@ -74,6 +84,7 @@ def run(  # noqa: PLR0913 - one for each option
     texts: str | None,
     *,
     fills_terminal: bool,
+    browser: bool,
     detect_device: bool,
     wait_for_device: bool,
     keep_field: bool,
@@ -98,14 +109,55 @@ def run(  # noqa: PLR0913 - one for each option
         from reader.program.run import run_reader  # noqa: PLC0415
 
     require_screen_for_tablets(tablets, screen_port)
-    equipment = EquipmentOptions(card_terminal, printer, device_path != "none", wait_for_device, keep_field)
+    equipment = EquipmentOptions(
+        card_terminal, printer, device_path != "none", wait_for_device, keep_field, remembers_antenna=detect_device
+    )
     translator = ENGLISH if texts is None else load_translator(texts, options.directory)
     screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=translator)
+    if browser:
+        screens = replace(screens, opened=partial(_open_page, options))
     options = replace(options, program="reader", own_catalogue=translator.own_catalogue)
-    is_default = click.get_current_context().get_parameter_source("device_path") is click.core.ParameterSource.DEFAULT
-    run_reader(
-        options, None if detect_device and is_default else device_path, screens, equipment, Output(options.as_json)
-    )
+    run_reader(options, device_path, screens, equipment, Output(options.as_json))
+
+
+def _open_page(options: ProgramOptions, address: str) -> None:
+    address = upright_address(address)
+    if not options.as_json:
+        echo("The register is open. If no browser shows it, use this address on this computer:")
+        echo(f"  {address}")
+        echo("Keep this window open. To start the register again, repeat the same command.")
+        echo(f"Its sales are stored in {options.directory}")
+    open_in_browser(address)
+
+
+@reader.command("open", context_settings={"ignore_unknown_options": True})
+@click.argument("words", metavar="CODE...", nargs=-1, required=True, type=click.UNPROCESSED)
+@click.option("--dir", "directory", type=DIRECTORY, help="Device directory [default: one for each code, in your home].")
+@click.option("--at", type=EndpointType(), help="Address of the office, if mDNS does not find it.")
+@interface_option
+@click.pass_context
+def open_command(
+    context: click.Context, words: tuple[str, ...], directory: Path | None, at: Endpoint | None, interface: str | None
+) -> None:
+    """Use this laptop as the register that the join code CODE is for.
+
+    The first time, this enrols the laptop, so the office must be running on the same network. Afterwards the same
+    command works without the office, from any directory. It detects the NFC reader, and opens the register in the
+    browser. The options of 'tapmesh reader run' may follow the code.
+
+    \b
+    Examples:
+      tapmesh reader open 6APD5-JFDCC-90NR6-D7GJ1-358BN
+    """
+    from reader.program.laptop import enrol_once  # noqa: PLC0415
+
+    groups = list(takewhile(lambda word: not word.startswith("--"), words))
+    directory = enrol_once(parse_code(" ".join(groups)), directory, at, interface)
+    arguments = [f"--dir={directory}", *register_options(SCREEN_PORT), "--browser", *words[len(groups) :]]
+    if interface is not None:
+        arguments.append(f"--interface={interface}")
+    with run.make_context("run", arguments, parent=context.parent) as run_context:
+        run.invoke(run_context)
 
 
 @reader.command("texts")
@@ -131,9 +183,9 @@ def print_texts(as_po: bool, source: str | None) -> None:
 
 @reader.command()
 @dir_option
-@click.option("--device", "device_path", default="usb", show_default=True, help=DEVICE_HELP)
+@_device_option
 @json_option
-def warm(directory: Path, device_path: str, as_json: bool) -> None:
+def warm(directory: Path, device_path: str | None, as_json: bool) -> None:
     """Check that a reader is ready to sell, and time a dry run.
 
     Exercises the stores, keys, venue configuration and NFC reader, and runs complete taps with in-memory wristbands. No
@@ -141,12 +193,14 @@ def warm(directory: Path, device_path: str, as_json: bool) -> None:
     """
     from reader.chips.radio import LazyRadio  # noqa: PLC0415
     from reader.program.app import check_readiness  # noqa: PLC0415
+    from reader.program.detection import open_reader  # noqa: PLC0415
 
-    run_interruptible(partial(check_readiness, directory, LazyRadio(device_path), Output(as_json)))
+    radio = LazyRadio(device_path or (lambda: open_reader(None, directory)[1]))
+    run_interruptible(partial(check_readiness, directory, radio, Output(as_json)))
 
 
 @reader.command("hardware-test")
-@click.option("--device", "device_path", default="usb", show_default=True, help=DEVICE_HELP)
+@_device_option
 @click.option(
     "--wristbands", type=click.IntRange(1, 100), default=1, show_default=True, help="Samples to test in turn."
 )
@@ -158,7 +212,9 @@ def warm(directory: Path, device_path: str, as_json: bool) -> None:
 )
 @click.option("--report", type=FILE, help="File for the report [default: hardware-test-DATE-TIME.json].")
 @click.option("--json", "as_json", is_flag=True, help="Print events as JSON lines.")
-def hardware_test(device_path: str, wristbands: int, pulls: int | None, report: Path | None, as_json: bool) -> None:
+def hardware_test(
+    device_path: str | None, wristbands: int, pulls: int | None, report: Path | None, as_json: bool
+) -> None:
     """Test an NFC reader with blank sample wristbands.
 
     Runs top-ups, sales and torn taps in a throwaway event, without and with keys, and then resets each wristband. It
@@ -169,7 +225,7 @@ def hardware_test(device_path: str, wristbands: int, pulls: int | None, report: 
 
     \b
     Examples:
-      tapmesh reader hardware-test --device pcsc
+      tapmesh reader hardware-test
       tapmesh reader hardware-test --device tty:USB0:pn532 --wristbands 10
     """
     from reader.hardware_test.procedure import run_hardware_test  # noqa: PLC0415

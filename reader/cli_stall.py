@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import os
-import threading
-import webbrowser
 from collections.abc import Mapping
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -24,6 +20,7 @@ from mesh.payments.views.config.seller import SELLER_OPTIONS
 from mesh.payments.views.config.settings import settings_in
 from mesh.shell.identity.keys import load_identity
 from mesh.shell.net.network import Endpoint
+from mesh.shell.system.browser import open_in_browser
 from mesh.shell.system.output import Json, Output
 from reader.cli import DEVICE_HELP, SCREEN_PORT, TEXTS_HELP, keep_field_option
 from reader.cli_options import CardTerminalType
@@ -126,7 +123,7 @@ def open_command(
     from reader.program.equipment import EquipmentOptions  # noqa: PLC0415
     from reader.program.run import run_reader  # noqa: PLC0415
 
-    greet = partial(_greet, directory, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
+    greet = partial(_greet, load_identity(directory).certificate.name, drawer_is_open(directory), browser)
 
     def opened(address: str) -> None:
         save_settings(directory, settings_text)  # Saved only now that they are known to work.
@@ -199,10 +196,8 @@ def _is_relevant(event: str, fields: Mapping[str, Json]) -> bool:
     return event not in {"ready", "screen", "loaded"} and (event != "warm" or fields["obstacle"] is not None)
 
 
-def _greet(directory: Path, name: str, has_open_drawer: bool, browser: bool, address: str) -> None:
+def _greet(name: str, has_open_drawer: bool, browser: bool, address: str) -> None:
     """Print first steps and launch the browser, once the page is available."""
-    from reader.screen.page_server import LAUNCH_FILE  # noqa: PLC0415
-
     echo(f"{name} is open. Use this address in a browser on this machine:")
     echo(f"  {address}")
     if has_open_drawer:
@@ -212,15 +207,4 @@ def _greet(directory: Path, name: str, has_open_drawer: bool, browser: bool, add
     echo("At closing time, count it again and enter the total:  count 82.50")
     echo("The count closes the night. Ctrl-C only stops this program.")
     if browser:
-        # Pass the launch file because the URL contains the access key and other users can see command lines. Use a
-        # thread because some browsers block until their window is closed.
-        page = (directory / LAUNCH_FILE).absolute().as_uri()
-        threading.Thread(target=_browse, args=(page,), daemon=True).start()
-
-
-def _browse(page: str) -> None:
-    """Open the page, unless the default is a text-mode browser, which would capture the register's input."""
-    with suppress(webbrowser.Error):
-        controller = webbrowser.get()
-        if os.environ.get("BROWSER") or type(controller) is not webbrowser.GenericBrowser:
-            controller.open(page)
+        open_in_browser(address)

@@ -7,7 +7,9 @@ import hashlib
 import os
 import shutil
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from functools import lru_cache
+from pathlib import Path
 
 import pytest
 from hypothesis import Phase, settings
@@ -39,6 +41,8 @@ for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
 
 # No test's event becomes the default of the user, or of another test.
 os.environ["XDG_STATE_HOME"] = os.devnull
+# A register without --device finds none of this machine's serial ports and USB devices.
+os.environ["TAPMESH_HARDWARE_ROOT"] = os.devnull
 
 
 def pytest_sessionstart() -> None:
@@ -66,6 +70,13 @@ def _cache_password_hashes() -> Iterator[None]:
         patch.setattr(argon2id, "kdf", lru_cache(argon2id.kdf))
         patch.setattr(hashlib, "scrypt", lru_cache(hashlib.scrypt))
         yield
+
+
+@pytest.fixture
+def stack(tmp_path: Path) -> Iterator[ExitStack]:
+    """It depends on `tmp_path`, so that programs stop before their directories are removed."""
+    with ExitStack() as stack:
+        yield stack
 
 
 @pytest.fixture(scope="module")

@@ -14,6 +14,7 @@ from gateway.office.child import run_child, wait_until_unlocked
 from gateway.office.progress import describe_failure
 from mesh.errors import TapmeshError
 from mesh.office.hosted import LEDGER_DIRECTORY, REGISTER_DIRECTORY, HostedState, read_hosted_state
+from mesh.payments.service.laptop import has_had_reader, register_options
 from mesh.shell.net.network import Endpoint, NetworkSettings
 
 SCREEN_PORT: Final = 7479
@@ -33,6 +34,11 @@ class HostedProgram:
     """The address of the ledger or of the register's page, while it is being served."""
     failure: str | None = None
     nfc_problem: str | None = None
+    """Why the register has no NFC reader now. That is an alarm only if it :attr:`has_had_reader`."""
+    has_had_reader: bool = False
+
+    def __post_init__(self) -> None:
+        self._check_for_reader()
 
     @property
     def state(self) -> HostedState:
@@ -43,6 +49,7 @@ class HostedProgram:
             return HostedState.DAMAGED
 
     def observe(self, event: dict[str, Any]) -> None:
+        self._check_for_reader()
         match event:
             case {"event": "ready", "port": port}:
                 self.port = port
@@ -56,6 +63,9 @@ class HostedProgram:
                 self.nfc_problem = event.get("reason")
             case _:
                 pass
+
+    def _check_for_reader(self) -> None:
+        self.has_had_reader = self.has_had_reader or has_had_reader(self.directory)
 
 
 class Hosting:
@@ -103,8 +113,7 @@ class Hosting:
     async def _register_command(self) -> list[str]:
         with trio.move_on_after(LEDGER_WAIT_S):
             await _wait_until(lambda: self.ledger.port or self.ledger.state is not HostedState.ENABLED)
-        screen = f"--screen={await _choose_screen_port()}"
-        return ["reader", "run", "--detect-device", "--wait-for-device", screen, *self._network_options(self.ledger)]
+        return ["reader", "run", *register_options(SCREEN_PORT), *self._network_options(self.ledger)]
 
     def _network_options(self, neighbour: HostedProgram) -> list[str]:
         options = [f"--peer={peer}" for peer in (*self._network.peers, *self._addresses(neighbour))]
@@ -122,12 +131,3 @@ class Hosting:
 async def _wait_until(condition: Callable[[], object]) -> None:
     while not condition():  # noqa: ASYNC110  # Other threads and processes change the files.
         await trio.sleep(POLL_S)
-
-
-async def _choose_screen_port() -> int:
-    try:
-        (listener,) = await trio.open_tcp_listeners(SCREEN_PORT, host=LOOPBACK)
-    except OSError:
-        return 0
-    await listener.aclose()
-    return SCREEN_PORT

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import select
+import termios
 import threading
 import time
 import tty
@@ -12,9 +13,11 @@ from pathlib import Path
 from typing import Final
 
 from mesh.bench.pn532 import ACK, EXTENDED, PREAMBLE, Transport
-from reader.chips.opening import FASTEST_BAUD, transfer_s
+from reader.chips.opening import FASTEST_BAUD, FIRST_BAUD, transfer_s
 
 _UNPLUG_CHECK_S: Final = 0.05
+_SET_SERIAL_BAUD_RATE: Final = b"\xd4\x10"
+_RATES: Final = (9_600, 19_200, 38_400, 57_600, 115_200, 230_400, 460_800, 921_600)
 
 
 class PtyBoard:
@@ -22,6 +25,8 @@ class PtyBoard:
 
     def __init__(self, path: Path, baud: int = FASTEST_BAUD) -> None:
         self.path, self.baud, self.board = path, baud, Transport(wait_until=_sleep_until)
+        self.rate = FIRST_BAUD
+        """The only baud rate that the board hears. It has a power supply of its own, so unplugging changes nothing."""
         self._thread: threading.Thread | None = None
 
     def plug_in(self) -> None:
@@ -59,6 +64,10 @@ class PtyBoard:
         os.close(slave)
 
     def _respond(self, master: int, frame: bytes) -> None:
+        if termios.tcgetattr(master)[5] != getattr(termios, f"B{self.rate}"):
+            return
+        if frame[5:7] == _SET_SERIAL_BAUD_RATE:
+            self.rate = _RATES[frame[7]]
         received_s = time.monotonic() + transfer_s(len(frame), self.baud)
         self._send(master, ACK, received_s)
         response = self.board.execute(frame, received_s + transfer_s(len(ACK), self.baud))

@@ -44,7 +44,7 @@ _BUILT_IN_CHECKS: Final[tuple[DoctorCheck, ...]] = (
 
 @click.command()
 @dir_option
-@click.option("--device", "device_path", help="NFC reader to check [default: from the settings, else usb].")
+@click.option("--device", "device_path", help="NFC reader to check [default: from the settings, else detected].")
 @click.option("--no-network", is_flag=True, help="Skip the network checks.")
 @click.option("--json", "in_json", is_flag=True, help="Print one JSON object.")
 @click.argument("command", nargs=-1, metavar="[-- PROGRAM [OPTIONS]]")

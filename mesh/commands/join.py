@@ -17,6 +17,7 @@ from mesh.core.kinds import Role
 from mesh.payments.formats.programs import program_for
 from mesh.payments.formatting.labels import describe_device, format_entries
 from mesh.payments.join.client import join_venue
+from mesh.payments.service.laptop import READER_OPTIONS
 from mesh.payments.service.program import EndpointType
 from mesh.shell.identity.pkcs11_uri import parse_token_uri
 from mesh.shell.net.network import Endpoint
@@ -45,7 +46,8 @@ def join(
     First start 'tapmesh venue welcome' at the office, on the same network. Private keys are generated on this device
     and never leave it. If enrolment is interrupted, run the same command again to resume.
 
-    On a board, 'sudo tapmesh board setup CODE' also starts the programs.
+    On a board, 'sudo tapmesh board setup CODE' also starts the programs. On a laptop, 'tapmesh reader open CODE'
+    also starts its register, and needs no root.
 
     \b
     Examples:
@@ -69,4 +71,6 @@ def suggest_program(roles: frozenset[Role], directory: Path, *, has_zone: bool) 
     """Return the command line that puts a device's roles to use. Capitals mark what the operator fills in."""
     program = program_for(roles)
     options = " --listen 0.0.0.0:7443" if program == "settlement" else "" if has_zone else " --zone ZONE"
+    if program == "reader":
+        options += f" {' '.join(READER_OPTIONS)} --screen --browser"
     return f"tapmesh {program} run --dir {shlex.quote(str(directory))}{options}"

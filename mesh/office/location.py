@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from mesh.payments.service.settings import STATE_VARIABLE
+from mesh.payments.service.settings import state_directory
 from mesh.shell.system.files import replace_advisory_file
 
 _MANAGER: Final = "manager"
@@ -51,4 +51,4 @@ def last_venue() -> Path | None:
 
 def _state_file() -> Path:
     """Raises `RuntimeError` if the user has no home directory."""
-    return Path(os.environ.get(STATE_VARIABLE) or Path.home() / ".local/state", "tapmesh", "last-venue")
+    return state_directory() / "last-venue"

@@ -1,39 +1,34 @@
-"""Find the NFC reader that is plugged into a board.
+"""Find the NFC reader that is plugged into a board or a laptop, by opening each candidate.
 
-USB and PC/SC readers identify themselves. A serial PN532 must be asked, so only ports that nothing else claims get a
-request, which has no line feed and therefore makes no printer print.
+USB and PC/SC readers identify themselves. A serial PN532 must be asked, so only adapters that nothing else claims get
+requests, and ever less often while they fail. The requests have no line feed, and therefore make no printer print.
 """
 
 from __future__ import annotations
 
-import os
 import re
-import termios
-from collections.abc import Collection, Iterator
-from contextlib import ExitStack, suppress
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from ctypes.util import find_library
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-import serial
 from nfc.clf.device import usb_device_map
 
-from mesh.shell.system.process import user_id, user_name
+from mesh.shell.system.device_files import restore_port_on_failure
 from reader.board.machine import BoardError, Machine
 from reader.board.pi_uart import PiBoot
-from reader.chips.link import BadDevicePath
-from reader.chips.opening import FIRST_BAUD
+from reader.board.serial_ports import SerialPort, list_usb_ports, ports_in_use
+from reader.chips.link import BadDevicePath, HardwareAntenna
+from reader.chips.pcsc import NEEDS_LINUX
 from reader.chips.profile import NoReaderDevice
 from reader.chips.radio import NO_DEVICE, open_hardware
 
-RESPONSE_S_MAX: Final = 2.0
-"""On a Raspberry Pi, the first bytes from a USB serial adapter can take a second."""
-_ATTEMPTS: Final = 2
-_GET_FIRMWARE_VERSION: Final = bytes(10) + bytes.fromhex("0000ff02fed4022a00")
-_IS_PN532: Final = bytes.fromhex("0000ff06fad50332")
-_VERSION_TAIL_BYTES: Final = 5
-_GENERIC_ADAPTER: Final = re.compile(r"1a86|CH34|CP210|FTDI|Prolific|PN532", re.IGNORECASE)
+BACKOFF_S_MIN: Final = 2.0
+BACKOFF_S_MAX: Final = 60.0
 _PCSC_READER: Final = re.compile(r"072f:....|054c:0dc[89]")
 """USB ids of ACS readers and of the Sony RC-S300."""
 _PI_UART: Final = re.compile(r"tty:(/dev/(tty)?)?(AMA|S|serial)\d.*")
@@ -62,35 +57,121 @@ def check_path(machine: Machine, path: str) -> None:
         pass
 
 
+@dataclass(frozen=True, slots=True)
+class _PortFailure:
+    problem: str
+    plugged_ns: int
+    backoff_s: float
+    retry_s: float
+
+
+class ReaderDetector:
+    """Opens the first NFC reader that answers the service user. The port of `printer` is left alone.
+
+    Without `tries_usb_first`, PC/SC comes first, and a USB reader's path names its model, so that it can be saved.
+    """
+
+    def __init__(
+        self,
+        machine: Machine,
+        printer: str | None,
+        *,
+        tries_usb_first: bool = False,
+        monotonic_s: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._machine = machine
+        self._printer = printer
+        self._tries_usb_first = tries_usb_first
+        self._monotonic_s = monotonic_s
+        self._failures: dict[Path, _PortFailure] = {}
+        self.problems: list[str] = []
+        """Why each device that is plugged in was of no use in the latest attempt."""
+
+    def open(self) -> tuple[str, HardwareAntenna]:
+        """Return a reader's path and its antenna, or raise :class:`NoReaderDevice` with every candidate's problem.
+
+        The reader stays open, because some firmware opens only once each time that it is plugged in.
+        """
+        self.problems = []
+        if found := self._open_usb() or self._open_serial():
+            return found
+        summary = "no NFC reader was found" if self.problems else "no NFC reader was found: plug it in"
+        notes = self.problems if sys.platform == "linux" else [*self.problems, NEEDS_LINUX]
+        sentences = (note[0].upper() + note[1:] for note in notes)
+        raise NoReaderDevice(". ".join((summary, *sentences)), is_opening=True)
+
+    def _open_usb(self) -> tuple[str, HardwareAntenna] | None:
+        for path, is_plugged_in in self._usb_candidates():
+            if path == "pcsc" and (packages := _missing_packages(self._machine, path)):
+                self.problems.append(f"the NFC reader on USB needs: sudo apt-get install {' '.join(packages)}")
+                continue
+            try:
+                with self._machine.as_service_user():
+                    return path, open_hardware(path)
+            except NoReaderDevice as error:
+                if is_plugged_in:
+                    self.problems.append(error.problem)
+        return None
+
+    def _usb_candidates(self) -> Iterator[tuple[str, bool]]:
+        """Yield each path to try, and whether Linux lists such a reader. If not, its failure explains nothing."""
+        usb_ids = _usb_ids(self._machine)
+        known = [usb_id for ids in usb_device_map if (usb_id := "{:04x}:{:04x}".format(*ids)) in usb_ids]
+        has_pcsc_reader = any(map(_PCSC_READER.fullmatch, usb_ids))
+        is_real = self._machine.root == Path("/")  # libusb and pcscd know no other root.
+        if self._tries_usb_first and (known or is_real):
+            yield "usb", bool(known)
+        if has_pcsc_reader or (is_real and self._machine.has_program("pcscd")):
+            yield "pcsc", has_pcsc_reader
+        if not self._tries_usb_first:
+            yield from ((f"usb:{usb_id}", True) for usb_id in known)
+
+    def _open_serial(self) -> tuple[str, HardwareAntenna] | None:
+        earlier, self._failures = self._failures, {}  # This forgets the ports that were unplugged.
+        for port in self._serial_candidates():
+            path, plugged_ns = f"tty:{port.path}:pn532", _plugged_ns(port.path)
+            if not port.is_adapter:
+                self.problems.append(
+                    f"the port of {port.product} was not tried, because that is no known serial adapter. If it is the "
+                    f"NFC reader, name it with '--device {path}' or in device.toml"
+                )
+                continue
+            failure = earlier.get(port.path)
+            if failure is None or failure.plugged_ns != plugged_ns:
+                failure = _PortFailure("", plugged_ns, backoff_s=0, retry_s=0)
+            if self._monotonic_s() >= failure.retry_s:
+                try:
+                    return path, self._open_port(port.path, path)
+                except NoReaderDevice as error:
+                    backoff_s = min(max(2 * failure.backoff_s, BACKOFF_S_MIN), BACKOFF_S_MAX)
+                    failure = _PortFailure(error.problem, plugged_ns, backoff_s, self._monotonic_s() + backoff_s)
+            self._failures[port.path] = failure
+            self.problems.append(failure.problem)
+        return None
+
+    def _serial_candidates(self) -> list[SerialPort]:
+        machine, ports = self._machine, list_usb_ports(self._machine)
+        if (pi := _read_pi(machine)) is not None and machine.path(pi.header_port).exists():
+            ports.insert(0, SerialPort(machine.path(pi.header_port)))
+        printer = machine.path(self._printer).resolve() if self._printer else None
+        return [port for port in ports if port.path.resolve() != printer]
+
+    def _open_port(self, port: Path, path: str) -> HardwareAntenna:
+        if port.resolve() in ports_in_use(self._machine):
+            raise NoReaderDevice(f"the port {port} was not tried, because another program or the console is using it")
+        with self._machine.as_service_user(), restore_port_on_failure(port):
+            return open_hardware(path)
+
+
 def detect(machine: Machine, printer: str | None) -> Detection:
-    """Return the first NFC reader that answers the service user. The port of `printer` is left alone."""
-    usb_ids, problems = _usb_ids(machine), []
-    has_pcsc_reader = any(map(_PCSC_READER.fullmatch, usb_ids))
-    known = (f"{vendor:04x}:{product:04x}" for vendor, product in usb_device_map)
-    paths = ["pcsc"] if has_pcsc_reader or machine.has_program("pcscd") else []
-    for path in (*paths, *(f"usb:{usb_id}" for usb_id in known if usb_id in usb_ids)):
-        if packages := _missing_packages(machine, path):
-            problems.append(f"The NFC reader on USB needs: sudo apt-get install {' '.join(packages)}")
-            continue
-        try:
-            with machine.as_service_user():
-                open_hardware(path).close()
-        except NoReaderDevice as error:
-            if path != "pcsc" or has_pcsc_reader:
-                problems.append(f"{path}: {error.problem.replace('--device', '--nfc')}")
-        else:
-            return Detection(path)
-    if not any(_serial_ports(machine, ())):  # A waiting register asks every second, so spare it the scan of /proc.
-        return Detection(None, tuple(problems))
-    taken = _ports_in_use(machine) | ({machine.path(printer).resolve()} if printer else set())
-    for port in _serial_ports(machine, taken):
-        with machine.as_service_user():
-            if _answers_as_pn532(port):
-                return Detection(f"tty:{port}:pn532")
-            if port.exists() and not os.access(port, os.R_OK | os.W_OK, effective_ids=True):
-                remedy = f"run 'sudo adduser {user_name(user_id())} dialout', then log in again"
-                problems.append(f"Permission denied for {port}. If that is the NFC reader, {remedy}")
-    return Detection(None, tuple(problems))
+    """Return the path of a board's NFC reader, for `tapmesh board setup` to save."""
+    detector = ReaderDetector(machine, printer)
+    try:
+        path, antenna = detector.open()
+    except NoReaderDevice:
+        return Detection(None, tuple(problem.replace("--device", "--nfc") for problem in detector.problems))
+    antenna.close()
+    return Detection(path)
 
 
 def uart_advice(machine: Machine, path: str | None) -> list[str]:
@@ -122,47 +203,9 @@ def _read_pi(machine: Machine) -> PiBoot | None:
     return PiBoot(model, boot, machine.read(f"{boot}/config.txt"), machine.read(f"{boot}/cmdline.txt"))
 
 
-def _ports_in_use(machine: Machine) -> set[Path]:
-    """Return the kernel's consoles, and whatever any process has open under /dev."""
-    taken = {machine.path(f"/dev/{name}") for name in machine.read("/sys/class/tty/console/active").split()}
-    for process in machine.path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # The process has ended.
-            for descriptor in (process / "fd").iterdir():
-                with suppress(OSError):
-                    taken.add(descriptor.readlink())
-    return taken
-
-
-def _serial_ports(machine: Machine, taken: Collection[Path]) -> Iterator[Path]:
-    """Yield the ports that may have a PN532, by a name that survives a reboot if there is one."""
-    by_id, by_socket = (
-        {link.resolve(): link for link in sorted(machine.path(f"/dev/serial/{kind}").glob("*"))}
-        for kind in ("by-id", "by-path")
-    )
-    pi = _read_pi(machine)
-    if pi is not None and (header := machine.path(pi.header_port)).exists() and header.resolve() not in taken:
-        yield header
-    adapters = {path.resolve(): path for path in sorted(machine.path("/dev").glob("ttyUSB*"))}
-    # Cheap adapters have no serial number, so two of a kind compete for one link in by-id.
-    stable = by_id if adapters.keys() <= by_id.keys() else by_socket
-    for port, path in adapters.items():
-        if port not in taken and (port not in by_id or _GENERIC_ADAPTER.search(by_id[port].name)):
-            yield stable.get(port, path)
-
-
-def _answers_as_pn532(port: Path) -> bool:
-    """Ask for the firmware version, and restore the port's settings afterwards."""
-    with suppress(OSError, termios.error), ExitStack() as stack:
-        descriptor = os.open(port, os.O_RDWR | os.O_NOCTTY | os.O_NONBLOCK)
-        stack.callback(os.close, descriptor)
-        settings = termios.tcgetattr(descriptor)
-        line = stack.enter_context(
-            serial.Serial(str(port), FIRST_BAUD, timeout=RESPONSE_S_MAX, write_timeout=RESPONSE_S_MAX, exclusive=True)
-        )
-        stack.callback(termios.tcsetattr, descriptor, termios.TCSANOW, settings)
-        for _ in range(_ATTEMPTS):
-            line.write(_GET_FIRMWARE_VERSION)
-            if line.read_until(_IS_PN532).endswith(_IS_PN532):
-                line.read(_VERSION_TAIL_BYTES)
-                return True
-    return False
+def _plugged_ns(port: Path) -> int:
+    """Return a time that changes when a port is plugged in again or gets other permissions, or 0 if it is unknown."""
+    if port.is_absolute():  # A COM port is not a file.
+        with suppress(OSError):
+            return port.stat().st_ctime_ns
+    return 0

@@ -186,12 +186,12 @@ class _Setup:
         machine, device = self._machine, self._device
         if "zone" in self._changes:
             self._require_effective({"zone": self._changes["zone"]})  # Joining may have set one.
-        if roles & SELLING:
-            self._choose_nfc_reader()
-        if "interface" in self._changes:
-            self._saved = plan.apply_changes(self._saved, {"listen": None})  # Derived from the interface below.
         # A reader that sells without a screen is not restarted just to get one.
         wants_screen = self._has_kiosk or not machine.unit_state(program_unit).is_running
+        if roles & SELLING:
+            self._choose_nfc_reader(program_unit)
+        if "interface" in self._changes:
+            self._saved = plan.apply_changes(self._saved, {"listen": None})  # Derived from the interface below.
         defaults = plan.default_settings(roles, self._settings, wants_screen=wants_screen)
         self._saved = plan.apply_changes(self._saved, defaults)
         if self._settings != device.effective_settings(device.saved_settings()):
@@ -199,11 +199,14 @@ class _Setup:
         machine.write(BOARD_SETTINGS, plan.render_settings(self._saved))
         kiosk.choose(machine, wanted=self._has_kiosk)
 
-    def _choose_nfc_reader(self) -> None:
+    def _choose_nfc_reader(self, program_unit: str) -> None:
         machine, settings = self._machine, self._settings
         path, problems = _text(settings, "device"), tuple[str, ...]()
         if path is None or self._request.detects_nfc:
             found = nfc.detect(machine, _text(settings, "printer"))
+            if path is None and found.problems and machine.unit_state(program_unit).is_running:
+                machine.stop([program_unit])  # It detects readers too, and may have opened this one.
+                found = nfc.detect(machine, _text(settings, "printer"))
             path, problems = found.path or path, found.problems
             self._saved = plan.apply_changes(self._saved, {"device": path})
         if path is None:

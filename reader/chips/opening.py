@@ -2,7 +2,7 @@
 
 Two programs can open one serial port, and they share its baud rate, so ports are opened exclusively. nfcpy starts at
 115200 baud, switches the board to the fastest rate available and restores it on close. A killed process leaves the
-board at the faster rate, so it may have to be reset first.
+board at the faster rate, so it may have to be reset first. A line that fails at the faster rate stays at 115200 baud.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ import usb1
 from mesh.shell.system.device_files import TerminalError
 from reader.chips.link import BadDevicePath
 from reader.chips.profile import NoReaderDevice
+from reader.chips.slow_ports import read_slow_ports, remember_slow_port
 
 FIRST_BAUD: Final = 115_200
 FASTEST_BAUD: Final = 921_600
@@ -54,7 +55,9 @@ DRIVER_ERRORS: Final = (
     ValueError,
 )
 """Exceptions from nfcpy that indicate a fault in the reader rather than in the chip."""
-_ABSOLUTE_PORT: Final = re.compile(r"tty:(?P<port>/.+?)(?::(?P<driver>\w+))?")
+_RESETS_MAX: Final = 2
+"""One for a board that was left at another rate, and one for a line that then fails at the fast rate."""
+_ABSOLUTE_PORT: Final = re.compile(r"tty:(?P<port>/.+?|COM\d+)(?::(?P<driver>\w+))?")
 _BUSY: Final = frozenset({errno.EBUSY, errno.EAGAIN})
 _FORBIDDEN: Final = frozenset({errno.EACCES, errno.EPERM})
 
@@ -120,40 +123,68 @@ def _open_serial(path: str) -> Any:
 
 
 def _init_driver(name: str, port: str) -> Any:
-    transport = open_exclusive_tty(os.path.realpath(port))  # nfcpy picks its Raspberry Pi workarounds by this name.
-    init = importlib.import_module(f"nfc.clf.{name}").init
+    # nfcpy picks its Raspberry Pi workarounds by the kernel's name.
+    transport = open_exclusive_tty(os.path.realpath(port) if port.startswith("/") else port)
     try:
-        try:
-            return init(transport)
-        except DRIVER_ERRORS:
-            if name != "pn532" or not _reset_baud_rate(transport):
-                raise
-            return init(transport)
+        if name == "pn532":
+            return _init_pn532(transport, port)
+        return importlib.import_module(f"nfc.clf.{name}").init(transport)
     except BaseException:
         transport.close()
         raise
 
 
-def open_exclusive_tty(port: str) -> Any:
-    """Return an nfcpy serial transport that keeps an exclusive lock on `port`, even across baud rate changes."""
-    transport = nfc.clf.transport.TTY()
-    transport.tty = serial.Serial(port, FIRST_BAUD, timeout=SERIAL_TIMEOUT_S, exclusive=True)
-    with suppress(ValueError, NotImplementedError):  # Not every driver has this mode.
-        transport.tty.set_low_latency_mode(True)  # Otherwise an FTDI adapter delays each response by up to 16 ms.
+def _init_pn532(transport: _ExclusiveTty, port: str) -> Any:
+    transport.is_slow = port in read_slow_ports()
+    for _reset in range(_RESETS_MAX):
+        try:
+            return nfc.clf.pn532.init(transport)
+        except DRIVER_ERRORS as error:
+            failed_baud = transport.baudrate
+            transport.is_slow |= failed_baud > FIRST_BAUD
+            if _reset_baud_rate(transport):
+                continue
+            if failed_baud == FIRST_BAUD:
+                raise
+            remember_slow_port(port)
+            raise NoReaderDevice(
+                f"the NFC reader at {port} stopped responding at {failed_baud:,} baud: unplug it, and plug it in "
+                f"again. It will then stay at {FIRST_BAUD:,} baud",
+                is_opening=True,
+            ) from error
+    return nfc.clf.pn532.init(transport)
 
-    def change_speed(port: str, baudrate: int) -> None:
-        transport.tty.flush()  # The board switches only after it has received the last byte at the old rate.
-        transport.tty.baudrate = baudrate
 
-    def close() -> None:
-        tty, transport.tty = transport.tty, None
+class _ExclusiveTty(nfc.clf.transport.TTY):  # type: ignore[misc]
+    """An nfcpy serial transport that keeps an exclusive lock on its port, even across baud rate changes."""
+
+    def __init__(self, port: str) -> None:
+        self.is_slow = False
+        """True to keep nfcpy from raising the baud rate."""
+        self.tty: Any = serial.Serial(port, FIRST_BAUD, timeout=SERIAL_TIMEOUT_S, exclusive=True)
+        with suppress(ValueError, NotImplementedError, AttributeError):  # Not every driver and system has this mode.
+            self.tty.set_low_latency_mode(True)  # Otherwise an FTDI adapter delays each response by up to 16 ms.
+
+    @property
+    def port(self) -> str:
+        """nfcpy has no option for the rate: it asks `stty` what this path accepts, so a slow line gives it none."""
+        return f"{super().port}/slow" if self.is_slow else str(super().port)
+
+    def open(self, port: str, baudrate: int) -> None:
+        self.tty.flush()  # The board switches only after it has received the last byte at the old rate.
+        self.tty.baudrate = baudrate
+
+    def close(self) -> None:
+        tty, self.tty = self.tty, None
         if tty is not None:
             with suppress(*DRIVER_ERRORS):  # nfcpy's own method would fail here and leave an unplugged port open.
                 tty.flushOutput()
             tty.close()
 
-    transport.open, transport.close = change_speed, close
-    return transport
+
+def open_exclusive_tty(port: str) -> Any:
+    """Return an nfcpy serial transport that keeps an exclusive lock on `port`."""
+    return _ExclusiveTty(port)
 
 
 def transfer_s(byte_count: int, baud: int) -> float:
@@ -169,6 +200,7 @@ def _reset_baud_rate(transport: Any) -> bool:
         with suppress(*DRIVER_ERRORS):
             board.send_ack()
             time.sleep(ABORT_WAIT_S)
+            board.get_firmware_version()  # The next request has a byte that is a command to a printer.
             board.set_serial_baudrate(FIRST_BAUD)
             return True
     return False
@@ -177,10 +209,7 @@ def _reset_baud_rate(transport: Any) -> bool:
 def _explain_usb_error(code: int | None, error: Exception) -> str:
     match code:
         case errno.ENOENT:
-            return (
-                "no NFC reader is available on USB, because libusb is missing: run 'apt-get install libusb-1.0-0'. A "
-                f"reader on a serial adapter needs no library: plug it in, and use '--device {EXAMPLE_SERIAL_PATH}'"
-            )
+            return "no NFC reader is available on USB, because libusb is missing: run 'apt-get install libusb-1.0-0'"
         case _ if code in _BUSY:
             return (
                 f"the NFC reader is in use by a kernel driver or another program: run '{setup_command()}' to disable "
@@ -193,10 +222,7 @@ def _explain_usb_error(code: int | None, error: Exception) -> str:
             )
         case _:
             detail = "" if code == errno.ENODEV else f" ({error})"
-            return (
-                f"no NFC reader found on USB{detail}: plug it in. Serial readers are not detected automatically: use "
-                f"'--device {EXAMPLE_SERIAL_PATH}'. For an ACR1252U, ACR1552U or RC-S300, use '--device pcsc'"
-            )
+            return f"no NFC reader found on USB{detail}: plug it in, or unplug and reconnect it"
 
 
 def _explain_serial_error(path: str, code: int | None, error: Exception) -> str:
@@ -218,7 +244,7 @@ def _explain_serial_error(path: str, code: int | None, error: Exception) -> str:
         case _:
             return (
                 f"no NFC reader responds at {port} ({error}): reconnect it, and check that its switches are set to "
-                "UART (HSU)"
+                "UART (HSU) and that its TX goes to the adapter's RX"
             )
 
 

@@ -40,6 +40,7 @@ _BEEPS: Final = (
     "the NFC reader beeps before a payment is written, so guests will pull away too early",
     "set ifdDriverOptions to 0x0001 in /etc/libccid_Info.plist, then run 'systemctl restart pcscd'",
 )
+NEEDS_LINUX: Final = "NFC readers on PC/SC, such as the ACR1252U, need Linux"
 _VIRTUAL: Final = (
     "this is a virtual reader that accepts cards from the network",
     "use it for testing only, and remove the package vsmartcard-vpcd afterwards",
@@ -186,7 +187,7 @@ class PcscAntenna:
 def _claim(reader: str) -> Iterator[None]:
     """Reserve a reader with an abstract socket. pcscd would let two registers compete for each wristband."""
     if sys.platform != "linux":
-        raise NoReaderDevice("NFC readers on PC/SC need Linux")
+        raise NoReaderDevice(NEEDS_LINUX)
     with socket.socket(socket.AF_UNIX) as claim:
         try:
             claim.bind(f"\0tapmesh-pcsc-{hashlib.sha256(reader.encode(errors='replace')).hexdigest()}")
@@ -196,6 +197,8 @@ def _claim(reader: str) -> Iterator[None]:
 
 
 def _explain(error: Exception) -> str:
+    if sys.platform != "linux":
+        return NEEDS_LINUX
     if isinstance(error, OSError):
         return "no NFC reader is available through PC/SC, because pcsc-lite is missing: run 'apt-get install pcscd'"
     if not isinstance(error, PcscError):

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import errno
 import re
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -129,9 +130,7 @@ class Radio:
         if sak == TYPE_2_SAK:
             line = self._pn532 or ChipChannel(self._frontend, is_type_2=True)
             return ChipLink(found.uid, True, partial(self._exchange_type_2, line), is_present)
-        raise ChipRefused(
-            _("this wristband cannot be used: its chip type is not supported (SAK {sak})").format(sak=f"{sak:02x}")
-        )
+        raise ChipRefused(_("this is not an event wristband"))
 
     def _is_present(self, found: DetectedChip) -> bool:
         again = self.poll()
@@ -204,8 +203,8 @@ class LazyRadio:
     By then the process has locked its device directory, so a duplicate process cannot disturb a running reader.
     """
 
-    def __init__(self, path: str | Callable[[], str]) -> None:
-        """`path` may be a function that looks for the reader."""
+    def __init__(self, path: str | Callable[[], str | Antenna]) -> None:
+        """`path` may be a function that looks for the reader, and returns its path or its open antenna."""
         self._path = path
         self._radio: Antenna | None = None
         self._was_ever_empty = False
@@ -217,7 +216,8 @@ class LazyRadio:
 
     def poll(self, *, keep_field: bool = False) -> DetectedChip | None:
         if self._radio is None:
-            self._radio = open_radio(self._path() if callable(self._path) else self._path)
+            reader = self._path() if callable(self._path) else self._path
+            self._radio = open_radio(reader) if isinstance(reader, str) else reader
         try:
             found = self._radio.poll(keep_field=keep_field)
         except NoReaderDevice:
@@ -294,7 +294,7 @@ def _udp_port(path: str) -> int:
 
 def _check_line(baud: int) -> tuple[tuple[str, str], ...]:
     """Return a warning and its remedy if a PN532's serial line is slower than it could be."""
-    if baud >= FASTEST_BAUD:
+    if baud >= FASTEST_BAUD or sys.platform != "linux":  # Elsewhere, nfcpy never raises the rate.
         return ()
     extra_ms = 1000 * (transfer_s(SALE_BYTES, baud) - transfer_s(SALE_BYTES, FASTEST_BAUD))
     problem = f"the serial line is slow: {baud:,} baud adds up to {extra_ms:.0f} ms to a tap"

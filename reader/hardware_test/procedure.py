@@ -16,10 +16,11 @@ from mesh.shell.system.output import Output
 from mesh.shell.system.runtime import first_error
 from reader.chips.link import BadDevicePath, HardwareAntenna
 from reader.chips.profile import ChipRefused, DetectedChip
-from reader.chips.radio import NO_DEVICE, open_hardware
+from reader.chips.radio import NO_DEVICE
 from reader.hardware_test.report import Report, SampleResult, Step, Verdict
 from reader.hardware_test.sample import WAIT_S, Sample, StepFailed, identify, is_fresh, is_from_test, reset, wait_for
 from reader.hardware_test.scenarios import POLLING_MODES, Scenario
+from reader.program.detection import open_reader
 
 CLEANUP_WAIT_S: Final = 3.0
 _SUMMARIES: Final = {
@@ -33,15 +34,16 @@ class NotASample(LocalError):
     """The wristband is in use, so it was not changed."""
 
 
-def run_hardware_test(device_path: str, path: Path | None, count: int, pulls: int, output: Output) -> Verdict:
+def run_hardware_test(device_path: str | None, path: Path | None, count: int, pulls: int, output: Output) -> Verdict:
     """Test `count` wristbands and write the report to `path`. Raises `LocalError` if the test cannot begin."""
     now = datetime.now(UTC)
     path = path or Path(f"hardware-test-{now:%Y%m%d-%H%M%S}.json")
     require_absent(path)
     require_creatable(path)
     if device_path == NO_DEVICE:
-        raise BadDevicePath("the hardware test needs an NFC reader: name it with --device, such as '--device pcsc'")
-    with closing(open_hardware(device_path)) as antenna:
+        raise BadDevicePath("the hardware test needs an NFC reader: plug it in, and leave out '--device none'")
+    device_path, antenna = open_reader(device_path)
+    with closing(antenna):
         warnings = [f"{text}: {remedy}" for text, remedy in antenna.warnings]
         if "PN532" in antenna.model and pulls < POLLING_MODES:
             warnings.append(f"not both ways of polling are tried: run the test with --pulls {POLLING_MODES} as well")

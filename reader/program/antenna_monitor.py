@@ -25,7 +25,13 @@ class AntennaMonitor:
         self._antenna, self._runtime = antenna, runtime
         self.problem: str | None = None
         """The cause and remedy while the antenna is lost. Nobody else may use the antenna then."""
+        self.is_optional: Callable[[], bool] = lambda: False
+        """Returns True while a laptop's register has never had an NFC reader. Its absence is then no alarm."""
         self._lost = trio.Event()
+
+    @property
+    def is_alarm(self) -> bool:
+        return self.problem is not None and not self.is_optional()
 
     def report_loss(self, error: NoReaderDevice) -> None:
         # A tap may have been interrupted, so whether anything was charged is not known here.
@@ -53,8 +59,10 @@ class AntennaMonitor:
     def alerts(self) -> list[Alert]:
         if self.problem is None:
             return []
+        if not self.is_alarm:
+            return [Alert("nfc", "no NFC reader has been attached yet, so only other payments work", self.problem)]
         text = "the NFC reader is disconnected, so wristbands cannot be used here. Other payments still work"
         return [Alert("nfc", text, self.problem, blocking=True)]
 
     def faults(self) -> list[Fault]:
-        return [] if self.problem is None else [Fault(FaultCode.NFC_READER_LOST)]
+        return [Fault(FaultCode.NFC_READER_LOST)] if self.is_alarm else []

@@ -88,7 +88,13 @@ class ScreenOptions:
 
 
 async def serve(
-    program: Program, radio: Antenna, screens: ScreenOptions, equipment: EquipmentOptions, stale_orders: Sequence[str]
+    program: Program,
+    radio: Antenna,
+    screens: ScreenOptions,
+    equipment: EquipmentOptions,
+    stale_orders: Sequence[str],
+    *,
+    is_antenna_optional: Callable[[], bool] = lambda: False,
 ) -> None:
     """Process orders and taps until the reader is told to quit, then log the shutdown."""
     device = program.device
@@ -122,6 +128,7 @@ async def serve(
     recovery = await open_recovery(device, journal.receipt)
     app.tap_loop.follow(recovery)
     app.tap_loop.keeps_field = equipment.keeps_field
+    app.tap_loop.antenna_monitor.is_optional = is_antenna_optional
     with app.gc_pauses:
         async with trio.open_nursery() as nursery:
             await app.start_screens(nursery, screens)
@@ -204,16 +211,20 @@ class _ReaderApp:
             printer.on_error, printer.on_report_error = self.displays.show_rejection, self._input.show_reply
 
     def _abilities(self) -> Abilities:
-        is_antenna_lost = self.tap_loop.antenna_monitor.problem is not None
-        abilities = self._equipment.abilities(self._identity.roles, self._venue, is_antenna_lost=is_antenna_lost)
-        return replace(abilities, torn_intents=lambda: self.tap_loop.machine.torn_intents)
+        antenna = self.tap_loop.antenna_monitor
+        abilities = self._equipment.abilities(self._identity.roles, self._venue, is_antenna_lost=antenna.is_alarm)
+        has_antenna = abilities.has_antenna and antenna.problem is None
+        return replace(abilities, has_antenna=has_antenna, torn_intents=lambda: self.tap_loop.machine.torn_intents)
 
     def _on_antenna_changed(self, problem: str | None) -> None:
         if problem is None:
             text = _("The NFC reader is working again.")
             self.displays.show_reply(notice_reply("nfc_restored", _("NOTICE"), text))
         else:
-            line = f"WARNING: {problem}. Other payments still work, and wristbands resume automatically."
+            if self.tap_loop.antenna_monitor.is_alarm:
+                line = f"WARNING: {problem}. Other payments still work, and wristbands resume automatically."
+            else:
+                line = f"NOTICE: {problem}. Until then, this register takes other payments."
             self._program.emit("nfc_lost", line, reason=problem)
             self._live.refresh()
 

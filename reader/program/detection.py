@@ -1,12 +1,20 @@
-"""`reader run --detect-device`: open whichever NFC reader is plugged in."""
+"""Open the configured NFC reader, or else whichever one is plugged in."""
 
 from __future__ import annotations
 
-import sys
+import os
 from contextlib import AbstractContextManager, nullcontext
+from pathlib import Path
+from typing import Final
 
+from mesh.payments.service.settings import machine_file, read_settings
 from reader.board.machine import Machine
-from reader.chips.profile import NoReaderDevice
+from reader.board.nfc import ReaderDetector
+from reader.chips.link import HardwareAntenna
+from reader.chips.radio import open_hardware
+
+ROOT_VARIABLE: Final = "TAPMESH_HARDWARE_ROOT"
+"""A directory whose dev and sys are searched instead of the real ones, so that tests touch no hardware."""
 
 
 class OwnComputer(Machine):
@@ -16,13 +24,19 @@ class OwnComputer(Machine):
         return nullcontext()
 
 
-def detect_reader(printer: str | None) -> str:
-    """Return the path of the NFC reader, or raise :class:`NoReaderDevice`."""
-    if sys.platform != "linux":
-        return "pcsc"  # macOS and Windows have it built in.
-    from reader.board.nfc import detect  # noqa: PLC0415 - it needs Linux
+def create_detector(printer: str | None) -> ReaderDetector:
+    """Return a detector for this computer, which leaves the port of `printer` alone."""
+    computer = OwnComputer(lambda line: None, Path(os.environ.get(ROOT_VARIABLE) or "/"))
+    return ReaderDetector(computer, printer, tries_usb_first=True)
 
-    found = detect(OwnComputer(say=lambda line: None), printer)
-    if found.path is None:
-        raise NoReaderDevice("; ".join(found.problems) or "no NFC reader was found: plug it in", is_opening=True)
-    return found.path
+
+def configured_printer(directory: Path | None = None) -> str | None:
+    """Return the printer of the device in `directory`, or else this machine's."""
+    return read_settings(directory or machine_file().parent).text("printer")
+
+
+def open_reader(path: str | None, directory: Path | None = None) -> tuple[str, HardwareAntenna]:
+    """Return the path and the antenna of a reader, which is detected if `path` is None. Raises `NoReaderDevice`."""
+    if path is not None:
+        return path, open_hardware(path)
+    return create_detector(configured_printer(directory)).open()

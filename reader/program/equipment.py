@@ -33,6 +33,8 @@ class EquipmentOptions:
     waits_for_antenna: bool = False
     """True to start even if the NFC reader is missing."""
     keeps_field: bool = True
+    remembers_antenna: bool = False
+    """True to record that an NFC reader was opened. Until then, the lack of a detected one is no alarm."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,15 +7,16 @@ from functools import partial
 
 import mesh.shell.net.discovery  # noqa: F401  (loading it on first use could delay a tap)
 from mesh.payments.running.device import Device
+from mesh.payments.service.laptop import has_had_reader, remember_reader
 from mesh.payments.service.program import Program, ProgramOptions, run_program
 from mesh.shell.system.alerts import Alert
 from mesh.shell.system.output import Output
 from mesh.shell.system.standard_input import take_fifo_backlog
 from reader.chips.link import BadDevicePath
 from reader.chips.profile import Antenna, NoReaderDevice
-from reader.chips.radio import LazyRadio
+from reader.chips.radio import NO_DEVICE, LazyRadio, open_radio
 from reader.program.app import ScreenOptions, serve, warm_up
-from reader.program.detection import detect_reader
+from reader.program.detection import create_detector
 from reader.program.equipment import EquipmentOptions
 from reader.register.printer import Printer
 from reader.screen.closed_page import show_storage_failures
@@ -40,9 +41,20 @@ def run_reader(
     if screens.tablets is not None:
         check_tablets(options.directory, screens.tablets)
     stale_orders: list[str] = []
+    detector = create_detector(equipment.printer)
+    is_optional = equipment.remembers_antenna and device_path is None and not has_had_reader(options.directory)
+
+    def open_antenna() -> Antenna:
+        nonlocal is_optional
+        antenna = detector.open()[1] if device_path is None else open_radio(device_path)
+        is_optional = False
+        if equipment.remembers_antenna and device_path != NO_DEVICE:
+            remember_reader(options.directory)
+        return antenna
+
     with (
         show_storage_failures(options.directory, port, output, screens.texts, until_eof=options.until_eof) as startup,
-        closing(LazyRadio(partial(detect_reader, equipment.printer) if device_path is None else device_path)) as radio,
+        closing(LazyRadio(open_antenna)) as radio,
     ):
 
         async def prepare(device: Device, output: Output) -> None:
@@ -58,7 +70,7 @@ def run_reader(
         async def body(program: Program) -> None:
             startup.has_started = True
             program.device.alerts.add_source(lambda: [Alert("nfc", text, remedy) for text, remedy in radio.warnings])
-            await serve(program, radio, screens, equipment, stale_orders)
+            await serve(program, radio, screens, equipment, stale_orders, is_antenna_optional=lambda: is_optional)
 
         run_program(options, body, prepare=prepare, output=output)
 

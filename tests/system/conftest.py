@@ -5,19 +5,11 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
 from tests.support.network.lan import Lan, lan, unavailable_reason
 from tests.support.processes.launchers import fork_modules
-
-
-@pytest.fixture
-def stack(tmp_path: Path) -> Iterator[ExitStack]:
-    """It depends on `tmp_path`, so that programs stop before their directories are removed."""
-    with ExitStack() as stack:
-        yield stack
 
 
 @pytest.fixture

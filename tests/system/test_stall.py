@@ -69,6 +69,7 @@ class StallMachine:
             **os.environ,
             "PATH": f"{directory}/bin:{os.environ['PATH']}",
             "PYTHONPATH": str(TREE),
+            "HOME": str(directory),
             "TAPMESH_SETTINGS": str(directory / "machine.toml"),
             "BROWSER": f"{directory}/bin/browser %s",
         }
@@ -106,7 +107,7 @@ class StallMachine:
         """Follow the redirect file given to the browser, which keeps the key out of the process list."""
         assert select.select([self._browsed], [], [], DEADLINE_S)[0], "the browser was not started"
         opened = os.read(self._browsed, 4096).decode().strip()
-        assert opened == (self.directory / "here" / "crepes" / "screen.html").as_uri()
+        assert opened.startswith(self.directory.as_uri()) and "#" not in opened
         with urlopen(opened) as launched:
             address = re.search(r"http://127[^#]+", launched.read().decode())
         assert address is not None

@@ -32,8 +32,8 @@ def render_code_sheet(venue: str, fingerprint: str, codes: Sequence[tuple[Device
         f"<title>Join codes: {escape(venue)}</title>\n"
         f"<style>{_STYLE}</style>\n</head>\n<body>\n<h1>{escape(venue)}: join codes</h1>\n"
         f"<p>Venue fingerprint {escape(fingerprint)}. Each code works once, for one device. On the device, run "
-        "<b>sudo tapmesh board setup CODE</b>. Keep this page secret, and destroy it once all devices have "
-        "joined.</p>\n"
+        "the command on its slip. Keep this page secret, and destroy it once all devices have joined, except a "
+        "laptop's slip.</p>\n"
         f"<ol>\n{slips}\n</ol>\n</body>\n</html>\n"
     )
 
@@ -45,5 +45,8 @@ def _render_slip(assignment: DeviceAssignment, code: JoinCode) -> str:
     zone = f" in {assignment.zone}" if assignment.zone else ""
     groups = str(code).split("-")  # Lines of three and two groups fit a slip.
     code_html = "-<br>".join(escape("-".join(line)) for line in (groups[:3], groups[3:]))
-    name, command = escape(assignment.name), f"<small>sudo tapmesh board setup</small><code>{code_html}</code>"
-    return f"<li>{svg}<div><strong>{name}</strong>{escape(roles + zone)}{command}</div></li>"
+    commands = [("On a board", "sudo tapmesh board setup")]
+    if assignment.is_register:
+        commands.append(("On a laptop, every day", "tapmesh reader open"))
+    steps = "".join(f"<small>{where}:<br>{command}</small><code>{code_html}</code>" for where, command in commands)
+    return f"<li>{svg}<div><strong>{escape(assignment.name)}</strong>{escape(roles + zone)}{steps}</div></li>"

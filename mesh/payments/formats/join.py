@@ -60,6 +60,10 @@ class DeviceAssignment:
     roles: frozenset[Role]
     zone: str | None
 
+    @property
+    def is_register(self) -> bool:
+        return bool(self.roles & SELLING)
+
 
 @dataclass(frozen=True, slots=True)
 class JoinSheetLine:

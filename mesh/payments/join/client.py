@@ -93,16 +93,23 @@ async def join_venue(
     interface: str | None,
     report: Callable[[str], None],
     token: TokenUri | None = None,
+    must_sell: bool = False,
 ) -> JoinResult:
     """Enrol the device in `directory` with the office `at`, or one found by mDNS. Safe to retry after any failure.
 
-    With `token`, the log key is generated inside that token.
+    With `token`, the log key is generated inside that token. With `must_sell`, only a register's code is accepted.
     """
+    contacted: list[Endpoint] = []
+
+    def on_contact(endpoint: Endpoint) -> None:
+        contacted.append(endpoint)
+        report(f"Contacting the office at {endpoint}")
+
     client = JoinClient(
         code,
         device_context(),
-        exchange=lambda stream: _join(stream, code, directory, token, report),
-        on_contact=lambda endpoint: report(f"Contacting the office at {endpoint}"),
+        exchange=lambda stream: _join(stream, code, directory, token, report, must_sell=must_sell),
+        on_contact=on_contact,
     )
     try:
         result = await client.run(at, interface)
@@ -115,7 +122,15 @@ async def join_venue(
     if result is not None:
         return result
     if at is not None:
-        raise NoOffice(f"cannot connect to {at}: is {_OFFICE_COMMANDS} running there? Nothing was sent")
+        raise NoOffice(
+            f"cannot connect to {at}: is {_OFFICE_COMMANDS} running there, and does its firewall allow that port? "
+            "Nothing was sent"
+        )
+    if contacted:
+        raise NoOffice(
+            f"the office was found at {', '.join(dict.fromkeys(map(str, contacted)))}, but cannot be reached; nothing "
+            f"was sent. Allow tapmesh, or TCP port {contacted[0].port}, in the firewall of the office's computer"
+        )
     raise NoOffice(
         f"cannot find the venue's office on this network; nothing was sent. Run {_OFFICE_COMMANDS} on the office "
         "machine, and connect both machines to the same network. If that does not help, the network blocks discovery: "
@@ -128,12 +143,23 @@ def device_context() -> ssl.SSLContext:
 
 
 async def _join(
-    stream: JoinStream, code: JoinCode, directory: Path, token: TokenUri | None, report: Callable[[str], None]
+    stream: JoinStream,
+    code: JoinCode,
+    directory: Path,
+    token: TokenUri | None,
+    report: Callable[[str], None],
+    *,
+    must_sell: bool,
 ) -> JoinResult:
     venue_id = welcome_venue(stream.certificate)
     _require_no_other_venue(directory, venue_id)
     await stream.send(encode_secret(code.secret))
     assignment = parse_assignment(await stream.receive(bytes_max=JOIN_REPLY_BYTES_MAX))
+    if must_sell and not assignment.is_register:
+        raise DeviceMismatch(
+            f"this code is for {assignment.name!r}, which is not a register: use 'tapmesh join' or 'tapmesh board "
+            "setup'. Nothing was changed, and the code is still valid"
+        )
     await trio.to_thread.run_sync(_prepare_directory, directory, assignment, token)
     await stream.send(read_own_request(directory))
     data = await stream.receive(bytes_max=ENROLMENT_BYTES_MAX, timeout_s=_RESPONSE_S_MAX)

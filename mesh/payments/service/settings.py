@@ -36,7 +36,7 @@ MACHINE_FILE_VARIABLE: Final = "TAPMESH_SETTINGS"
 DIRECTORY_VARIABLE: Final = "TAPMESH_DIR"
 VENUE_VARIABLE: Final = "TAPMESH_VENUE"
 STATE_VARIABLE: Final = "XDG_STATE_HOME"
-"""Locates the file that names the event directory last used."""
+"""Locates :func:`state_directory`."""
 
 SettingValue: TypeAlias = "str | bool | list[str]"
 _FALSE_WORDS: Final = frozenset({"0", "false", "f", "no", "n", "off"})
@@ -83,7 +83,7 @@ SETTING_SPECS: Final = (
     SettingSpec("json", "as_json", SettingType.YES_NO, "print events as JSON lines"),
     SettingSpec("metrics", "metrics", SettingType.ADDRESS, "address on which to serve health checks and metrics"),
     SettingSpec("device", "device_path", SettingType.TEXT, "NFC reader, such as pcsc or tty:USB0:pn532"),
-    SettingSpec("detect_device", "detect_device", SettingType.YES_NO, "use whichever NFC reader is plugged in"),
+    SettingSpec("detect_device", "detect_device", SettingType.YES_NO, "no alarm until an NFC reader has been found"),
     SettingSpec("wait_for_device", "wait_for_device", SettingType.YES_NO, "start even if the NFC reader is missing"),
     SettingSpec("keep_field", "keep_field", SettingType.YES_NO, "keep a PN532's field on while an order waits"),
     SettingSpec("screen", "screen_port", SettingType.TEXT, "port of the reader's web page for a local browser"),
@@ -151,6 +151,11 @@ class DeviceSettings:
             else value
             for key, value in self.values.items()
         }
+
+
+def state_directory() -> Path:
+    """The directory for what this user's commands remember. Raises `RuntimeError` if the user has no home."""
+    return Path(os.environ.get(STATE_VARIABLE) or Path.home() / ".local/state", "tapmesh")
 
 
 def machine_file() -> Path:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -33,6 +34,25 @@ def set_raw_mode(descriptor: int) -> None:
     """Stop the kernel from translating newline bytes on a serial port."""
     if sys.platform != "win32" and os.isatty(descriptor):
         tty.setraw(descriptor, termios.TCSANOW)
+
+
+@contextmanager
+def restore_port_on_failure(path: Path) -> Iterator[None]:
+    """Restore a serial port's settings, such as its baud rate, if the block raises."""
+    with ExitStack() as opened, ExitStack() as undo:
+        if sys.platform != "win32":
+            with suppress(OSError, TerminalError):  # The block reports a port that cannot be opened.
+                descriptor = os.open(path, os.O_RDWR | os.O_NOCTTY | os.O_NONBLOCK)
+                opened.callback(os.close, descriptor)
+                settings = termios.tcgetattr(descriptor)
+
+                @undo.callback
+                def restore() -> None:
+                    with suppress(TerminalError):  # It has been unplugged.
+                        termios.tcsetattr(descriptor, termios.TCSANOW, settings)
+
+        yield
+        undo.pop_all()
 
 
 def discard_unsent(descriptor: int) -> None:

@@ -11,10 +11,35 @@ from dataclasses import dataclass, field
 from mesh.bench.pn532 import ACK, IN_LIST_PASSIVE_TARGET, PREAMBLE, Transport
 from mesh.bench.serial_line import PtyBoard
 
-__all__ = ["IN_LIST_PASSIVE_TARGET", "SPEEDS", "PtyBoard", "SerialBoard"]
+__all__ = ["IN_LIST_PASSIVE_TARGET", "SPEEDS", "PtyBoard", "SerialBoard", "UsbAdapter"]
 
 SET_SERIAL_BAUD_RATE = 0x10
 SPEEDS = (9_600, 19_200, 38_400, 57_600, 115_200, 230_400, 460_800, 921_600, 1_288_000)
+
+
+class UsbAdapter(PtyBoard):
+    """A PN532 that its adapter powers. The port accepts every baud rate, but the line carries none above `fastest`.
+
+    With 0, the board is wired or switched wrongly. `unheard` counts the requests that did not arrive.
+    """
+
+    def __init__(self, path, fastest=921_600):
+        super().__init__(path)
+        self.fastest, self.unheard = fastest, 0
+
+    def unplug(self):
+        super().unplug()
+        self.rate = 115_200
+
+    def replug(self):
+        self.unplug()
+        self.plug_in()
+
+    def _respond(self, master, frame):
+        if self.rate > self.fastest:
+            self.unheard += 1
+        else:
+            super()._respond(master, frame)
 
 
 @dataclass

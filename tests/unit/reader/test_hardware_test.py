@@ -88,7 +88,7 @@ def run(tmp_path, monkeypatch):
         monkeypatch.setattr(socket.socket, method, refuse)
 
     def run(bench, *options):
-        monkeypatch.setattr(procedure, "open_hardware", lambda path: bench)
+        monkeypatch.setattr(procedure, "open_reader", lambda path: (path or "usb", bench))
         (path := tmp_path / "report.json").unlink(missing_ok=True)
         arguments = ["reader", "hardware-test", "--report", str(path), *options]
         result = CliRunner().invoke(main, arguments, catch_exceptions=False)

@@ -7,15 +7,17 @@ import pytest
 from mesh.commands.join import suggest_program
 from mesh.core.kinds import Role
 
+REGISTER = "--detect-device --wait-for-device --screen --browser"
+
 
 @pytest.mark.parametrize(
     ("roles", "expected"),
     [
-        ("reader", "reader run --dir d"),
-        ("till", "reader run --dir d"),
-        ("till manager", "reader run --dir d"),
-        ("till courier", "reader run --dir d"),
-        ("till gateway", "reader run --dir d"),
+        ("reader", f"reader run --dir d {REGISTER}"),
+        ("till", f"reader run --dir d {REGISTER}"),
+        ("till manager", f"reader run --dir d {REGISTER}"),
+        ("till courier", f"reader run --dir d {REGISTER}"),
+        ("till gateway", f"reader run --dir d {REGISTER}"),
         ("gateway", "gateway run --dir d"),
         ("gateway settlement", "gateway run --dir d"),
         ("courier", "courier run --dir d"),
@@ -30,4 +32,4 @@ def test_suggestion_puts_every_role_to_use(roles, expected):
 
 def test_suggestion_quotes_the_directory_and_asks_for_a_missing_zone():
     suggestion = suggest_program(frozenset({Role.TILL}), Path("my dir"), has_zone=False)
-    assert suggestion == "tapmesh reader run --dir 'my dir' --zone ZONE"
+    assert suggestion == f"tapmesh reader run --dir 'my dir' --zone ZONE {REGISTER}"

@@ -99,6 +99,20 @@ def test_reader_that_is_plugged_in_later_is_found_by_repeating(office, board):
     assert board.settings["device"] == f"tty:{pn532.path}:pn532" and board.starts[READER] == 2
 
 
+def test_reader_that_the_running_register_has_detected_is_saved_by_repeating(office, board, stack):
+    board.tapmesh(*joining(office), code=2)
+    board.path("/dev").mkdir()
+    pn532 = PtyBoard(board.path("/dev/ttyUSB0"))
+    pn532.plug_in()
+    stack.callback(pn532.unplug)
+    descriptor = board.path("/proc/7/fd/3")
+    descriptor.parent.mkdir(parents=True)
+    descriptor.symlink_to(pn532.path.resolve())
+    board.before = lambda command: command == ("systemctl", "stop", READER) and descriptor.unlink()
+    board.tapmesh("setup")
+    assert board.settings["device"] == f"tty:{pn532.path}:pn532" and READER in board.running
+
+
 def test_right_code_works_after_another_boards_used_code(office, board, enrolled):
     before = board.files()
     assert "already used" in board.tapmesh(*enrolled[1], code=3)

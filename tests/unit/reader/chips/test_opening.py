@@ -22,14 +22,14 @@ from mesh.cli import main
 from mesh.errors import LocalError
 from mesh.payments.doctor.checks import Severity
 from reader.card import BLANK_SLOT
-from reader.chips import opening
+from reader.chips import opening, slow_ports
 from reader.chips.image import blank_image
 from reader.chips.profile import ChipLost, NoReaderDevice
 from reader.chips.radio import LazyRadio, open_radio
 from reader.chips.timing import Chip
 from reader.program.nfc_check import nfc_device
 from tests.support.hardware.radio import Memory, find
-from tests.support.hardware.serial_board import SPEEDS, SerialBoard
+from tests.support.hardware.serial_board import SPEEDS, SerialBoard, UsbAdapter
 from tests.support.wording import Effect
 
 PATH = "tty:USB0:pn532"
@@ -66,6 +66,47 @@ def test_link_to_a_pis_mini_uart_keeps_the_only_speed_that_it_has(board, monkeyp
     (tmp_path / "serial0").symlink_to(port)
     with closing(open_radio(f"tty:{tmp_path / 'serial0'}:pn532")):
         assert board.speed == speed
+
+
+def test_line_that_fails_at_the_fast_rate_works_after_replugging_even_in_another_process(tmp_path, stack, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    adapter = UsbAdapter(tmp_path / "port", fastest=FIRST_BAUD)
+    adapter.plug_in()
+    stack.callback(adapter.unplug)
+    assert "stopped responding at 921,600 baud: unplug it" in error_message(f"tty:{adapter.path}:pn532")
+    adapter.replug()
+    monkeypatch.setattr(slow_ports, "_known", set())
+    with closing(open_radio(f"tty:{adapter.path}:pn532")) as radio:
+        assert radio.poll() is None and adapter.rate == FIRST_BAUD
+        assert "115,200 baud" in radio.warnings[0][0]
+
+
+def test_line_that_carries_only_short_frames_at_the_fast_rate_falls_back_at_once(tmp_path, stack):
+    class Unreliable(UsbAdapter):
+        def _respond(self, master, frame):
+            if self.rate == FIRST_BAUD or frame[3] < 8:
+                super()._respond(master, frame)
+
+    adapter = Unreliable(tmp_path / "port")
+    adapter.rate = 460_800  # As a killed register may have left it.
+    adapter.plug_in()
+    stack.callback(adapter.unplug)
+    with closing(open_radio(f"tty:{adapter.path}:pn532")) as radio:
+        assert radio.poll() is None and adapter.rate == FIRST_BAUD
+
+
+def test_windows_port_is_opened_by_its_name(board, monkeypatch):
+    names = []
+    monkeypatch.setattr("serial.Serial", lambda name, *rest, **options: names.append(name) or board.opened(name, *rest))
+    board.set_low_latency_mode = Mock(side_effect=AttributeError)
+    with closing(open_radio("tty:COM3:pn532")) as radio:
+        assert radio.poll() is None and names == ["COM3"]
+
+
+def test_pcsc_says_that_it_needs_linux(monkeypatch):
+    monkeypatch.setattr("reader.chips.pcsc.sys", Mock(platform="darwin"))
+    monkeypatch.setattr("reader.chips.pcsc.Context", Mock(side_effect=OSError("libpcsclite.so.1")))
+    assert "need Linux" in error_message("pcsc")
 
 
 def test_serial_adapter_is_asked_for_low_latency(board):
@@ -147,7 +188,7 @@ def error_message(path: str) -> str:
         (errno.EACCES, r"denied.* 'sudo sh .*packaging/install'", r"denied.* /dev/ttyUSB0.*'sudo sh "),
         (errno.EBUSY, r"another program: run 'sudo sh .*'systemctl stop pcscd", r"'fuser -v /dev/ttyUSB0'"),
         (errno.ENOENT, r"'apt-get install libusb-1.0-0'", r"/dev/ttyUSB0 does not exist. Plug"),
-        (errno.ENODEV, r"plug it in.*'--device tty:USB0:pn532'", r"switches are set to UART"),
+        (errno.ENODEV, r"found on USB: plug it in", r"switches are set to UART"),
         (errno.EIO, r"plug it in", r"reconnect it"),
     ],
 )

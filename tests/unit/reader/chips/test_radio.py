@@ -334,7 +334,7 @@ def test_unsupported_cards_are_rejected_with_a_reason():
     transport.chip = OnAntenna(b"\x01\x02\x03\x04", 0x08, lambda command: NAK)
     found = radio.poll()
     assert found is not None
-    with pytest.raises(ChipRefused, match="SAK 08"):
+    with pytest.raises(ChipRefused, match="not an event wristband"):
         radio.activate(found)
     transport.chip = OnAntenna(b"\x02" * 7, 0x00, lambda command: None)
     found = radio.poll()

@@ -28,6 +28,14 @@ async def test_each_cause_is_announced_once_per_loss(autojump_clock, nursery):
     assert changes == ["unplugged", "missing", None, "unplugged", None]
 
 
+def test_missing_reader_is_no_alarm_while_it_is_optional():
+    monitor = AntennaMonitor(Mock(), Mock())
+    monitor.is_optional = lambda: True
+    monitor.report_loss(NoReaderDevice("plug it in"))
+    (note,) = monitor.alerts()
+    assert not monitor.faults() and not note.blocking and note.todo == "plug it in"
+
+
 def test_screen_names_the_problem_and_offers_other_payments():
     idle, sale, *_ = without_nfc_reader()
     assert idle.title == "NO NFC READER" and "sale" in idle.choices and "topup" not in idle.choices
