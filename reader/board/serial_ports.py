@@ -31,8 +31,10 @@ class SerialPort:
 
 
 def list_usb_ports(machine: Machine) -> list[SerialPort]:
-    if sys.platform == "linux":
-        return list(_list_linux_ports(machine))
+    return list(_list_linux_ports(machine)) if sys.platform == "linux" else _list_other_ports()
+
+
+def _list_other_ports() -> list[SerialPort]:
     return [
         SerialPort(Path(port.device), f"{port.description}, {port.manufacturer}, {port.vid:04x}:{port.pid:04x}")
         for port in sorted(list_ports.comports())
