@@ -32,8 +32,8 @@ def render_code_sheet(venue: str, fingerprint: str, codes: Sequence[tuple[Device
         f"<title>Join codes: {escape(venue)}</title>\n"
         f"<style>{_STYLE}</style>\n</head>\n<body>\n<h1>{escape(venue)}: join codes</h1>\n"
         f"<p>Venue fingerprint {escape(fingerprint)}. Each code works once, for one device. On the device, run "
-        "the command on its slip. Keep this page secret, and destroy it once all devices have joined, except a "
-        "laptop's slip.</p>\n"
+        "<b>the command on its slip</b>. Keep this page secret, and destroy it once all devices have joined, "
+        "except a laptop's slip.</p>\n"
         f"<ol>\n{slips}\n</ol>\n</body>\n</html>\n"
     )
 
