@@ -87,6 +87,7 @@ SETTING_SPECS: Final = (
     SettingSpec("wait_for_device", "wait_for_device", SettingType.YES_NO, "start even if the NFC reader is missing"),
     SettingSpec("keep_field", "keep_field", SettingType.YES_NO, "keep a PN532's field on while an order waits"),
     SettingSpec("screen", "screen_port", SettingType.TEXT, "port of the reader's web page for a local browser"),
+    SettingSpec("browser", "browser", SettingType.YES_NO, "open the register in the browser at startup"),
     SettingSpec("tablets", "tablets", SettingType.ADDRESS, "address on which to serve the register to tablets"),
     SettingSpec("view", "fills_terminal", SettingType.YES_NO, "show a full-screen display in the reader's terminal"),
     SettingSpec("card_terminal", "card_terminal", SettingType.TEXT, "address of the card terminal, or 'by hand'"),
