@@ -16,6 +16,7 @@ from mesh.payments.entries.case_decision import CaseAction
 from mesh.payments.entries.rules import RULES_ACCOUNTS
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.running.device import Device
 from mesh.payments.service.cases import open_cases
@@ -163,7 +164,7 @@ async def record_charge(
 ) -> ChargeDraft:
     """Charge a replaced wristband's overdraft to its replacement: the suggested amount, unless another is given."""
     async with _open_deciding_manager(venue) as (device, config):
-        amount_minor = None if amount is None else config.currency.parse(amount)
+        amount_minor = None if amount is None else parse_typed_amount(config.currency, amount)
         with open_cases(venue / MANAGER_DIRECTORY) as source:
             charge = draft_charge(source, select_wristband(source, name), config, amount_minor)
         review(charge)
@@ -189,7 +190,8 @@ async def record_top_up_credit(venue: Path, number: str, amount: str, till: str,
     """
     async with _open_deciding_manager(venue) as (device, config):
         require_decision_rules(config, RULES_ACCOUNTS)
-        certificate, amount_minor = _find_former_till(venue, device.views, till), config.currency.parse(amount)
+        certificate = _find_former_till(venue, device.views, till)
+        amount_minor = parse_typed_amount(config.currency, amount)
         if not 0 < amount_minor * max(1, count) <= AMOUNT_MINOR_MAX or amount_minor > config.caps.top_up_minor:
             cap = config.currency.format(config.caps.top_up_minor)
             raise CannotResolve(f"a top-up must be above 0 and at most {cap}. For several equal top-ups, use --count")

@@ -29,6 +29,7 @@ from mesh.payments.entries.catalogue import Catalogue, Product, decode_catalogue
 from mesh.payments.entries.staff import HASH_BYTES, SALT_BYTES, Cashier, StaffList, decode_staff, hash_pin
 from mesh.payments.entries.stock import Delivery
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.remedies import DeliverStock, Refusal, UseNewestRules, advise
 from mesh.payments.running.device import require_edit_quota
@@ -308,7 +309,7 @@ async def make_vouchers(venue: Path, count: int, face_value: str) -> VoucherBatc
             "this event predates voucher support, so its registers have no voucher key; no file was written. See "
             "'tapmesh venue edit --allow-ntag', which creates the key"
         )
-    value_minor = document.currency.parse(face_value)
+    value_minor = parse_typed_amount(document.currency, face_value)
     first = secrets.randbelow(10**SERIAL_DIGITS - count + 1)
     numbers = tuple(make_voucher_number(key, value_minor, first + offset) for offset in range(count))
     return VoucherBatch(numbers, value_minor, document.currency)

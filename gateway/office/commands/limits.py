@@ -17,6 +17,7 @@ from mesh.office.planning.plan import format_length, parse_length
 from mesh.office.planning.profile import SpendingProfile, suggest
 from mesh.office.venue import read_config
 from mesh.payments.formats.currency import Currency, currency_of
+from mesh.payments.formats.numbers import parse_typed_amount
 
 
 @click.command("limits")
@@ -55,8 +56,8 @@ def limits_command(venue: Path | None, *, suggests: bool, next_period: bool, cur
 
 def _print_suggestion(currency: Currency, venue: Path | None, options: dict[str, Any]) -> None:
     profile = SpendingProfile(
-        spend_minor=currency.parse(options["spend"]),
-        sale_minor=currency.parse(options["sale"]),
+        spend_minor=parse_typed_amount(currency, options["spend"]),
+        sale_minor=parse_typed_amount(currency, options["sale"]),
         open_s=parse_length(options["open_hours"]),
         offline_s=parse_length(options["offline"]),
     )

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from gateway.office.text.cases_json import Fields, history_document, search_document
 from mesh.errors import LocalError
+from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.service.cases import open_cases
 from mesh.payments.service.night import open_holdings
 from mesh.payments.views.night.cases import HeldCases
@@ -34,7 +35,7 @@ def search_top_ups(
     if amount is not None:
         if (config := source.document()) is None:
             raise LocalError("cannot search by amount: this device has no venue configuration yet")
-        query = replace(query, amount_minor=config.currency.parse(amount))
+        query = replace(query, amount_minor=parse_typed_amount(config.currency, amount))
     matches = find_top_ups(holdings, query, limit, index)
     cards = {match.card for match in matches.best}
     history = history_document(source, *cards) if len(cards) == 1 and not matches.has_more else None

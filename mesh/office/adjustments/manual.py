@@ -17,6 +17,7 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.drafts import find_registers
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
+from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.formats.tap_labels import REPAID_DEPOSITS, with_prefix
 from mesh.payments.remedies import Caution, SettleMissingTaps, ShowCase, option
 from mesh.payments.views.night.holdings import Holdings, entry_reader
@@ -166,7 +167,7 @@ def _at_bar(holdings: Holdings, draft: ManagerAdjustment, text: str) -> ManagerA
 
 
 def parse_amount(holdings: Holdings, amount: str) -> int:
-    if not (amount_minor := event_config(holdings.views).currency.parse(amount)):
+    if not (amount_minor := parse_typed_amount(event_config(holdings.views).currency, amount)):
         raise CannotAdjust("the amount must be above 0")
     return amount_minor
 

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from mesh.limits import TOTAL_MINOR_MAX
 from mesh.office.payouts.runs import PayoutRefused, Run, total_minor
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout
 
 
@@ -42,7 +43,8 @@ def check_amount(run: Run, suffix: str, amount: str, currency: Currency) -> Debi
     """Compare a typed debit with one of a run's bank files, or raise `LocalError`."""
     if not run.in_file(suffix):
         raise PayoutRefused(f"no {suffix.upper()} file of run {run.name} was exported")
-    return check_total(run, suffix, currency.parse(amount.removeprefix("-"), maximum_minor=TOTAL_MINOR_MAX))
+    debited_minor = parse_typed_amount(currency, amount.removeprefix("-"), maximum_minor=TOTAL_MINOR_MAX)
+    return check_total(run, suffix, debited_minor)
 
 
 def check_total(run: Run, suffix: str, debited_minor: int) -> DebitCheck:

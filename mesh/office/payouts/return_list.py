@@ -22,8 +22,9 @@ from mesh.office.spreadsheets.encoding import decode_list
 from mesh.office.spreadsheets.grid import Grid, Note, cell_at, filled_rows, ignore_note, quoted
 from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, total_subject
 from mesh.office.spreadsheets.sheet import find_table, format_problems
-from mesh.office.spreadsheets.values import parse_flag, parse_number
+from mesh.office.spreadsheets.values import parse_flag
 from mesh.office.spreadsheets.workbook import is_workbook
+from mesh.payments.formats.numbers import parse_number
 from mesh.payments.remedies import Refusal, option
 
 _COLUMNS: Final = ("payment id",)

@@ -10,6 +10,7 @@ from mesh.office.payouts.holds import ClaimHold, HeldBack
 from mesh.office.payouts.planning import Payment, Plan
 from mesh.payments.entries.bank_payout import PayoutMethod
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.numbers import parse_typed_amount
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +25,7 @@ class RunLimits:
 
 
 def _parse_total(currency: Currency, typed: str) -> int:
-    if not (total_minor := currency.parse(typed, maximum_minor=TOTAL_MINOR_MAX)):
+    if not (total_minor := parse_typed_amount(currency, typed, maximum_minor=TOTAL_MINOR_MAX)):
         raise LocalError("the limit on a run's total must be above zero. Nothing was signed")
     return total_minor
 

@@ -19,6 +19,7 @@ from mesh.office.planning.plan import (
     parse_length,
 )
 from mesh.payments.formats.currency import BadAmount, Currency, currency_of
+from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.formats.offline_limits import ConfiguredLimits
 
 STAY_S: Final = 60.0
@@ -121,6 +122,6 @@ def with_zone(draft: PlanDraft, name: str, changes: Mapping[str, Any]) -> PlanDr
 def parse_plan_amount(currency: Currency, key: str, text: str) -> int:
     """Parse an amount into minor units, or raise :class:`BadPlan`."""
     try:
-        return currency.parse(text)
+        return parse_typed_amount(currency, text)
     except BadAmount as error:
         raise BadPlan(f"{key}: {error}", table="money", key=key) from error

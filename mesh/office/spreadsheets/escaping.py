@@ -5,8 +5,9 @@ from __future__ import annotations
 from mesh.office.spreadsheets.columns import words_of
 from mesh.office.spreadsheets.grid import ERROR_VALUE
 from mesh.office.spreadsheets.sections import STATISTIC, is_subtotal, total_subject
-from mesh.office.spreadsheets.values import is_blank, parse_number
+from mesh.office.spreadsheets.values import is_blank
 from mesh.payments.formats.csv_export import NameCell
+from mesh.payments.formats.numbers import parse_number
 
 
 def escape_name(name: str) -> str:

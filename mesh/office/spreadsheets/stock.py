@@ -16,8 +16,9 @@ from mesh.limits import STOCK_NUMBER_MAX, STOCK_ROWS_MAX
 from mesh.office.spreadsheets.grid import BadSheet, Note, cell_at, ignore_note, quoted
 from mesh.office.spreadsheets.sections import AS_TOTAL, SkippedRows, lone_text, total_subject, undecorated
 from mesh.office.spreadsheets.sheet import PROBLEMS_SHOWN_MAX, Sheet, format_problems, read_sheet, suggestion
-from mesh.office.spreadsheets.values import DASHES, is_ambiguous, is_blank, parse_number
+from mesh.office.spreadsheets.values import is_blank
 from mesh.payments.formats.currency import half_width
+from mesh.payments.formats.numbers import DASHES, is_ambiguous, parse_number
 
 COLUMNS: Final = ("bar", "product", "number")
 _PIECES: Final = re.compile(r"(?i)(?<=[0-9])\s*(?:x|pcs?|pces?|pieces|pièces|units|ea|stk?|stck|stück|stuks)\.?$")

@@ -1,25 +1,17 @@
-"""Numbers, amounts, flags and time ranges as spreadsheets and people write them."""
+"""Amounts, flags and time ranges as spreadsheets and people write them."""
 
 from __future__ import annotations
 
 import re
-from decimal import Decimal
 from functools import cache
 from typing import Final
 
 from mesh.office.spreadsheets.columns import words_of
 from mesh.office.spreadsheets.grid import quoted
 from mesh.payments.formats.currency import CURRENCY_SYMBOLS, BadAmount, Currency, half_width
+from mesh.payments.formats.numbers import DASHES, VALUE_CHARS_MAX, parse_number
 
-DASHES: Final = "-\u2010\u2011\u2012\u2013\u2014\u2212"
 _SHORTENED: Final = re.compile(r"[0-9][.,][0-9]+E\+?[0-9]+", re.IGNORECASE)
-_VALUE_CHARS_MAX: Final = 64
-_AMBIGUOUS: Final = re.compile(r"[1-9][0-9]{0,2}[.,][0-9]{3}")
-_NUMBER: Final = re.compile(
-    r"(?P<whole>[0-9]*|[1-9][0-9]{0,2}(?P<group>[ '\u2019.,])[0-9]{3}(?:(?P=group)[0-9]{3})*)"
-    rf"(?:(?P<point>[.,])(?:(?P<decimals>[0-9]+)|[{DASHES}]{{1,2}}))?"
-)
-_SCIENTIFIC: Final = re.compile(r"[0-9](?:[.,][0-9]{1,15})?[Ee][+-]0?[0-9]")
 _MORE_SYMBOLS: Final = {
     code: symbols
     for code, *symbols in map(
@@ -43,33 +35,13 @@ _TIME_RANGE_WORDS: Final = frozenset(
 _DAY_MINUTES: Final = 24 * 60
 
 
-def parse_number(text: str) -> Decimal | None:
-    """Parse an unsigned number in any common notation. Return None if it is malformed or ambiguous.
-
-    >>> [str(parse_number(text)) for text in ("1'000", "1.234,50", "6.-", "1.000")]
-    ['1000', '1234.50', '6', 'None']
-    """
-    if _SCIENTIFIC.fullmatch(text):
-        return Decimal(text.replace(",", "."))
-    match = None if len(text) > _VALUE_CHARS_MAX or is_ambiguous(text) else _NUMBER.fullmatch(text)
-    if match is None or not (match["whole"] or match["decimals"]) or (match["group"] or "none") == match["point"]:
-        return None
-    whole = re.sub("[^0-9]", "", match["whole"]) or "0"
-    return Decimal(f"{whole}.{match['decimals']}" if match["decimals"] else whole)
-
-
-def is_ambiguous(text: str) -> bool:
-    """Return True for a number like `1.000`, which is a thousand in some countries and one in others."""
-    return _AMBIGUOUS.fullmatch(text) is not None
-
-
 def parse_amount(text: str, currency: Currency) -> int:
     """Parse an amount into minor units, or raise `BadAmount`. Accepts more notations than a typed amount does.
 
     >>> [parse_amount(text, Currency("EUR", 2)) for text in ("6,- €", "8€50", "1 250,00", "6.50000")]
     [600, 850, 125000, 650]
     """
-    if len(text) > _VALUE_CHARS_MAX:
+    if len(text) > VALUE_CHARS_MAX:
         raise BadAmount(f"{quoted(text)} is not an amount of {currency.code}")
     if text.startswith("="):
         raise BadAmount(f"{text!r} is a formula without a result: recalculate the file in the spreadsheet and save it")
@@ -130,7 +102,7 @@ def parse_time_range(heading: str) -> tuple[int, int] | None:
     ((1020, 1140), (1050, 1140))
     """
     text = heading.lower().replace("midnight", "12am").replace("noon", "12pm").replace("minuit", "0h")
-    match = _TIME_RANGE.fullmatch(text) if len(text) <= _VALUE_CHARS_MAX else None
+    match = _TIME_RANGE.fullmatch(text) if len(text) <= VALUE_CHARS_MAX else None
     if match is None or not _TIME_RANGE_WORDS.issuperset(words_of(f"{match[1]} {match[8]}").split()):
         return None
     start, end = _minutes(*match.group(2, 3, 4)), _minutes(*match.group(5, 6, 7))

@@ -21,6 +21,7 @@ from mesh.office.traders.lost_tills import LostTill, divide_count, find_lost_til
 from mesh.office.traders.office import Issue, Presentation, TraderOffice, local_day, today
 from mesh.payments.entries.takings import CashAndCard, TillNight
 from mesh.payments.entries.trader import Assignment
+from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.remedies import AssignBars, Caution, advise, option
 from mesh.payments.views.config.automerge_document import ConfigEdit
 from mesh.payments.views.config.bars import Bars, bar_serial
@@ -115,7 +116,7 @@ async def pay(
     """Record a payment, and describe the result. Without `again`, one that equals an earlier one is not recorded."""
     drafts.check_payment_day(day, today())
     trader, currency = office.book.find(name), office.config.currency
-    amount_minor = currency.parse(amount, maximum_minor=_PAYMENT_MINOR_MAX) * (-1 if received else 1)
+    amount_minor = parse_typed_amount(currency, amount, maximum_minor=_PAYMENT_MINOR_MAX) * (-1 if received else 1)
     if not again and (equal := drafts.find_equal_payment(office.book, trader, amount_minor, day)):
         further = option("For a further payment, add --again.", "Nothing was changed.")
         return [advise(f"Already recorded: {text.payment_text(equal, currency)}. ", further)]
@@ -149,7 +150,7 @@ async def record_count(
     """Record what a trader's lost till took, from its counted cash, its float and its card payments."""
     currency = office.config.currency
     cash_minor, float_minor, card_minor = (
-        currency.parse(amount, maximum_minor=TOTAL_MINOR_MAX) for amount in (cash, cash_float, card)
+        parse_typed_amount(currency, amount, maximum_minor=TOTAL_MINOR_MAX) for amount in (cash, cash_float, card)
     )
     drawers = group_by_drawer(find_lost_tills(office.sales, office.book).values())
     nights = _select_lost_till(office, name, night, drawers)
@@ -181,7 +182,7 @@ async def record_taken(
     """Record an agreed amount for one night's unsynced credits of a trader's lost till, in place of a count."""
     tills = find_lost_tills(office.sales, office.book).values()
     (till,) = _select_lost_till(office, name, night, [[till] for till in tills])
-    taken_minor = office.config.currency.parse(amount, maximum_minor=TOTAL_MINOR_MAX)
+    taken_minor = parse_typed_amount(office.config.currency, amount, maximum_minor=TOTAL_MINOR_MAX)
     return await _sign_takings(office, {till: taken_minor}, [], review)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from mesh.payments.formats.currency import BadAmount, Currency
+from mesh.payments.formats.numbers import parse_typed_amount
 
 NO_ROUNDING: Final = 1
 """The increment, in minor units, that leaves every amount unchanged."""
@@ -40,7 +41,7 @@ def parse_increment(text: str, currency: Currency) -> int:
     """Parse an increment such as "0.05", or "none". Raise :class:`BadAmount` if it is invalid."""
     if text.strip().lower() == NONE:
         return NO_ROUNDING
-    increment = currency.parse(text)
+    increment = parse_typed_amount(currency, text)
     if increment > INCREMENT_MINOR_MAX:
         raise BadAmount(
             f"cash cannot be rounded to more than {currency.format(INCREMENT_MINOR_MAX)}; nothing was changed. Give "

@@ -9,6 +9,7 @@ from mesh.core.device_name import plain_name
 from mesh.limits import AMOUNT_MINOR_MAX
 from mesh.payments.entries.fields import is_bytes_of, is_int_in
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.remedies import Refusal, option
 
 Section = Literal["payments", "services", "seller"]
@@ -59,7 +60,7 @@ def choice(labels: Mapping[str, str], *, default: str) -> ValueType:
 
 
 AMOUNT: Final = ValueType(
-    int, integer(0, AMOUNT_MINOR_MAX).is_valid, "an amount", Currency.parse, Currency.format, metavar="AMOUNT"
+    int, integer(0, AMOUNT_MINOR_MAX).is_valid, "an amount", parse_typed_amount, Currency.format, metavar="AMOUNT"
 )
 FLAG: Final = ValueType(
     bool,

@@ -154,7 +154,7 @@ def test_bad_input_is_refused_and_signs_nothing(event):
         ("assign", "Anna", "Bar B", "--from-night", "2", "--commission", "5"): "applies to all of a trader's nights",
         ("pay", "Ana", "5"): "known traders: 'Anna'",
         ("pay", "Anna", "0"): "above 0",
-        ("pay", "Anna", "1.250,00"): "ambiguous",
+        ("pay", "Anna", "1.250"): "ambiguous",
         ("pay", "Anna", "5", "--date", "2999-01-01"): "in the future",
         ("cancel-payment", "12345678"): "no payment has the id",
         ("statement", "--out", event.out, "--night", "2"): "night 2 has not begun",
