@@ -6,8 +6,9 @@ rows that were never synced. The next open checkpoints and truncates the WAL fir
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -58,6 +59,8 @@ class Layout:
     """True if readers see a blank file as an empty store, because another process may be creating it."""
 
 
+_ROOM_BYTES: Final = 32 * 1024
+"""The smallest index of a WAL."""
 LOG_LAYOUT: Final = Layout(APPLICATION_ID, SCHEMA_VERSION, _SCHEMA, _SCHEMA_ADDITIONS, may_be_blank=True)
 
 
@@ -69,6 +72,14 @@ class OtherSchemaVersion(StoreDamaged):
     """The file was written by a version with another schema."""
 
 
+def _cause(path: Path, error: apsw.Error) -> str:
+    """SQLite reports a mere I/O error if a full disk has no room for the index of the WAL."""
+    with suppress(OSError):
+        if isinstance(error, apsw.IOError | apsw.CantOpenError) and shutil.disk_usage(path.parent).free < _ROOM_BYTES:
+            return "the disk is full"
+    return str(error)
+
+
 @contextmanager
 def _translate_open_errors(path: Path) -> Iterator[None]:
     """Distinguish a corrupt file from an unusable disk, which need different remedies."""
@@ -78,8 +89,8 @@ def _translate_open_errors(path: Path) -> Iterator[None]:
         raise StoreDamaged(f"{path} cannot be opened as a store ({error}); the file was not modified") from error
     except apsw.Error as error:
         raise StorageError(
-            f"cannot open {path} ({error}). This does not indicate corruption or data loss. Check the disk, its free "
-            "space and its permissions, then restart"
+            f"cannot open {path} ({_cause(path, error)}). This does not indicate corruption or data loss. Check the "
+            "disk, its free space and its permissions, then restart"
         ) from error
 
 

@@ -80,6 +80,8 @@ def explain_write_errors(path: Path) -> Iterator[None]:
     except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
         raise LocalError(f"{path} cannot be written: {error.strerror}; nothing was changed") from error
     except OSError as error:
+        if error.errno == errno.ENOSPC:
+            raise StorageError(f"{path} was not written: the disk is full. Free some space, and try again") from error
         raise StorageError(f"{path} could not be written durably: {error.strerror}; check the disk") from error
 
 

@@ -2,14 +2,17 @@
 
 import errno
 import os
+import shutil
 import sys
 from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
 
+import apsw
 import pytest
 
+from mesh.errors import StorageError
 from mesh.shell.storage.store_file import StoreFile
 from mesh.shell.system import files
 
@@ -56,3 +59,18 @@ def test_replacing_a_busy_file_is_retried_a_few_times(monkeypatch):
         files.replace_path(Path("new"), Path("old"))
     files.replace_path(Path("new"), Path("old"))
     assert Path.replace.call_count == 6
+
+
+def test_full_disk_is_named_and_leaves_no_file(tmp_path, monkeypatch):
+    monkeypatch.setattr(files, "sync_file", Mock(side_effect=OSError(errno.ENOSPC, "No space left on device")))
+    with pytest.raises(StorageError, match=r"night-1\.zip was not written: the disk is full"):
+        files.write_new_file(tmp_path / "night-1.zip", b"data")
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(("free_bytes", "cause"), [(4096, "the disk is full"), (10**9, "disk I/O error")])
+def test_store_that_cannot_be_opened_names_a_full_disk(tmp_path, monkeypatch, free_bytes, cause):
+    monkeypatch.setattr(apsw, "Connection", Mock(side_effect=apsw.IOError("disk I/O error")))
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=free_bytes))
+    with pytest.raises(StorageError, match=cause):
+        StoreFile(tmp_path / "own.db", "FULL")
