@@ -32,7 +32,7 @@ export function cardActions(app) {
 }
 
 export const unpaidActions = (app, saved) => [
-  button(TEXTS.resume, () => app.resume(saved), true),
+  button(TEXTS.resume, () => app.closing.beforeOrder(() => app.resume(saved)), true),
   button(TEXTS.change, () => app.edit(saved)),
   button(TEXTS.discard, () => app.discard(saved)),
 ];

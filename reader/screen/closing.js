@@ -8,6 +8,13 @@ export class Closing {
   constructor(app) {
     this.app = app;
     this.isCounted = false; // True from the count until the question about the night is answered or left.
+    this.afterOpening = null; // Sends the order that waits for the reader to open the night.
+  }
+
+  // After a sale in an archived night, both closing it and opening the next are possible.
+  get isClosed() {
+    const { opening, step } = this.app.state.night;
+    return Boolean(opening) && step?.[1] !== "close";
   }
 
   // Ask for the cash in the drawer, and confirm it before ending the shift, which cannot be undone.
@@ -66,19 +73,32 @@ export class Closing {
     ], { wide: true });
   }
 
-  // After a sign-in at a closed register, only staff know whether this is a last sale or a new evening.
-  askWhichNight() {
+  // Call `send`, which starts an order. Without a staff list, no sign-in has asked about the night.
+  beforeOrder(send) {
+    if (this.isClosed && !this.app.about.has_staff) this.askWhichNight(send);
+    else send();
+  }
+
+  // At a closed register, only staff know whether this is a last sale or a new evening.
+  askWhichNight(proceed = () => {}) {
     const { app } = this, { desk } = app, { opening, staying } = app.state.night;
     if (!opening) return;
     desk.menu(TEXTS.closing.whichNight, () => [
-      { name: opening, act: () => this.openNight() },
-      { name: staying, act: () => { desk.close(); app.dismiss(); } },
+      { name: opening, act: () => { this.afterOpening = proceed; this.openNight(); } },
+      { name: staying, act: () => { desk.close(); app.dismiss(); proceed(); } },
     ], { wide: true });
   }
 
   openNight() {
     this.app.desk.close();
     this.app.do("open");
+  }
+
+  // Follow the reader's reply. If the night did not open, the order must not slip into the closed one.
+  onReply() {
+    const proceed = this.afterOpening;
+    this.afterOpening = null;
+    if (!this.app.state.night.opening) proceed?.();
   }
 
   // Called when the selling view returns.

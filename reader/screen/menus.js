@@ -67,11 +67,10 @@ export function more(app) {
   }));
 
   const hasDrawer = () => app.about.takes_cash || app.about.has_open_drawer;
-  // After a sale in an archived night, both steps are possible. Closing keeps its position.
-  const isClosed = () => app.state.night.opening && app.state.night.step?.[1] !== "close";
   const openNight = () => entry(app.state.night.opening, withCashier(() => app.closing.openNight()));
-  const night = (close) => (isClosed() ? openNight() : entry(TEXTS.closeNight, withCashier(close)));
-  const nextNight = () => (app.state.night.opening && !isClosed() ? [openNight()] : []);
+  // If both steps are possible, closing keeps its position.
+  const night = (close) => (app.closing.isClosed ? openNight() : entry(TEXTS.closeNight, withCashier(close)));
+  const nextNight = () => (app.state.night.opening && !app.closing.isClosed ? [openNight()] : []);
   const printZ = () => (app.about.prints ? [entry(TEXTS.drawer.printZ, commandAction(app, "print z"))] : []);
   const count = entry(TEXTS.drawer.count, () => app.closing.count());
 

@@ -13,7 +13,7 @@ export function submitOrder(app, name, command) {
     };
   if (!app.sells) return desk.menu(TEXTS.first, () => [{ name, act: again }], { wide: true });
   desk.close();
-  app.do(command);
+  app.closing.beforeOrder(() => app.do(command));
 }
 
 // Call `proceed`, but ask first if the amount is large enough to be a typing mistake. `retype` asks for another.

@@ -151,6 +151,7 @@ class App {
     else if (state.pin || (this.isSigningIn && state.refuses)) signIn(this);
     else if (this.isSigningIn) this.onSignedIn();
     this.isSigningIn = false;
+    this.closing.onReply();
     if (state.light === "plain" && state.ms) this.poll(); // A sign-in or drawer command may have changed /about.
   }
 
@@ -283,20 +284,21 @@ class App {
 
   // A scan must neither pay for another screen's guest nor end that payment.
   scan({ text, keys }) {
-    if (this.mayRedeem) this.do(`scan ${text} ${keys}`);
-    else if (this.state.cash_due === null) this.do(`ticket ${text} ${keys}`);
+    const send = (verb) => () => this.do(`${verb} ${text} ${keys}`);
+    if (this.state.cash_due === null) this.closing.beforeOrder(send(this.mayRedeem ? "scan" : "ticket"));
+    else if (this.mayRedeem) send("scan")();
   }
 
   pay(command = this.orderCommand) {
     if (!this.sells || !this.isEntering || this.orders.sending) return;
     if (this.about.needs_sign_in) return signIn(this);
-    if (command !== "topup") return this.submitDraft();
     const { typed, amount } = this.desk;
-    confirmTopUp(this, amount, () => {
-      this.desk.typed = typed; // The question has cleared the keypad.
+    const submit = () => {
+      this.desk.typed = typed; // A question has cleared the keypad.
       if (this.sells && !this.orders.sending) this.submitDraft(undefined, command);
       else this.edited();
-    });
+    };
+    this.closing.beforeOrder(command === "topup" ? () => confirmTopUp(this, amount, submit) : submit);
   }
 
   submitDraft(approval, command = this.orderCommand) {

@@ -217,7 +217,7 @@ def test_first_cash_movement_of_each_shift_asks_for_the_float(tmp_path, stack, r
     else:
         till.request("close", "closed")
         staff.sees("plain", Headline.NIGHT_CLOSED)
-        staff.touch("Return deposit", "Glass", "1×")
+        staff.touch("Return deposit", "Glass", "1×", "Still night 1")
         staff.choose(Button.CASH)
         enter_float(staff, then=("green", Headline.REFUNDED))
     assert till.request("count 47", "report")["drawer"]["difference_minor"] == 0
