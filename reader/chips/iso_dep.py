@@ -33,6 +33,8 @@ INS_READ_BINARY: Final = 0xB0
 INS_UPDATE_BINARY: Final = 0xD6
 SELECT_COMMAND: Final = bytes([0x00, INS_SELECT, 0x04, 0x00, len(AID)]) + AID + b"\x00"
 STATUS_OK: Final = b"\x90\x00"
+_CHECKING_ERRORS: Final = frozenset(bytes([first]) for first in range(0x67, 0x70))
+"""First status bytes with which a working chip, such as a bank card or a phone, rejects a command (ISO 7816-4)."""
 
 TYPE_4_NAME: Final = bytes.fromhex("d2760000850101")
 SELECT_TYPE_4: Final = bytes([0x00, INS_SELECT, 0x04, 0x00, len(TYPE_4_NAME)]) + TYPE_4_NAME + b"\x00"
@@ -110,6 +112,8 @@ class IsoDepChip:
     def _command(self, command: bytes) -> bytes:
         response = self._transceive(command)
         if response[-2:] != STATUS_OK:
+            if command == SELECT_TYPE_4 and response[-2:-1] in _CHECKING_ERRORS:
+                raise ChipRefused(_("this is not an event wristband"))
             status = response[-2:].hex() or "nothing"
             raise ChipRefused(
                 _("this wristband is faulty, or is not one of ours (status {status})").format(status=status)

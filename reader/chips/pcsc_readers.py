@@ -76,7 +76,7 @@ def is_type_2(atr: bytes) -> bool:
     if atr.startswith(_STORAGE_CARD_ATR + _ULTRALIGHT_FAMILY):
         return True
     if atr.startswith(_STORAGE_CARD_ATR) or atr[2:4] != b"\x80\x01":
-        raise ChipRefused(_("this wristband cannot be used: its chip type is not supported"))
+        raise ChipRefused(_("this is not an event wristband"))
     return False
 
 

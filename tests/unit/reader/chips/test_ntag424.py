@@ -138,7 +138,7 @@ def test_wristband_whose_long_url_was_overwritten_by_an_earlier_version_keeps_wo
 def test_emulator_application_is_accepted_only_from_the_emulator():
     image = blank_image(b"serial 1", Chip.ISO_DEP)
     assert Ntag424Chip(b"", ActiveChip(image).transceive, is_emulated=True).select().serial == b"serial 1"
-    with pytest.raises(ChipRefused, match="not one of ours"):
+    with pytest.raises(ChipRefused, match="not an event wristband"):
         Ntag424Chip(b"", ActiveChip(image).transceive).select()
 
 

@@ -72,7 +72,7 @@ def test_atr_selects_the_driver():
     assert is_type_2(bytes.fromhex("3b8f8001804f0ca0000003060300030000000068"))
     assert not is_type_2(bytes.fromhex("3b8180018080"))
     for mifare_classic_or_contact_card in ("3b8f8001804f0ca000000306030001000000006a", "3bfd1300008131fe15", ""):
-        with pytest.raises(ChipRefused, match="not supported"):
+        with pytest.raises(ChipRefused, match="not an event wristband"):
             is_type_2(bytes.fromhex(mifare_classic_or_contact_card))
 
 
