@@ -20,6 +20,7 @@ class Rehearsal:
         self._running: trio.CancelScope | None = None
         self.address = ""
         """Of its page, once that is ready."""
+        self.office_address = ""
         self.problem = ""
         """Why it ended by itself."""
 
@@ -54,3 +55,4 @@ class Rehearsal:
     def _on_event(self, fields: dict[str, Any]) -> None:
         if fields["event"] == "festival":
             self.address = fields["address"]
+            self.office_address = fields["office"]

@@ -14,7 +14,8 @@ import trio
 from mesh.commands.options import DIRECTORY
 from mesh.commands.output import echo_lines
 from mesh.commands.running import run_interruptible
-from mesh.demo.event import LOOPBACK, RIVERSIDE
+from mesh.demo.event import LOOPBACK, OFFICE, RIVERSIDE
+from mesh.demo.festival.festival import Festival
 from mesh.demo.festival.rehearsal import read_profile
 from mesh.demo.festival.server import FestivalServer
 from mesh.demo.festival.site import LEDGER, ZONES
@@ -134,6 +135,13 @@ async def _run_festival(server: FestivalServer, stage: Stage, output: Output) ->
         if server.festival.is_scripted:
             server.festival.tasks.start_soon(play_script, server.festival, address, stage, output)
         else:
-            output.emit("festival", None, address=address, directory=str(server.festival.programs.site))
+            announce = partial(_announce, output, address)
+            announce(server.festival)
+            server.on_ready = announce
             stage.act(f"Open {address}")
             stage.narrate("Ctrl-C stops the festival, and deletes its data.")
+
+
+def _announce(output: Output, address: str, festival: Festival) -> None:
+    programs = festival.programs
+    output.emit("festival", None, address=address, directory=str(programs.site), office=programs.pages[OFFICE])

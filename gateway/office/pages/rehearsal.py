@@ -21,7 +21,7 @@ def start(form: Submission) -> Done:
     if not form.text("bar").isprintable():
         raise LocalError("choose a bar from the list")
     trio.from_thread.run_sync(form.office.rehearsal.start, form.text("bar"))
-    return Done("The rehearsal gets a copy of your prices, and nothing in it is real money.", to="/rehearsal")
+    return Done("Nothing in the rehearsal is real money.", to="/rehearsal")
 
 
 @routes.action("/rehearsal/stop", "Stopping the rehearsal")

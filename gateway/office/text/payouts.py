@@ -190,7 +190,9 @@ def plan_document(plan: Plan, run_ids: Sequence[bytes] = ()) -> Document:
 
 def export_lines(exported: Exported) -> Iterator[str]:
     lines = []
-    if any(paths and not result.is_repeat for result, paths in exported.runs):
+    if any(result.run.is_sample for result, _ in exported.runs):
+        lines.append("This is a sample. It has no account numbers, so no bank can pay it.")
+    elif any(paths and not result.is_repeat for result, paths in exported.runs):
         lines.append("Submit each file to your bank once, and keep it as an accounting record.")
     if entries := exported.entries:
         lines.append(f"Copy {entries} to another disk. It is not for the bank: it tells a restored office of this run.")

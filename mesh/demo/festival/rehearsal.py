@@ -9,27 +9,34 @@ from typing import Final
 from mesh.demo.event import EventProfile
 from mesh.errors import LocalError
 from mesh.office.state import load_office
-from mesh.payments.entries.catalogue import Catalogue
+from mesh.payments.entries.catalogue import Catalogue, Product
 from mesh.payments.views.lists.bar_names import BarNames
 
 REHEARSAL: Final = "Rehearsal"
+_SAMPLE_EUROS: Final = {"Beer": 5, "Wine": 6, "Cola": 4, "Water": 2}
+"""The price list for an event that has none yet."""
 
 
 async def read_profile(venue: Path, bar: str | None) -> EventProfile:
     """Return the profile for rehearsing the event in `venue`, which is only read. Raises `LocalError`."""
     office = await load_office(venue, read_only=True)
     config = office.config
-    prices = office.views.catalogue.current()
-    if prices is None:
-        raise LocalError("the event has no prices to rehearse with. Add a product first")
+    profile = EventProfile(REHEARSAL, config.currency, config.per_tap_cap_minor, config.cash_rounding_minor)
+    prices = office.views.catalogue.current() or _sample_prices(profile)
     if bar is not None:
         known = BarNames(prices.bars)
         if bar not in known:
             raise LocalError(f"no product of the price list names the bar {bar!r}")
         prices = prices.at(*config.bars.names_of(bar))
-    return EventProfile(
-        REHEARSAL, config.currency, config.per_tap_cap_minor, config.cash_rounding_minor, _for_all_bars(prices)
+    return profile._replace(prices=_for_all_bars(prices))
+
+
+def _sample_prices(profile: EventProfile) -> Catalogue:
+    products = (
+        Product(number, name, "", profile.worth_minor(euros), None)
+        for number, (name, euros) in enumerate(_SAMPLE_EUROS.items(), 1)
     )
+    return Catalogue(tuple(products))
 
 
 def _for_all_bars(prices: Catalogue) -> Catalogue:

@@ -55,6 +55,8 @@ class FestivalServer:
         self._view: View | None = None
         self.festival: Festival | None = None
         """None while it is starting."""
+        self.on_ready: Callable[[Festival], None] = lambda festival: None
+        """Is told of each festival, because starting again changes its programs' addresses."""
 
     async def run(self, *, task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED) -> NoReturn:
         """Serve until cancelled. Reports the page's address once the first festival is ready."""
@@ -67,6 +69,7 @@ class FestivalServer:
             while True:
                 async with self._open(port) as festival:
                     self.festival, self._view, self._restart = festival, View(festival), trio.Event()
+                    self.on_ready(festival)
                     task_status.started(f"http://{LOOPBACK}:{port}/#{self._token}")
                     task_status = trio.TASK_STATUS_IGNORED
                     await self._restart.wait()

@@ -12,13 +12,15 @@ from mesh.core.kinds import Kind, Lane, Role
 from mesh.demo.event import NORTH, OFFICE, SOUTH, Device, EventProfile
 from mesh.office.list_import import import_delivery, import_prices
 from mesh.office.manager import open_manager
+from mesh.office.payouts.claims import update_payer
 from mesh.office.settings import SettingsChange, change_settings
 from mesh.office.tickets.importing import import_credit
 from mesh.office.tickets.shop_list import read_shop_list
 from mesh.office.traders.actions import assign
 from mesh.office.traders.office import at_office
-from mesh.office.venue import read_config
+from mesh.office.venue import edit_document, read_config
 from mesh.payments.formats.csv_export import encode_csv
+from mesh.payments.views.config.automerge_document import ConfigEdit
 
 TILL: Final = "Till"
 MAIN_BAR: Final = "Main Bar"
@@ -90,10 +92,14 @@ class Ticket(NamedTuple):
 VISITOR_TICKET: Final = Ticket("RIVER-7K4M-Q2XD", 25)
 TICKETS: Final = (VISITOR_TICKET, Ticket("RIVER-3H9P-W6TB", 40), Ticket("RIVER-8C5N-F4RJ", 60))
 """The ticket shop's list. The other guests never arrive, so the office shows their credit as not loaded."""
+_PAYER_IBAN: Final = "DE89370400440532013000"
+"""The IBAN registry's example. It appears in no bank file."""
 
 
 async def configure_venue(profile: EventProfile, addresses: dict[str, str], venue: Path) -> None:
-    """Publish the tickets and prices. `addresses` are venue settings."""
+    """Publish the tickets and prices, and store an account to pay from. `addresses` are venue settings."""
+    await edit_document(venue, ConfigEdit(is_sample=True))
+    update_payer(venue, {"name": profile.name, "iban": _PAYER_IBAN})
     await change_settings(venue, SettingsChange(typed=addresses))
     await trio.to_thread.run_sync(_publish_tickets, profile, venue)
     if profile.prices is None:

@@ -20,7 +20,7 @@ from mesh.office.payouts.holds import ClaimHold, HeldBack, Reason, awaits_owner,
 from mesh.office.payouts.payee import Payee
 from mesh.office.payouts.payer import Payer, require_complete
 from mesh.office.payouts.planning import event_config
-from mesh.office.payouts.runs import FILE_METHODS, PayoutRefused, Run, short_id
+from mesh.office.payouts.runs import FILE_METHODS, SAMPLE, PayoutRefused, Run, short_id
 from mesh.office.payouts.selection import ClaimStatus, Decision, StoredClaim, by_wristband, classify_claims
 from mesh.payments.entries.bank_payout import (
     TERMS_BYTES_MAX,
@@ -252,6 +252,9 @@ class Exporter:
         payouts: Sequence[SignedPayout],
     ) -> BankFiles:
         transfers = self._transfers(terms, payouts)
+        if event_config(views).is_sample:
+            payer = payer and replace(payer, iban=SAMPLE)
+            transfers.update({method: list(map(_as_sample, group)) for method, group in transfers.items()})
         xml = csv = b""
         sepa = transfers[PayoutMethod.TRANSFER]
         if payer is not None and sepa:
@@ -298,6 +301,12 @@ class Exporter:
             if self._commitments.payee(body.run, replace(stored.claim, payee=payee)) == body.payee:
                 return payee
         return None
+
+
+def _as_sample(transfer: Transfer) -> Transfer:
+    """People rehearse with their own accounts. A bank would ignore a mere label, so the account is left out."""
+    payee = replace(transfer.payee, account=SAMPLE)
+    return replace(transfer, payee=payee, reference=f"{SAMPLE}, DO NOT PAY: {transfer.reference}")
 
 
 def _draft(run: Run, terms: Terms, files: BankFiles) -> list[PayoutRelease]:

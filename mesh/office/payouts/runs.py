@@ -16,6 +16,7 @@ from mesh.payments.views.wristbands.payouts import PayoutState, SignedPayout, Si
 from mesh.progress import show_step
 
 SHORT_ID_DIGITS: Final = 8
+SAMPLE: Final = "SAMPLE"
 FILE_METHODS: Final = {"xml": PayoutMethod.TRANSFER, "csv": PayoutMethod.OTHER_TRANSFER}
 """The payouts in each of a run's bank files, by the file's suffix."""
 _Item = TypeVar("_Item")
@@ -31,10 +32,13 @@ class Run:
     payouts: Sequence[SignedPayout]
     """In all states, by wristband id."""
     releases: Sequence[SignedRelease]
+    is_sample: bool = False
+    """True if the event's money is emulated."""
 
     @property
     def name(self) -> str:
-        return short_id(self.id)
+        """Also part of the names of its files."""
+        return f"{SAMPLE}-{short_id(self.id)}" if self.is_sample else short_id(self.id)
 
     @property
     def signed_ms(self) -> int:
@@ -82,7 +86,9 @@ def find_runs(views: DeviceViews) -> list[Run]:
     by_run = defaultdict[bytes, list[SignedPayout]](list)
     for payout in views.cards.payouts.all():
         by_run[payout.body.run].append(payout)
-    runs = [Run(run_id, payouts, views.cards.payouts.releases(run_id)) for run_id, payouts in by_run.items()]
+    config = views.venue.document()
+    is_sample = config is not None and bool(config.is_sample)
+    runs = [Run(run_id, group, views.cards.payouts.releases(run_id), is_sample) for run_id, group in by_run.items()]
     return sorted(runs, key=lambda run: (run.signed_ms, run.id))
 
 
@@ -103,7 +109,7 @@ def select_run(runs: Sequence[Run], name: str | None) -> Run:
 
 def select_by_id(items: Mapping[bytes, _Item], text: str, noun: str, hint: str) -> _Item:
     """Return the only item whose id starts with `text`, ignoring case and separators, or raise `PayoutRefused`."""
-    digits = re.sub(r"[-\s']", "", text).lower()
+    digits = re.sub(r"[-\s']", "", text).upper().removeprefix(SAMPLE).lower()
     if not re.fullmatch(f"[0-9a-f]{{{SHORT_ID_DIGITS},}}", digits):
         raise PayoutRefused(f"{text!r} is not the id of a {noun}, or its first {SHORT_ID_DIGITS} digits; ", hint)
     if len(digits) % 2 == 0 and (exact := bytes.fromhex(digits)) in items:

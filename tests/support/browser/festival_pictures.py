@@ -77,6 +77,7 @@ def picture_crowd(browser, output):
         time.sleep(60 * CROWD_MINUTES)
         page.navigate(office.partition("#")[0] + "sales")
         page.until("document.querySelector('.chart') && document.readyState === 'complete'")
+        page.run("document.querySelector('#sample').remove()")  # A real event has no such notice.
         page.picture(output / "office.png")
         page.navigate(festival)
         visitor.wait_until_ready()

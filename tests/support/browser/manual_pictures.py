@@ -52,6 +52,7 @@ def picture_tasks(browser, output):
     def picture_office(name):
         page.until("document.querySelector('h1') && !document.querySelector('#working')")
         page.until("document.readyState === 'complete'")
+        page.run("document.querySelector('#sample').remove()")  # A real event has no such notice.
         bottom = page.run("document.querySelector('main > :last-child').getBoundingClientRect().bottom")
         clip = {"x": 0, "y": 0, "width": OFFICE_SIZE[0], "height": min(bottom + 20, OFFICE_SIZE[1]), "scale": 1}
         save(page.call("Page.captureScreenshot", clip=clip)["data"], output / f"office-{name}.png")

@@ -21,6 +21,7 @@ from mesh.payments.formats.cash_rounding import INCREMENT_MINOR_MAX, NO_ROUNDING
 from mesh.payments.formats.chip_keys import FIRST_GENERATION, KEY_NUMBERS, LAST_GENERATION
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.ledger_address import is_ledger_address, parse_ledger_address
+from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.formats.phone_uplink_address import is_phone_uplink, parse_phone_uplink
 from mesh.payments.remedies import Refusal, option
 from mesh.payments.views.config.bars import NO_BARS, Bars
@@ -43,7 +44,7 @@ _STORED_PIN: Final = ValueType(bytes, lambda value: value == b"" or is_bytes_of(
 
 
 def _parse_cap(currency: Currency, typed: str) -> int:
-    if cap_minor := currency.parse(typed):
+    if cap_minor := parse_typed_amount(currency, typed):
         return cap_minor
     name = option(PER_TAP_CAP.option, "a per-tap cap of")
     raise Refusal(name, f" {typed} would decline every sale; nothing was changed. Use an amount above zero")
@@ -234,6 +235,8 @@ class OptionalFields:
     ] = None
     unchecked_return_nights: Annotated[int | None, integer(1, NIGHTS_MAX)] = None
     """The last night with deposit returns before the event adopted the rules that check their receipts."""
+    is_sample: Annotated[bool | None, FLAG] = None
+    """True in a rehearsal and in the playable festival. Their money is emulated, so no bank may pay their files."""
 
 
 DECLARATIONS: Final[dict[str, Setting | ValueType]] = {

@@ -11,8 +11,8 @@ PRICES = b"product,price,bars,deposit\nBeer,5,Garden,Cup\nBeer,4,,Cup\nTea,2,Sta
 
 def test_each_product_is_rehearsed_once_with_its_deposit(tmp_path):
     venue, _ = create_office(tmp_path / "event")
-    with pytest.raises(LocalError, match="no prices"):
-        trio.run(read_profile, venue, None)
+    samples = trio.run(read_profile, venue, None).prices.products
+    assert [product.price_minor for product in samples] == [500, 600, 400, 200]
     import_prices(venue, PRICES, print, print)
 
     def offered(bar):

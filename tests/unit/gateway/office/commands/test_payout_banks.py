@@ -8,6 +8,7 @@ from functools import partial
 from unittest.mock import Mock
 
 import pytest
+import trio
 
 from gateway.office.commands import payouts as cli
 from gateway.settlement.reports.summary import closing_summary
@@ -15,7 +16,10 @@ from mesh.errors import StorageError
 from mesh.office.payouts import directory, release
 from mesh.office.payouts.claims import open_claims
 from mesh.office.payouts.payee import Payee
+from mesh.office.venue import edit_document
 from mesh.payments.service.night import open_holdings
+from mesh.payments.views.config.automerge_document import ConfigEdit
+from tests.support.bank_files import pain001_schema
 from tests.support.bank_statements import Detail, Entry, single, statement, zipped
 from tests.support.devices.replicas import store_logs
 from tests.support.factory import LogWriter, Wristband
@@ -391,3 +395,26 @@ def test_a_restored_office_asks_about_payments_by_hand(desk, bands, monkeypatch)
     pay_by_hand(bands[1], "20")
     desk.run("run", "--sign")
     assert "2 payments by hand, EUR 35.00" in export(desk, "--earlier-runs=none") and paid(desk) == [(IBAN, 10_00)]
+
+
+def test_files_of_emulated_money_are_samples_without_any_account(desk, bands):
+    trio.run(edit_document, desk.venue, ConfigEdit(is_sample=True))
+    claim(desk, bands, f"Ann;{IBAN}", f"Bob;{AMERICAN};CHASUS33;1 Main Street, New York")
+    desk.run("run", "--sign")
+    output = export(desk)
+    assert "no bank can pay it" in output and "Submit" not in output
+    files = contents(desk, "bank")
+    assert len(files) == 2
+    for name, data in files.items():
+        assert name.startswith("payouts-SAMPLE-") and b"SAMPLE, DO NOT PAY" in data
+        assert not any(account.encode() in data for account in (IBAN, OTHER_IBAN, "000123456789"))
+    (name,) = (name for name in files if name.endswith(".xml"))
+    assert not pain001_schema().is_valid(files[name].decode())
+    export(desk, name.removeprefix("payouts-").removesuffix(".xml"), out="again")
+    assert contents(desk, "again") == files
+
+
+def test_limit_can_be_pasted_from_a_bank(desk, bands):
+    claim(desk, bands, f"Ann;{IBAN}", f"Bob;{IBAN}")
+    assert len(desk.json("run", "--max-total=12\u202f345,60\u00a0€")["payments"]) == 2
+    assert "ambiguous" in desk.run("run", "--max-total=12.345", code=2)
