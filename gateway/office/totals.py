@@ -17,6 +17,7 @@ from mesh.office.payouts.planning import event_config, signing_obstacle
 from mesh.payments.entries.rules import RULES_INITIAL
 from mesh.payments.entries.takings import CashAndCard
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formats.numbers import parse_typed_amount
 from mesh.payments.remedies import EndEvent, Refusal
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.shell.system.runtime import unix_ms
@@ -89,5 +90,5 @@ def recorded_text(*, is_new: bool) -> str:
 def _parse_total(text: str, currency: Currency) -> int:
     """The cash is negative if guests topped up by card, and were paid out from the floats."""
     text = text.strip()
-    amount_minor = currency.parse(text.removeprefix("-"), maximum_minor=TOTAL_MINOR_MAX)
+    amount_minor = parse_typed_amount(currency, text.removeprefix("-"), maximum_minor=TOTAL_MINOR_MAX)
     return -amount_minor if text.startswith("-") else amount_minor

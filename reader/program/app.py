@@ -218,7 +218,7 @@ class _ReaderApp:
 
     def _on_antenna_changed(self, problem: str | None) -> None:
         if problem is None:
-            text = _("The NFC reader is working again.")
+            text = _("The NFC reader is ready.")
             self.displays.show_reply(notice_reply("nfc_restored", _("NOTICE"), text))
         else:
             if self.tap_loop.antenna_monitor.is_alarm:

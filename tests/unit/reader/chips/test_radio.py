@@ -313,7 +313,7 @@ def test_random_uid_is_ignored(uid, known):
 def test_phone_that_imitates_the_emulators_application_is_rejected():
     transport = Transport()
     transport.chip = replace(Memory(blank_image(b"serial 1", Chip.ISO_DEP)).on_antenna(), uid=b"\x08abc")
-    with pytest.raises(ChipRefused, match="not one of ours"):
+    with pytest.raises(ChipRefused, match="not an event wristband"):
         find(Radio(frontend(transport)))
 
 
