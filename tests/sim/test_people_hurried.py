@@ -57,6 +57,8 @@ STORIES = {
     ),
     "reservation_is_released": "top_up=300 pay_out@B!cx lose@B revoke",
     "dead_tills_payout_is_not_paid_again": "top_up=300 pay_out@B!x lose@B",
+    "open_reservation_hides_no_cost": "top_up=300 steal@C forge=30 revoke pay_out@B!x lose@B",
+    "awaited_tap_hides_no_cost": "top_up=50 steal@C forge=30 revoke partition@B top_up@B buy confirm_outcomes",
     "gift_that_looks_repeated_is_named": "top_up partition@B top_up@B=20 lose@B write_off give_to_guest=20 find",
     "duplicate_ticket_credit_is_charged": f"{TICKET} partition load friend.load@B",
     "valid_ticket_credit_is_given_back": f"{TICKET} load cancel_credit import_list charge_tickets pay_again",

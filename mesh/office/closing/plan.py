@@ -192,6 +192,8 @@ class _Planner:
         self._rows: dict[str, Outcome] = {}
         self._last_rows: dict[bytes, str] = {}
         """For each wristband, the id of the row that shows its cost."""
+        self._signed_rows: dict[bytes, str] = {}
+        """Likewise, the id of its last row that has entries."""
         self._borne_before_minor: dict[bytes, int] = {}
         self.entry_count = 0
 
@@ -201,6 +203,8 @@ class _Planner:
             row = self._apply_answer(drafted)
             for card in holders_of(views.cards, row.card):
                 self._last_rows[card] = row.id
+                if row.entries:
+                    self._signed_rows[card] = row.id
                 self._borne_before_minor.setdefault(card, _lost_minor(views, card, LossAccount.BORNE_BY_VENUE))
             assume_signed(self._holdings, self._log_id, row.entries)
             self.entry_count += len(row.entries)
@@ -229,6 +233,13 @@ class _Planner:
         for card, row_id in self._last_rows.items():
             row = rows[row_id]
             lost_minor = _lost_minor(self._holdings.views, card, *LossAccount) - self._borne_before_minor[card]
+            if row.chosen == OPEN and card in self._signed_rows:
+                # What the wristband's other rows make the venue bear is certain, and so is no risk of this one.
+                signed = rows[self._signed_rows[card]]
+                borne_minor = _lost_minor(self._holdings.views, card, LossAccount.BORNE_BY_VENUE)
+                borne_minor -= self._borne_before_minor[card]
+                rows[signed.id] = replace(signed, cost_minor=signed.cost_minor + borne_minor)
+                lost_minor -= borne_minor
             if row.chosen == OPEN:
                 rows[row_id] = replace(row, risk_minor=row.risk_minor + max(0, lost_minor))
             else:
