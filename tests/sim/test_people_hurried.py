@@ -5,6 +5,9 @@
 
 import pytest
 
+from mesh.office.closing.plan import plan_closing
+from tests.simulators.people.money import closing, devices
+from tests.simulators.people.money.scenes import after
 from tests.simulators.people.money.search import draw_history, parse_history, run_history
 from tests.support.tiers import seed_sweep
 
@@ -13,6 +16,7 @@ TICKET = "order_credit=30 import_list"
 OWN_TILL = "place_register#3"
 CLONED = "top_up=50 copy partition@C thief.buy@C=20 buy"
 ISSUED_AFRESH = "top_up=50 partition@B lose_wristband ask_at_till!dc next_night top_up@B"
+READ_BY_A_VOIDED_SALE = "top_up@B=30 partition buy lose buy lose_wristband ask_at_till void_sale"
 
 STORIES = {
     "refunded_purchase_is_not_taken_for_the_clones": (
@@ -32,6 +36,8 @@ STORIES = {
         "top_up=50 buy_cups=5#15 partition refund_purchase#24 void_sale#10!ac buy@C lose"
     ),
     "lost_top_up_is_accepted": "partition@B top_up@B=50 lose@B check_balance",
+    "voided_sale_shows_a_lost_one": READ_BY_A_VOIDED_SALE,
+    "voided_sale_shows_an_unsigned_lost_one": " ".join(f"Bob.{word}" for word in READ_BY_A_VOIDED_SALE.split()),
     "tap_of_a_device_in_service_waits": "top_up partition@B top_up@B=30 buy=5 confirm_outcomes",
     "forged_top_up_is_rejected": "top_up steal@B top_up_for_free=30 revoke",
     "forged_top_up_hides_behind_a_lost_sale": (
@@ -117,6 +123,15 @@ def test_story(name):
 def test_many_seeds(seed):
     outcome = run_history(draw_history(seed, is_hurried=True))
     assert not outcome.violations, f"\n{outcome}"
+
+
+def test_a_voided_sale_after_a_cutoff_proves_no_lost_one():
+    with after(f"{READ_BY_A_VOIDED_SALE} steal@B") as event:
+        till = event.devices[1]
+        devices.revoke_device(event, till, event.positions[till][2])  # It was last seen after the top-up.
+        closing.gather(event)
+        [row] = (row for row in plan_closing(event.office).outcomes if row.detail.startswith("Till A"))
+        assert (row.chosen, set(row.suspects)) == ("reject", {till.certificate.serial})
 
 
 def test_hurried_history_can_be_pasted_into_a_story():

@@ -16,7 +16,7 @@ from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.membership.returns import may_have_mac_key
 from mesh.payments.views.night.division import Night
 from mesh.payments.views.night.sign_off import lost_serials
-from mesh.payments.views.wristbands.gap_search import HistoryGap
+from mesh.payments.views.wristbands.gap_search import HistoryGap, is_trusted_but_aborted
 from mesh.payments.views.wristbands.witnesses import WriterProof
 
 
@@ -87,7 +87,9 @@ class GapWriters:
         if gap.writes > 1 and (gap.change_minor > 0 or gap.amounts.credited_minor):
             suspects |= self._missing_sellers  # An honest device's record does not vouch for the credits before it.
         if not gap.is_corroborated:
-            authors = (views.trust.author(views.cards.log_id(tap)) for tap in views.cards.account(gap.card).uncounted)
+            invalid = views.cards.account(gap.card).uncounted
+            doubted = (tap for tap in invalid if not is_trusted_but_aborted(views.cards, tap))
+            authors = (views.trust.author(views.cards.log_id(tap)) for tap in doubted)
             suspects.update(serial for serial in authors if serial is not None)
         return frozenset(suspects)
 

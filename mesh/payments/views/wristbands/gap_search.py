@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from mesh.core.kinds import Operation
 from mesh.payments.entries.manager_adjustment import GapExtent, Reason
-from mesh.payments.entries.transaction import MOVED_AWAY
+from mesh.payments.entries.transaction import MOVED_AWAY, Transaction
 from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record, is_parent, is_writer, key_id
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.wristbands.account import WristbandAccount
@@ -46,7 +46,7 @@ class HistoryGap:
     is_change_exact: bool
     """False if a clone makes it unknown where the gap begins."""
     is_corroborated: bool
-    """False if only invalid taps show the record, or the one at which the gap begins."""
+    """False if the record, or the one at which the gap begins, rests only on taps that a thief may have invented."""
     is_aborted: bool
     """True if the writer aborted the last write, although it had reached the wristband."""
     is_untrusted: bool
@@ -119,6 +119,10 @@ def search_history(
     ends = {data: _record_of(best[data]) for data in best.keys() - trusted}
     records = logged | ends
     corroborated_data = trusted | {witness.sealed[:RECORD_BYTES] for witness in valid}
+    if not trusted_only:
+        # Balances ignore what an aborted tap has read, but it is as good evidence for a manager as any other reading.
+        aborted = (witness for witness in witnesses if witness.tap and is_trusted_but_aborted(cards, witness.tap))
+        corroborated_data.update(witness.sealed[:RECORD_BYTES] for witness in aborted)
     corroborated = {record for data, record in records.items() if data in corroborated_data}
     known = sorted(corroborated if trusted_only else records.values())
     disputed = _disputed_records(account, ends.values(), known)
@@ -155,8 +159,13 @@ def search_history(
         )
 
 
+def is_trusted_but_aborted(cards: Wristbands, tap: Transaction) -> bool:
+    """Return True if a tap was cancelled, but follows no cutoff or fork, so that its device is believed."""
+    return cards.is_tap_aborted(tap.tap_id) and cards.trust.counts(cards.log_id(tap), tap.seq, tap.entry_id)
+
+
 def _is_valid(cards: Wristbands, account: WristbandAccount, witness: WitnessedRecord) -> bool:
-    """Return True if a witness corroborates its record."""
+    """Return True if a witness's record counts for the balance."""
     tap = witness.tap
     if tap is None or tap in account.counted:
         return True
