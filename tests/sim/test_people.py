@@ -3,13 +3,18 @@
 from functools import cache
 
 import pytest
+from click.testing import CliRunner
 
-from tests.simulators.people.money import checks, devices
+from mesh.office.closing.plan import ClosingPlan
+from tests.simulators.people.__main__ import main
+from tests.simulators.people.money import checks, devices, search
 from tests.simulators.people.money.coverage import REQUIRED
+from tests.simulators.people.money.excuses import Excuse, ExcuseRecord
 from tests.simulators.people.money.festival import ACTIONS, Assertion
 from tests.simulators.people.money.search import draw_history, parse_history, run_history, shrink
 from tests.simulators.people.money.steps import parse_step
 from tests.simulators.people.money.table import BLOCKS, CREW_WORDS, HURRIED_WORDS, RARE, SCRIPTED
+from tests.simulators.people.truth import Bounds
 from tests.support.tiers import seed_sweep
 
 SEEDS = range(1, 1001)
@@ -297,6 +302,63 @@ def test_a_purchase_after_cancelled_split_orders_requires_a_case(monkeypatch):
     assert_no_violation(history)
     monkeypatch.setattr(checks, "find_cases", lambda source: [])
     assert run_history(history).broken == {Assertion.CASE_OPENED}
+
+
+def test_a_preview_that_misstates_its_cost_is_reported(monkeypatch):
+    monkeypatch.setattr(ClosingPlan, "cost_minor", 19_99)
+    outcome = run_history(parse_history("top_up=50 partition@C lose_wristband ask_at_till thief.buy@C=20 hurried"))
+    assert outcome.broken == {Assertion.PREVIEW_TRUE}
+    assert "Summary has lost EUR 20.00" in str(outcome)
+
+
+@pytest.mark.parametrize(
+    ("story", "excused"),
+    [
+        ("top_up=50 buy", {}),
+        ("top_up=50 buy never_claim", {Excuse.NEVER_CLAIMED: 40_00}),
+        ("top_up=50 partition@C buy@C lose@C", {Excuse.UNPROVEN_TAP: 10_00}),
+        ("top_up=50 partition@C buy@C!bc lose@C", {}),  # The tap is unproven too, but the books are right.
+        (f"{TICKET} lose", {Excuse.UNLOADED_CREDIT: 30_00}),
+        ("top_up=50 lose_wristband thief.buy=20 hurried", {Excuse.UNREIMBURSED_THEFT: 20_00}),
+    ],
+)
+def test_an_excuse_counts_with_the_difference_that_it_covers(story, excused):
+    assert assert_no_violation(parse_history(story)).excused == excused
+
+
+@pytest.mark.parametrize(
+    ("difference", "shares"),
+    [
+        (0, {}),
+        (1, {Excuse.ROUNDING: 1}),
+        (15_00, {Excuse.UNPROVEN_TAP: 15_00}),
+        (45_00, {Excuse.UNREIMBURSED_THEFT: 25_00, Excuse.UNPROVEN_TAP: 20_00}),
+        (-7_00, {Excuse.UNPROVEN_TAP: 7_00}),
+    ],
+)
+def test_a_difference_counts_once_for_the_narrowest_excuses(difference, shares):
+    taps = Excuse.UNPROVEN_TAP.within(Bounds(-7_00, 10_00)) + Excuse.UNPROVEN_TAP.up_to(10_00)
+    margin = Excuse.UNREIMBURSED_THEFT.up_to(25_00) + taps + Excuse.ROUNDING.either_way(2)
+    assert dict(margin.divide(difference)) == shares
+
+
+def test_excused_amounts_add_up_over_people_but_not_over_comparisons():
+    record, margin = ExcuseRecord(), Excuse.UNPROVEN_TAP.either_way(50_00)
+    record.add(Assertion.GUEST_WHOLE, "Ann", 10_00, margin)
+    record.add(Assertion.GUEST_WHOLE, "Bob", 5_00, margin)
+    record.add(Assertion.SALES_TRUE, "organiser", -12_00, margin)
+    record.add(Assertion.SALES_TRUE, "organiser", -12_00, margin)
+    assert record.amounts() == {Excuse.UNPROVEN_TAP: 15_00}
+
+
+def test_the_command_prints_each_excuse_beside_what_was_paid_in(monkeypatch):
+    stories = ["top_up=50 never_claim", "top_up=20 pay_out", f"{TICKET} load buy never_claim"]
+    monkeypatch.setattr(search, "draw_history", lambda seed: parse_history(stories[seed]))
+    result = CliRunner().invoke(main, "0 2", catch_exceptions=False)
+    assert result.exit_code == 0
+    assert "Excused, of EUR 100.00 paid in:\n" in result.output
+    assert "  never-claimed: EUR 70.00 in 2 of 3 seeds\n" in result.output
+    assert "  unproven-tap: EUR 0.00 in 0 of 3 seeds\n" in result.output
 
 
 def test_a_framed_guest_is_blocked_only_until_the_stolen_device_is_revoked(monkeypatch):

@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
-from enum import IntEnum
+from enum import Enum, IntEnum
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -21,6 +21,9 @@ class Outcome:
     story: list[str]
     violations: list[Violation]
     counts: dict[str, int] = field(default_factory=dict)
+    excused: dict[Enum, int] = field(default_factory=dict)
+    """The cents that each excuse has covered, if any."""
+    paid_in: int = 0
 
     @property
     def broken(self) -> set[IntEnum]:

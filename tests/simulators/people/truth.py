@@ -361,6 +361,10 @@ class Truth:
     def deals_of(self, trader: str) -> list[Deal]:
         return [deal for deal in self.deals() if deal.trader == trader]
 
+    def paid_in(self) -> int:
+        """Return what guests paid for top-ups and ticket credit, whatever they got back."""
+        return total(deal for deal in self.deals() if deal.flow in {Flow.MONEY, Flow.SHOP} and deal.cents > 0)
+
     def in_drawer(self, place: str) -> int:
         return self.from_safe[place] + sum(deal.taken_in_cash for deal in self.deals_at(place))
 

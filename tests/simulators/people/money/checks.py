@@ -34,9 +34,10 @@ from reader.tap.events import Balance, Red
 from reader.wristbands.authorisation import DeclineReason
 from tests.simulators.people.money import blocks, crew, shop
 from tests.simulators.people.money.counter import Person
+from tests.simulators.people.money.excuses import Excuse, Margin
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
-from tests.simulators.people.truth import SELLERS, Bounds, Deal, Flow, Guest, Wristband, euros, margin, total
+from tests.simulators.people.truth import SELLERS, Bounds, Deal, Flow, Guest, Wristband, euros, total
 from tests.simulators.people.venue import PER_TAP_CAP, Layout
 
 _BLOCKED: Final = {DeclineReason.HELD, DeclineReason.COPY, DeclineReason.OLDER_STATE}
@@ -104,11 +105,13 @@ def check_readers(festival: Festival, person: Person) -> None:
             unpaid = sum(
                 one.open_minor for one in held_duplicates(reader.views.tickets, festival.counters.cards[chip.wristband])
             )
-            holds = max(0, least - unpaid) <= shown <= max(0, most - unpaid) and shortfall in {0, owed - on_chip}
+            exact = max(0, min(on_chip, owed) - unpaid)
+            stale = Excuse.STALE_READER.within(Bounds(max(0, least - unpaid) - exact, max(0, most - unpaid) - exact))
             message = (
                 f"{reader.name} shows {euros(shown)} + {euros(shortfall)} for {chip.name}, the office {euros(owed)}"
             )
-            festival.require(holds, Assertion.BALANCES_AGREE, message)
+            festival.require_within(shown - exact, stale, Assertion.BALANCES_AGREE, person.guest.name, message)
+            festival.require(shortfall in {0, owed - on_chip}, Assertion.BALANCES_AGREE, message)
 
 
 def check_guest_page(festival: Festival) -> None:
@@ -203,7 +206,8 @@ def check_books(festival: Festival, tolerance: Tolerance, statements: Iterable[C
         left = tolerance.unexpired(guest) + crew.unspent(festival, guest)
         _check_guest(festival, tolerance, guest, books, expired + left, lost)
         charged = (one.venue_cost_minor for one in adjusted if one.reason is Reason.DUPLICATE_CREDIT)
-        _check_loss(festival, tolerance, guest, forgiven=guest.borne_for_tills + sum(charged))
+        _check_loss(festival, tolerance, guest)
+        _check_paid_once(festival, tolerance, guest, forgiven=guest.borne_for_tills + sum(charged))
         all_expired, all_lost = all_expired + expired, all_lost + lost
     stated = summary.expired_minor, summary.lost_minor, summary.unloaded_credit_minor
     items = all_expired, all_lost, books.never_loaded_minor
@@ -241,57 +245,70 @@ def _check_guest(
     doubt = tolerance.for_guest(guest)
     unloaded = shop.listed_minor(books, guest, Fate.NEVER_LOADED, is_safe=False) - guest.recovered
     kept, named = total(guest.deals), f"{euros(expired)} expired, {euros(unloaded)} not loaded and {euros(lost)} lost"
-    message = f"the venue kept {euros(kept)} of {guest.name}'s money, and the summary has {named}; {doubt}"
-    forged = margin(tolerance.forgeries(guest.deals))
-    festival.require(expired + unloaded - lost - kept in doubt + forged, Assertion.DIFFERENCE_NAMED, message)
-    excused = tolerance.for_thefts(guest) + tolerance.for_gifts(guest) - doubt.low
-    excused += _expired(festival, (band for band in guest.wristbands if tolerance.may_expire(guest, band)))
-    excused += tolerance.unexpired(guest) + crew.unspent(festival, guest)
+    message = f"the venue kept {euros(kept)} of {guest.name}'s money, and the summary has {named}"
+    forged = Margin.of_amounts(tolerance.forgeries(guest.deals))
+    difference = expired + unloaded - lost - kept
+    festival.require_within(difference, doubt + forged, Assertion.DIFFERENCE_NAMED, guest.name, message)
+
+    excused = -doubt + tolerance.for_thefts(guest) + tolerance.for_gifts(guest)
+    excused += Excuse.NEVER_CLAIMED.up_to(tolerance.unexpired(guest))
+    for band in guest.wristbands:
+        if excuse := tolerance.excuse_for_expiry(guest, band):
+            excused += excuse.up_to(_expired(festival, [band]))
     # Summary keeps such credit as owed: a lost till may have loaded it, or it may be a cancelled ticket's new booking.
     has_lost_till = any(device.is_till for device in festival.missing)
     if has_lost_till or any(other.has_loaded_cancelled_credit for other in festival.truth.guests):
-        excused += unloaded
-    message = f"{guest.name} is still owed {euros(guest.owed)}, of which {euros(excused)} is excused; {named}"
-    festival.require(guest.owed <= excused, Assertion.GUEST_WHOLE, message)
+        excused += Excuse.UNLOADED_CREDIT.up_to(unloaded)
+    owed = guest.owed - crew.unspent(festival, guest)  # An allowance is never paid out.
+    message = f"{guest.name} is still owed {euros(owed)}, with {named}"
+    festival.require_at_most(owed, excused, Assertion.GUEST_WHOLE, guest.name, message)
 
 
-def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven: int) -> None:
-    """Each loss has a cause, and stays within the printed exposure. A manager has written off `forgiven`."""
-    layout, doubt = festival.venue.layout, tolerance.for_guest(guest).high
-    doubt += tolerance.for_ticked_box(guest)
-    loss, retracted = -total(guest.deals), guest.of(Flow.RETRACTION)
+def _check_loss(festival: Festival, tolerance: Tolerance, guest: Guest) -> None:
+    """Each loss has a cause, and stays within the printed exposure."""
+    layout = festival.venue.layout
+    loss, granted = -total(guest.deals), guest.promised + guest.reimbursable(layout.copy_cap)
     # The cap does not apply to a thief's taps at a device that is lost or revoked.
     thefts = (one for one in guest.deals if not one.by_owner)
     uncapped = -total(one for one in thefts if not festival.truth.is_trusted(one, festival.venue.office.name))
-    granted = guest.promised + guest.reimbursable(layout.copy_cap) + uncapped + doubt + guest.spent_of_forgeries()
-    granted += guest.promised_by_blocks(layout.copy_cap) if festival.is_hurried else 0
+    excused = tolerance.for_guest(guest) + tolerance.for_ticked_box(guest) + Excuse.UNTRUSTED_THEFT.up_to(uncapped)
+    excused += Excuse.SPENT_FORGERY.up_to(guest.spent_of_forgeries())
+    if festival.is_hurried:
+        excused += Excuse.USE_AFTER_BLOCK.up_to(guest.promised_by_blocks(layout.copy_cap))
     # Others must not decline a copy on the word of a revoked device alone.
     doubted = (one for one in guest.of(Flow.GOODS) if one.place in festival.truth.cutoffs)
-    blind = guest.unforeseeable(guest.deals) + sum(
-        one.risk for one in doubted if one.wristband and one.wristband.is_copied
-    )
+    on_copies = sum(one.risk for one in doubted if one.wristband and one.wristband.is_copied)
+    blind = Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(guest.deals) + on_copies)
     told = f"the venue lost {euros(loss)} on {guest.name}'s money, and granted {euros(granted)}"
-    festival.require(loss <= granted + blind, Assertion.PAID_ONCE, f"{told}; {euros(blind)} was unforeseeable")
-    if loss > (granted := granted + guest.unforeseeable(retracted)):
+    festival.require_at_most(loss - granted, excused + blind, Assertion.PAID_ONCE, guest.name, told)
+
+    excused += Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(guest.of(Flow.RETRACTION)))
+    if loss - granted > excused.bounds.high:
         bound = printed_exposure(layout, len({deal.wristband for deal in guest.deals if deal.wristband}))
         bound += ticket_exposure(festival.office.views).per_ticket_minor
-        festival.require(loss <= granted + bound, Assertion.LOSS_BOUNDED, f"{told}; the exposure is {euros(bound)}")
+        message = f"{told}; the exposure is {euros(bound)}"
+        festival.require_at_most(loss - granted - bound, excused, Assertion.LOSS_BOUNDED, guest.name, message)
+
+
+def _check_paid_once(festival: Festival, tolerance: Tolerance, guest: Guest, forgiven: int) -> None:
+    """Tills load no more than was paid for, and the bank pays no more than is due. `forgiven` was written off."""
+    doubt = tolerance.for_guest(guest) + tolerance.for_ticked_box(guest)
     loads, paid = guest.of(Flow.TICKET), sum(one.cents for one in guest.of(Flow.SHOP) if one.cents > 0)
-    loaded = sum(one.amount for one in loads) - guest.unforeseeable(loads, among=loads)
-    message = (
-        f"{guest.name} paid {euros(paid)}; tills knowingly loaded {euros(loaded)}, and the rest was not safe to refund"
-    )
-    festival.require(loaded + guest.refunded_as_safe <= paid + doubt, Assertion.PAID_ONCE, message)
+    used = sum(one.amount for one in loads) + guest.refunded_as_safe
+    blind = Excuse.UNFORESEEABLE.up_to(guest.unforeseeable(loads, among=loads))
+    message = f"{guest.name} paid {euros(paid)} for credit, and {euros(used)} was loaded or called safe to refund"
+    festival.require_at_most(used - paid, doubt + blind, Assertion.PAID_ONCE, guest.name, message)
     if transfers := guest.of(Flow.BANK):
         if festival.is_hurried and any(deal.is_after_report and deal.by_owner for deal in guest.deals):
-            forgiven += guest.promised_by_blocks(layout.copy_cap)
-        received, due = -total(transfers), max(_due(guest, one, forgiven) for one in transfers) + doubt
+            forgiven += guest.promised_by_blocks(festival.venue.layout.copy_cap)
+        due, debt = max((_due(guest, one, forgiven) for one in transfers), key=sum)
+        received, excused = -total(transfers), doubt + Excuse.FORGIVEN_DEBT.up_to(debt)
         message = f"the bank paid {euros(received)} to {guest.name}, although the office knew of only {euros(due)}"
-        festival.require(received <= due, Assertion.PAID_ONCE, message)
+        festival.require_at_most(received - due, excused, Assertion.PAID_ONCE, guest.name, message)
 
 
-def _due(guest: Guest, transfer: Deal, forgiven: int) -> int:
-    """Return the most that the bank may have paid up to this transfer, given what its office had heard of."""
+def _due(guest: Guest, transfer: Deal, forgiven: int) -> tuple[int, int]:
+    """Return what the office knew to be due up to this transfer, and the debt that it need not have deducted."""
     earlier = [one for one in guest.deals if not one.is_cancelled and one.begun < transfer.begun]
     # Anyone may return cups, or top up.
     own = [one for one in earlier if one.by_owner or (one.amount > 0 and (one.deposit or one.flow is Flow.MONEY))]
@@ -302,28 +319,33 @@ def _due(guest: Guest, transfer: Deal, forgiven: int) -> int:
     # A payout does not make up for a loss that was written off, or for the overdraft of a friend's wristband.
     forgiven += guest.overdrawn_by_friends(own)
     spent = sum(-one.cents for one in guest.of(Flow.GOODS, Flow.MONEY, Flow.BY_HAND) if one.cents < 0)
-    return due + min(loaded, guest.imported + unnoticed) + unnoticed + min(forgiven, spent)
+    return due + min(loaded, guest.imported + unnoticed) + unnoticed, min(forgiven, spent)
 
 
 def _check_trader(festival: Festival, tolerance: Tolerance, statement: Contents) -> None:
-    """A trader keeps the cash and the card payments of its registers, and pays commission on its goods."""
     truth = festival.truth
     trader = statement.trader
     left_out = tolerance.returns_after_cutoff(truth.deals_of(trader))
     is_named = len(left_out) <= sum(bar.cut_off_entries for bar in statement.bars)
     festival.require(is_named, Assertion.TRADER_PAID, f"the statement of {trader} does not name what it leaves out")
     deals = [deal for deal in truth.deals_of(trader) if deal not in left_out]
-    percent = festival.venue.layout.commission
+    due, stated = _due_to_trader(festival, trader, truth.deals_of(trader)), amount_due(statement.amounts)
+    omitted = due - _due_to_trader(festival, trader, deals)
+    doubt = tolerance.for_trader(trader) + tolerance.for_commission(trader)
+    doubt += Excuse.RETURN_AFTER_CUTOFF.within(Bounds(omitted, omitted))
+    if festival.venue.layout.commission:  # It is rounded each night.
+        doubt += Excuse.ROUNDING.either_way(len({deal.night for deal in deals}))
+    message = f"{trader} is due {euros(due)}, and its statement has {euros(stated)}"
+    festival.require_within(due - stated, doubt, Assertion.TRADER_PAID, trader, message)
+    festival.require(not statement.is_provisional, Assertion.BOOKS_CLOSED, f"{trader} is provisional")
+
+
+def _due_to_trader(festival: Festival, trader: str, deals: list[Deal]) -> int:
+    """A trader keeps the cash and the card payments of its registers, and pays commission on its goods."""
+    truth = festival.truth
     sold = sum(deal.cash + deal.card + deal.deposit - deal.cents for deal in deals if deal.flow is Flow.GOODS)
     due = truth.promised_to_traders[trader] - truth.paid_to_traders[trader] - total(deals)
-    due += sum(deal.deposit for deal in deals) - sold * percent // 100
-    stated = amount_due(statement.amounts)
-    rounding = len({deal.night for deal in deals}) if percent else 0  # Commission is rounded each night.
-    on_commission = tolerance.for_sales(trader) * percent // 100 + rounding
-    doubt = tolerance.for_trader(trader) + Bounds(-on_commission, on_commission)
-    message = f"{trader} is due {euros(due)}, and its statement has {euros(stated)}; {doubt}"
-    festival.require(due - stated in doubt, Assertion.TRADER_PAID, message)
-    festival.require(not statement.is_provisional, Assertion.BOOKS_CLOSED, f"{trader} is provisional")
+    return due + sum(deal.deposit for deal in deals) - sold * festival.venue.layout.commission // 100
 
 
 def _check_drawers(festival: Festival) -> None:

@@ -11,6 +11,7 @@ from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.allowance_notice import NOTICE_BODY
 from reader.register.allowances import uninformed_tills
 from reader.tap.commands import NewOrder
+from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
 from tests.simulators.people.money.steps import Step
@@ -88,8 +89,8 @@ def _check_payments(festival: Festival, guest: Guest) -> None:
     for deal in own:
         if any(earlier.begun < deal.begun and earlier.moment not in deal.knew for earlier in guest.deals):
             excused += max(0, -deal.deposit)
-    message = f"{guest.name} has turned {euros(gained)} of an allowance into money; {euros(excused)} is excused"
-    festival.require(gained <= excused, Assertion.ALLOWANCE_KEPT, message)
+    message = f"{guest.name} has turned {euros(gained)} of an allowance into money"
+    festival.require_at_most(gained, Excuse.UNFORESEEABLE.up_to(excused), Assertion.ALLOWANCE_KEPT, guest.name, message)
 
 
 def _returned(guest: Guest) -> int:
@@ -100,9 +101,9 @@ def _check_spent_first(festival: Festival, guest: Guest, bands: list[Wristband])
     """What is left is at most the allowances less the goods, counted from some moment to the end."""
     deals = [deal for deal in reversed(guest.of(Flow.GOODS)) if deal.by_owner and deal.wristband in {None, *bands}]
     most = max(accumulate((deal.cents - deal.deposit for deal in deals), initial=0))
-    most += _returned(guest)  # Returned cups pay for the goods of their own order.
+    excused = Excuse.PAID_WITH_CUPS.up_to(_returned(guest))  # Returned cups pay for the goods of their own order.
     if festival.is_hurried and any(deal.is_after_report for deal in deals):  # A reimbursement restores the allowance.
-        most += guest.promised_by_blocks(festival.venue.layout.copy_cap)
+        excused += Excuse.USE_AFTER_BLOCK.up_to(guest.promised_by_blocks(festival.venue.layout.copy_cap))
     left = sum(festival.payable(band).crew_allowance_minor for band in bands)
     message = f"{guest.name} has at most {euros(most)} of an allowance left, and the office keeps {euros(left)}"
-    festival.require(left <= most, Assertion.ALLOWANCE_KEPT, message)
+    festival.require_at_most(left - most, excused, Assertion.ALLOWANCE_KEPT, guest.name, message)

@@ -22,11 +22,12 @@ from mesh.payments.views.wristbands.number import wristband_number
 from tests.simulators.people.bank import Bank
 from tests.simulators.people.money.counter import Counters, Person
 from tests.simulators.people.money.desk import Desk
+from tests.simulators.people.money.excuses import ExcuseRecord, Margin
 from tests.simulators.people.money.steps import GUESTS, Step
 from tests.simulators.people.money.ticket_till import acknowledge
 from tests.simulators.people.nights.bars import Bar
 from tests.simulators.people.station import Station
-from tests.simulators.people.truth import Deal, Guest, Truth, Violation, Wristband
+from tests.simulators.people.truth import Deal, Guest, Truth, Violation, Wristband, euros
 from tests.simulators.people.venue import Venue
 
 if TYPE_CHECKING:
@@ -65,6 +66,7 @@ class Assertion(IntEnum):
     ALLOWANCE_KEPT = auto()
     UPDATES_AGREE = auto()
     SALES_TRUE = auto()
+    PREVIEW_TRUE = auto()
 
     def __str__(self) -> str:
         return self.name.lower().replace("_", "-")
@@ -88,6 +90,7 @@ class Festival:
     def __init__(self, venue: Venue, seed: int, directory: Path) -> None:
         self.venue, self.directory, self.rng = venue, directory, random.Random(f"festival {seed}")
         self.story, self.violations = list[str](), list[Violation]()
+        self.excused = ExcuseRecord()
         self.truth, self.bank = Truth(venue.knowledge, GUESTS), Bank()
         self.counters = Counters(venue, self.truth, seed, self.story)
         self.people = {
@@ -152,6 +155,20 @@ class Festival:
     def require(self, holds: object, assertion: Assertion, message: str) -> None:
         if not holds:
             self.violations.append(Violation(assertion, message))
+
+    def require_within(self, difference: int, excused: Margin, assertion: Assertion, party: str, message: str) -> None:
+        """Require that a difference in the money of a guest or seller is excused, and record by what."""
+        holds = difference in excused.bounds
+        self.require(holds, assertion, f"{message}; {excused}")
+        if holds:
+            self.excused.add(assertion, party, difference, excused)
+
+    def require_at_most(self, excess: int, excused: Margin, assertion: Assertion, party: str, message: str) -> None:
+        """Like :meth:`require_within`, without a lower bound."""
+        holds = excess <= excused.bounds.high
+        self.require(holds, assertion, f"{message}; {euros(excused.bounds.high)} is excused")
+        if holds:
+            self.excused.add(assertion, party, max(0, excess), excused)
 
     # -- Who and where -------------------------------------------------------------------------------------------------
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 from mesh.core.kinds import Kind, Lane, Operation
 from mesh.payments.entries.end import UnfinishedTap, end_bodies
 from reader.tap.commands import NewOrder
+from tests.simulators.people.money.excuses import Excuse, Margin
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
 from tests.simulators.people.money.steps import Mishap, Step, pick
@@ -76,20 +77,29 @@ def check_rewards(festival: Festival, tolerance: Tolerance) -> None:
     for guest in festival.truth.guests:
         transfers = [deal for deal in guest.of(Flow.BANK) if deal.begun > festival.closing_began]
         left = guest.promised + guest.borne_for_tills + total(deal for deal in guest.deals if deal not in transfers)
-        # These were a person's decisions, and no defaults.
-        allowed = guest.reimbursable(festival.venue.layout.copy_cap) + tolerance.for_ticked_box(guest)
-        # A replacement is not charged for a finder's purchases, nor one friend for another's overdraft.
-        allowed += guest.spent_by_finders() + guest.overdrawn_by_friends(guest.deals)
-        # A block gains its guest those purchases too, and no cash. The cap limits a credit, but not an overdraft.
-        allowed += sum(_gained_by_block(festival, guest, band) for band in guest.wristbands)
-        # A replacement is charged for a cash payout, unless the guest has disputed that.
-        payouts = (deal for deal in guest.payouts_after_replacement() if not deal.wristband.is_disputed)
-        allowed += total(deal for deal in payouts if festival.truth.is_trusted(deal, festival.venue.office.name))
-        allowed += tolerance.for_guest(guest).high
-        received = -total(transfers)
-        message = f"the closing paid {euros(received)} to {guest.name}, of {euros(left)}; {euros(allowed)} is excused"
-        limit = max(tolerance.for_replaced(guest), left + allowed)
-        festival.require(received <= limit, Assertion.FRAUD_UNREWARDED, message)
+        due = left + guest.reimbursable(festival.venue.layout.copy_cap)  # That was a person's decision, and no default.
+        received, excused = -total(transfers), _excused_gains(festival, tolerance, guest)
+        message = f"the closing paid {euros(received)} to {guest.name}, of {euros(due)}"
+        if received > due + excused.bounds.high:  # The old wristband is paid even if the guest is in debt.
+            message += f" and at most {euros(excused.bounds.high)} more"
+            due, excused = 0, tolerance.for_replaced(guest)
+        if received:
+            festival.require_at_most(received - due, excused, Assertion.FRAUD_UNREWARDED, guest.name, message)
+
+
+def _excused_gains(festival: Festival, tolerance: Tolerance, guest: Guest) -> Margin:
+    # A replacement is not charged for a finder's purchases. It is for cash, unless the guest has disputed that.
+    payouts = (deal for deal in guest.payouts_after_replacement() if not deal.wristband.is_disputed)
+    charged = -total(deal for deal in payouts if festival.truth.is_trusted(deal, festival.venue.office.name))
+    # A block gains its guest those purchases too, and no cash. The cap limits a credit, but not an overdraft.
+    blocked = sum(_gained_by_block(festival, guest, band) for band in guest.wristbands)
+    return (
+        tolerance.for_guest(guest)
+        + tolerance.for_ticked_box(guest)
+        + Excuse.USE_AFTER_REPLACEMENT.up_to(guest.spent_by_finders() - charged)
+        + Excuse.USE_AFTER_BLOCK.up_to(blocked)
+        + Excuse.FORGIVEN_DEBT.up_to(guest.overdrawn_by_friends(guest.deals))
+    )
 
 
 def _gained_by_block(festival: Festival, guest: Guest, band: Wristband) -> int:

@@ -6,7 +6,7 @@ from mesh.office.closing.outcome import OPEN, Answers
 from mesh.office.closing.plan import ClosingPlan, has_unsigned_outcomes, plan_closing
 from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerAdjustment
 from mesh.payments.views.wristbands.questions import Choice
-from tests.simulators.people.money import blocks, treasurer
+from tests.simulators.people.money import blocks, preview, treasurer
 from tests.simulators.people.money.festival import STEP_S, Assertion, Festival, action
 from tests.simulators.people.money.steps import Step
 from tests.simulators.people.truth import euros
@@ -37,8 +37,10 @@ def _sign_preview(festival: Festival, changes: dict[str, str]) -> ClosingPlan:
         amounts = f"guest {euros(row.guest_minor)}, cost {euros(row.cost_minor)}, risk {euros(row.risk_minor)}"
         festival.story.append(f"Office confirms '{row.chosen}' for {names.get(row.card)}: {row.detail} ({amounts})")
     earlier = {signed.body for signed in venue.office.cards.adjustments()}
+    earlier_losses = preview.list_losses(festival)
     for kind, body in plan.entries:
         venue.publish(kind, body)
+    preview.check_preview(festival, plan, earlier_losses)
     for signed in venue.office.cards.adjustments():
         if signed.body not in earlier and signed.body.wristband_minor:
             _note_acceptance(festival, signed.body)

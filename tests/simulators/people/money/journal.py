@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from gateway.settlement.journal.accounts import Account, parent_of
 from gateway.settlement.journal.entries import EventJournal
@@ -11,6 +11,7 @@ from mesh.office.closing.open_items import Risk
 from mesh.office.traders.figures import amount_due
 from mesh.office.traders.statement import Contents
 from tests.simulators.people.money import crew
+from tests.simulators.people.money.excuses import Doubted, Margin
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
 from tests.simulators.people.truth import Deal, Flow, euros, total
@@ -23,11 +24,11 @@ def check_journal(
     truth = festival.truth
     balances, deals = journal.balances(), truth.deals()
 
-    def expect(accounts: Sequence[str], cents: int, doubted: Iterable[Deal] = ()) -> None:
+    def expect(accounts: Sequence[str], cents: int, doubted: Doubted | None = None) -> None:
         stated = sum(minor for name, minor in balances.items() if name in accounts or parent_of(name) in accounts)
-        doubt = sum(deal.size for deal in doubted)
-        message = f"{' and '.join(accounts)} should have {euros(cents)}, and has {euros(stated)}; doubt {euros(doubt)}"
-        festival.require(abs(stated - cents) <= doubt, Assertion.JOURNAL_TRUE, message)
+        message = f"{' and '.join(accounts)} should have {euros(cents)}, and has {euros(stated)}"
+        doubt = Margin.of_sizes(doubted or {})
+        festival.require_within(stated - cents, doubt, Assertion.JOURNAL_TRUE, "organiser", message)
 
     def of(*flows: Flow) -> list[Deal]:
         return [one for one in deals if one.flow in flows]

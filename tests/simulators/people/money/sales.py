@@ -12,6 +12,7 @@ from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.reports.summary import closing_summary
 from mesh.payments.views.night.assemble import night_report
 from tests.simulators.people.money import crew
+from tests.simulators.people.money.excuses import Margin
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.money.tolerance import Tolerance
 from tests.simulators.people.truth import Deal, Flow, Truth, euros, total
@@ -21,11 +22,11 @@ def check_sales(festival: Festival, tolerance: Tolerance, journal: EventJournal)
     truth, ledger = festival.truth, festival.venue.ledger
     credited = _credits(truth)
     sales = [deal for deal in truth.deals() if deal.flow is Flow.GOODS and deal not in credited]
-    doubt = sum(deal.size for deal in tolerance.for_organiser())
+    doubt = Margin.of_sizes(tolerance.for_organiser())
 
     def expect(name: str, stated: int, cents: int) -> None:
-        message = f"{name} should be {euros(cents)}, and are {euros(stated)}; doubt {euros(doubt)}"
-        festival.require(abs(stated - cents) <= doubt, Assertion.SALES_TRUE, message)
+        message = f"{name} should be {euros(cents)}, and are {euros(stated)}"
+        festival.require_within(stated - cents, doubt, Assertion.SALES_TRUE, "organiser", message)
 
     def balance(*accounts: Account) -> int:
         return sum(minor for name, minor in journal.balances().items() if parent_of(name) in accounts)

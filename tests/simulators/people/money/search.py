@@ -161,7 +161,7 @@ def play(festival: Festival, history: History) -> Outcome:
             if step.action in {"check_balance", "claim"}:
                 checks.check_guest_page(festival)
             if festival.violations:
-                return Outcome(festival.story, festival.violations)
+                return _outcome(festival)
         closing.gather(festival)
         festival.locate_deals()
         checks.check_updates(festival)
@@ -181,7 +181,12 @@ def play(festival: Festival, history: History) -> Outcome:
     unprovable = tolerance.unproven(deal for guest in festival.truth.guests for deal in guest.deals)
     features = coverage.reached(festival.venue.office) | ({"unprovable taps"} if unprovable else set())
     features |= {f"standing updates: {name}" for name in festival.venue.standings_oracle.counts}
-    return Outcome(festival.story, festival.violations, dict.fromkeys(features, 1))
+    return _outcome(festival, features)
+
+
+def _outcome(festival: Festival, features: Iterable[str] = ()) -> Outcome:
+    counts = dict.fromkeys(features, 1)
+    return Outcome(festival.story, festival.violations, counts, festival.excused.amounts(), festival.truth.paid_in())
 
 
 def run_history(history: History) -> Outcome:

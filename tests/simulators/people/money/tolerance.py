@@ -11,8 +11,9 @@ from mesh.office.closing.open_items import Risk
 from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.wristbands.answers import unreimbursed_clones
 from mesh.payments.views.wristbands.late_cash import charged_cash_minor
+from tests.simulators.people.money.excuses import Doubted, Excuse, Margin
 from tests.simulators.people.money.festival import Assertion, Festival
-from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, Wristband, margin, total
+from tests.simulators.people.truth import Bounds, Deal, Flow, Guest, Wristband, total
 from tests.simulators.people.venue import CUP_DEPOSIT
 
 
@@ -25,11 +26,14 @@ class Tolerance:
         self._truth = festival.truth
         self._office = festival.venue.office.name
 
-    def unproven(self, deals: Iterable[Deal]) -> list[Deal]:
+    def unproven(self, deals: Iterable[Deal]) -> Doubted:
         """Return the deals of which the books may count any part."""
         deals = list(deals)
         refunds = self._refunds_in_doubt()
-        return self._festival.unprovable(deals) + [deal for deal in deals if deal in refunds]
+        return {
+            **dict.fromkeys(self._festival.unprovable(deals), Excuse.UNPROVEN_TAP),
+            **{deal: Excuse.HIDDEN_VOID for deal in deals if deal in refunds},
+        }
 
     def _refunds_in_doubt(self) -> set[Deal]:
         """A void ends a manager's refund of the same sale, but only if it can be recognised."""
@@ -55,63 +59,68 @@ class Tolerance:
         arrived = (deal for deal in returns if self._truth.knowledge.knows(self._office, deal.moment))
         return [deal for deal in arrived if not self._truth.is_trusted(deal, self._office)]
 
-    def for_guest(self, guest: Guest) -> Bounds:
-        return margin(self.unproven(guest.deals))
+    def for_guest(self, guest: Guest) -> Margin:
+        return Margin.of_amounts(self.unproven(guest.deals))
 
-    def for_thefts(self, guest: Guest) -> int:
+    def for_thefts(self, guest: Guest) -> Margin:
         """Return how much of what thieves took the guest may be left to bear."""
-        return guest.unreimbursed(self._cap)
+        return Excuse.UNREIMBURSED_THEFT.up_to(guest.unreimbursed(self._cap))
 
-    def for_ticked_box(self, guest: Guest) -> int:
+    def for_ticked_box(self, guest: Guest) -> Margin:
         """Return what reimbursing all clones may give a guest: purchases on any copy, but never a cash payout."""
         if not self._festival.reimburses_clones:
-            return 0
+            return Margin()
         purchases = [deal for deal in guest.of(Flow.GOODS) if deal.cents < 0]
         copied = (band for band in guest.wristbands if band.is_copied)
-        return sum(min(self._cap, -total(deal for deal in purchases if deal.wristband is band)) for band in copied)
+        bought = (-total(deal for deal in purchases if deal.wristband is band) for band in copied)
+        return Excuse.REIMBURSED_CLONE.up_to(sum(min(self._cap, cents) for cents in bought))
 
-    def forgeries(self, deals: Iterable[Deal]) -> list[Deal]:
+    def forgeries(self, deals: Iterable[Deal]) -> Doubted:
         """Return the invented taps that may appear as both takings and a loss, although nobody is paid for them."""
-        return []  # They are among the unproven ones.
+        return {}  # They are among the unproven ones.
 
-    def for_gifts(self, guest: Guest) -> int:
+    def for_gifts(self, guest: Guest) -> Margin:
         """Return how much of the manager's gifts the guest may lack."""
-        return 0
+        return Margin()
 
-    def for_replaced(self, guest: Guest) -> int:
+    def for_replaced(self, guest: Guest) -> Margin:
         """Return what may be paid for replaced wristbands, whatever their replacements owe."""
-        return 0
+        return Margin()
 
-    def may_expire(self, guest: Guest, band: Wristband) -> bool:
-        return not guest.claims
+    def excuse_for_expiry(self, guest: Guest, band: Wristband) -> Excuse | None:
+        """Return why this wristband's balance may expire, if it may."""
+        return None if guest.claims else Excuse.NEVER_CLAIMED
 
     def unexpired(self, guest: Guest) -> int:
         """Return the balances that are neither claimed nor expired."""
         return 0
 
-    def for_trader(self, trader: str) -> Bounds:
+    def for_trader(self, trader: str) -> Margin:
         deals = self._truth.deals_of(trader)
-        return margin(self.unproven(deals)) + self._mixed_up(trader) + self._unitemised(deals)
+        mixed_up = Excuse.UNKNOWN_SELLER.either_way(self._mixed_up(trader))
+        unitemised = Excuse.UNKNOWN_DEPOSIT.within(self._unitemised(deals))
+        return Margin.of_amounts(self.unproven(deals)) + mixed_up + unitemised
 
-    def for_sales(self, trader: str) -> int:
+    def for_commission(self, trader: str) -> Margin:
         """Without a receipt, a sale may also be taken for a cash payout, or a void for a top-up, and conversely."""
         deals = self._truth.deals_of(trader)
         doubted = {*self.unproven(deals), *self.without_receipt(deals)}
-        return sum(deal.size for deal in doubted) + self._mixed_up(trader).high
+        sales = sum(deal.size for deal in doubted) + self._mixed_up(trader)
+        return Excuse.COMMISSION_IN_DOUBT.either_way(sales * self._festival.venue.layout.commission // 100)
 
-    def for_organiser(self) -> set[Deal]:
+    def for_organiser(self) -> Doubted:
         """Without a trusted receipt, nothing says for which of the sellers that share its gap a tap was made."""
         deals = self._truth.deals()
         untrusted = self.without_receipt(deals)
         own_gaps = {deal.wristband for deal in untrusted if not deal.trader or deal.deposit}
-        return {
-            *self.unproven(deals),
-            *self.forgeries(deals),
-            *self.returns_after_cutoff(deals),
-            *(deal for deal in untrusted if deal.wristband in own_gaps),
+        return {  # Of a deal's several excuses, the last counts.
+            **{deal: Excuse.UNKNOWN_SELLER for deal in untrusted if deal.wristband in own_gaps},
+            **dict.fromkeys(self.returns_after_cutoff(deals), Excuse.RETURN_AFTER_CUTOFF),
+            **self.forgeries(deals),
+            **self.unproven(deals),
         }
 
-    def for_drawers(self) -> set[Deal]:
+    def for_drawers(self) -> Doubted:
         return self.for_organiser()
 
     def _unitemised(self, deals: list[Deal]) -> Bounds:
@@ -134,14 +143,14 @@ class Tolerance:
         is_distinct = deal.wristband.is_signed and not any(device.is_till for device in suspects)
         return deal.cents == deal.deposit > 0 and (is_distinct or lost == [deal])
 
-    def _mixed_up(self, trader: str) -> Bounds:
+    def _mixed_up(self, trader: str) -> int:
         """A wristband has one bar and night for its missing taps, so several traders' cannot be told apart."""
         cents = 0
         for guest, band in self._festival.wristbands():
             missing = [tap for tap in guest.deals if tap.wristband is band and tap.states and self._is_missing(tap)]
             if {trader} < {tap.trader for tap in missing}:
                 cents += sum(abs(tap.amount) for tap in missing)
-        return Bounds(-cents, cents)
+        return cents
 
     def _is_missing(self, deal: Deal) -> bool:
         return deal.is_guessed or not self._truth.knowledge.knows(self._office, deal.moment)
@@ -156,11 +165,14 @@ class NamedTolerance(Tolerance):
         self._places = {device.name for device in festival.missing if device.certificate.serial in named}
         real = (deal for deal in self._truth.deals() if deal.place in self._places and deal.flow is not Flow.FORGERY)
         self._lost = {deal for deal in real if not self._counts(deal)}
-        self._unproven = {*super().unproven(self._lost), *filter(self._could_be_forged, self._lost)}
-        self._unproven |= self._refunds_in_doubt()
+        self._unproven = {
+            **dict.fromkeys(filter(self._could_be_forged, self._lost), Excuse.UNPROVEN_TAP),
+            **super().unproven(self._lost),
+            **dict.fromkeys(self._refunds_in_doubt(), Excuse.HIDDEN_VOID),
+        }
         rejected = self._seem_entered_again()
         if total(rejected) <= journal.risks[Risk.REJECTED]:
-            self._unproven |= rejected
+            self._unproven |= dict.fromkeys(rejected, Excuse.ENTERED_AGAIN)
         torn = (deal for deal in festival.counters.credited if deal.flow is Flow.GOODS and not deal.deposit)
         self._guessed = {deal for deal in torn if deal.trader}
         """Traders' torn refunds, which the organiser bears if they look like returned cups."""
@@ -178,29 +190,36 @@ class NamedTolerance(Tolerance):
         shortage = max(0, journal.balances().get(Account.DRAWERS, 0))
         self._replaced_cents = journal.risks[Risk.REPLACEMENTS] + shortage
 
-    def unproven(self, deals: Iterable[Deal]) -> list[Deal]:
-        return [deal for deal in deals if deal in self._unproven]
+    def unproven(self, deals: Iterable[Deal]) -> Doubted:
+        return {deal: self._unproven[deal] for deal in deals if deal in self._unproven}
 
     def without_receipt(self, deals: Iterable[Deal]) -> list[Deal]:
         return super().without_receipt(deal for deal in deals if deal in self._lost)
 
-    def for_guest(self, guest: Guest) -> Bounds:
+    def for_guest(self, guest: Guest) -> Margin:
         cancelled = min(guest.credited_back, self._cancelled_cents)  # Either of the two may match a recovered tap.
         voided = min(self._refunded_beside_torn_voids(guest), self._voided_cents)
-        return super().for_guest(guest) + self._taken_for_top_ups(guest.deals) + Bounds(-cancelled, cancelled + voided)
+        return (
+            super().for_guest(guest)
+            + Excuse.CASHLESS_CREDIT.within(self._taken_for_top_ups(guest.deals))
+            + Excuse.CANCELLED_CORRECTION.either_way(cancelled)
+            + Excuse.HIDDEN_VOID.up_to(voided)
+        )
 
-    def for_replaced(self, guest: Guest) -> int:
+    def for_replaced(self, guest: Guest) -> Margin:
         """Only a lost till's disk links its replacement, and so that wristband's debts, to the old one."""
         moved = sum(deal.amount for deal in self.without_receipt(guest.of(Flow.MOVE)))
-        return min(moved, self._replaced_cents)
+        return Excuse.LOST_REPLACEMENT.up_to(min(moved, self._replaced_cents))
 
-    def for_thefts(self, guest: Guest) -> int:
+    def for_thefts(self, guest: Guest) -> Margin:
         """Where the logs show that a clone has bought something, the guest bears only what Summary names."""
         evident = sum(min(self._cap, self._evident_purchases(guest, band)) for band in guest.wristbands)
         cash = min(self._charged_cash(guest), -total(guest.payouts_after_replacement()))
         unnamed = max(0, evident - self._unreimbursed(guest))
         unnamed += sum(self._unnamed_after_report(guest, band) for band in guest.wristbands)
-        return super().for_thefts(guest) + cash - unnamed
+        return Excuse.UNREIMBURSED_THEFT.up_to(guest.unreimbursed(self._cap) - unnamed) + Excuse.CHARGED_CASH.up_to(
+            cash
+        )
 
     def _unnamed_after_report(self, guest: Guest, band: Wristband) -> int:
         """A reported loss is no undisputed theft. The guest bears only cash and the excess over the cap, if named."""
@@ -211,8 +230,8 @@ class NamedTolerance(Tolerance):
             named = min(named, max(0, taken - min(self._cap, guest.bought_after_report(band))))
         return max(0, taken - named)
 
-    def forgeries(self, deals: Iterable[Deal]) -> list[Deal]:
-        return [deal for deal in deals if deal.flow is Flow.FORGERY and deal.place in self._places]
+    def forgeries(self, deals: Iterable[Deal]) -> Doubted:
+        return {deal: Excuse.FORGED_SALE for deal in deals if deal.flow is Flow.FORGERY and deal.place in self._places}
 
     def unexpired(self, guest: Guest) -> int:
         """A cloned wristband's money does not expire while nobody has decided about reimbursing it."""
@@ -220,27 +239,35 @@ class NamedTolerance(Tolerance):
             return 0
         return sum(self._festival.payable(band).amount_minor for band in guest.wristbands)
 
-    def for_drawers(self) -> set[Deal]:
+    def for_drawers(self) -> Doubted:
         """The organiser also bears the credits for which a trader's lost till took no money."""
-        cashless = (deal for deal in self._lost if deal.amount > 0 and deal.flow is not Flow.MONEY)
-        return {*super().for_drawers(), *cashless, *self._hidden_in_credits(self._lost)}
+        cashless = (deal for deal in self._truth.deals() if deal.amount > 0 and deal.flow is not Flow.MONEY)
+        return {
+            **super().for_drawers(),
+            **{deal: Excuse.CASHLESS_CREDIT for deal in cashless if deal in self._lost},
+            **self._hidden_in_credits(self._truth.deals()),
+        }
 
-    def for_trader(self, trader: str) -> Bounds:
+    def for_trader(self, trader: str) -> Margin:
         deals = self._truth.deals_of(trader)
         guessed = min(self._guessed_cents, total(self._guessed.intersection(deals)))
-        return super().for_trader(trader) + margin(self._hidden_in_credits(deals)) + Bounds(-guessed, 0)
+        hidden = Margin.of_amounts(self._hidden_in_credits(deals))
+        return super().for_trader(trader) + hidden + Excuse.GUESSED_REFUND.within(Bounds(-guessed, 0))
 
-    def for_organiser(self) -> set[Deal]:
-        return super().for_organiser() | {deal for deal in self._guessed if deal.cents <= self._guessed_cents}
+    def for_organiser(self) -> Doubted:
+        guessed = {deal: Excuse.GUESSED_REFUND for deal in self._guessed if deal.cents <= self._guessed_cents}
+        return {**super().for_organiser(), **guessed}
 
-    def may_expire(self, guest: Guest, band: Wristband) -> bool:
+    def excuse_for_expiry(self, guest: Guest, band: Wristband) -> Excuse | None:
         """Only its disk says which wristband a lost till replaced, so later credits stay with the old number."""
         lost = (deal.wristband for deal in self.without_receipt(guest.of(Flow.MOVE)))
-        return super().may_expire(guest, band) or band.replaced_by in lost
+        if guest.claims and band.replaced_by in lost:
+            return Excuse.LOST_REPLACEMENT
+        return super().excuse_for_expiry(guest, band)
 
-    def for_gifts(self, guest: Guest) -> int:
+    def for_gifts(self, guest: Guest) -> Margin:
         """The closing cancels a gift that has the amount of a recovered tap."""
-        return min(guest.promised, self._cancelled_cents)
+        return Excuse.CANCELLED_CORRECTION.up_to(min(guest.promised, self._cancelled_cents))
 
     def _counts(self, deal: Deal) -> bool:
         """Even before its cutoff, a revoked device's word does not prove that a wristband was copied."""
@@ -291,14 +318,15 @@ class NamedTolerance(Tolerance):
             rejected |= {deal for deal in torn - self._festival.counters.kept if amounts.count(deal.amount) > 1}
         return rejected - self._festival.counters.credited - self._lost
 
-    def _hidden_in_credits(self, deals: Iterable[Deal]) -> list[Deal]:
+    def _hidden_in_credits(self, deals: Iterable[Deal]) -> Doubted:
         """A lost till's void looks like a top-up. A record with only a MAC also nets credits and debits."""
         tills = {device.name for device in self._festival.missing if device.is_till}
         credited = {deal.wristband for deal in self._lost if deal.amount > 0 and deal.place in tills}
         netted = {band for band in credited if band is not None and not band.is_signed}
         lost = self.without_receipt(deals)
         voids = [deal for deal in lost if deal.flow is Flow.GOODS and deal.cents > 0 and deal.wristband in credited]
-        return voids + [deal for deal in lost if deal.cents < 0 and deal.wristband in netted]
+        debits = [deal for deal in lost if deal.cents < 0 and deal.wristband in netted]
+        return dict.fromkeys(voids + debits, Excuse.HIDDEN_IN_CREDIT)
 
     def _taken_for_top_ups(self, deals: Iterable[Deal]) -> Bounds:
         """A lost replacement or ticket load looks like a top-up, so its money may be paid twice."""

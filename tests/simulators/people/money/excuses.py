@@ -1,0 +1,136 @@
+"""The reasons for which a comparison may be inexact, and a record of how much each was used (docs/SIMULATOR.md).
+
+A comparison's `Margin` is the sum of its excuses' bounds. An exact result counts for no excuse, however wide those are.
+A tolerated difference counts in full, for the narrowest excuse that covers it. If none does alone, the widest takes
+its share first. So an excuse without which the comparison would fail always counts, and no cent counts twice.
+
+Suppose that a guest lacks 30.00, with excuses of 25.00 for a theft, 20.00 for unproven taps and 5.00 for a gift. The
+theft counts 25.00, the gift 5.00, and the taps nothing.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from enum import Enum, IntEnum, auto
+from typing import TypeAlias
+
+from tests.simulators.people.truth import Bounds, Deal, margin
+
+
+class Excuse(Enum):
+    """docs/SIMULATOR.md defines each."""
+
+    # What the logs cannot show
+    UNPROVEN_TAP = auto()
+    HIDDEN_VOID = auto()
+    ENTERED_AGAIN = auto()
+    FORGED_SALE = auto()
+    CASHLESS_CREDIT = auto()
+    LOST_REPLACEMENT = auto()
+    CANCELLED_CORRECTION = auto()
+    STALE_READER = auto()
+    # Between sellers
+    UNKNOWN_SELLER = auto()
+    UNKNOWN_DEPOSIT = auto()
+    HIDDEN_IN_CREDIT = auto()
+    GUESSED_REFUND = auto()
+    RETURN_AFTER_CUTOFF = auto()
+    COMMISSION_IN_DOUBT = auto()
+    ROUNDING = auto()
+    # What a guest lacks
+    UNREIMBURSED_THEFT = auto()
+    CHARGED_CASH = auto()
+    NEVER_CLAIMED = auto()
+    UNLOADED_CREDIT = auto()
+    # What the venue loses
+    UNFORESEEABLE = auto()
+    UNTRUSTED_THEFT = auto()
+    SPENT_FORGERY = auto()
+    REIMBURSED_CLONE = auto()
+    USE_AFTER_REPLACEMENT = auto()
+    USE_AFTER_BLOCK = auto()
+    FORGIVEN_DEBT = auto()
+    PAID_WITH_CUPS = auto()
+
+    def __str__(self) -> str:
+        return self.name.lower().replace("_", "-")
+
+    def within(self, bounds: Bounds) -> Margin:
+        return Margin(((self, bounds),))
+
+    def up_to(self, cents: int) -> Margin:
+        return self.within(Bounds(0, cents))
+
+    def either_way(self, cents: int) -> Margin:
+        return self.within(Bounds(-cents, cents))
+
+
+Doubted: TypeAlias = Mapping[Deal, Excuse]
+"""Deals that the books may miscount, each with the reason."""
+
+
+@dataclass(frozen=True, slots=True)
+class Margin:
+    """By how much a comparison may be off, and why."""
+
+    parts: tuple[tuple[Excuse, Bounds], ...] = ()
+
+    @classmethod
+    def of_amounts(cls, doubted: Doubted) -> Margin:
+        """Let the books count any part of each deal."""
+        return cls(tuple((excuse, margin([deal])) for deal, excuse in doubted.items()))
+
+    @classmethod
+    def of_sizes(cls, doubted: Doubted) -> Margin:
+        """Let each deal be posted to any account."""
+        return cls(tuple((excuse, Bounds(-deal.size, deal.size)) for deal, excuse in doubted.items()))
+
+    @property
+    def bounds(self) -> Bounds:
+        return sum((bounds for _, bounds in self.parts), Bounds())
+
+    def __add__(self, other: Margin) -> Margin:
+        return Margin(self.parts + other.parts)
+
+    def __neg__(self) -> Margin:
+        return Margin(tuple((excuse, Bounds(-bounds.high, -bounds.low)) for excuse, bounds in self.parts))
+
+    def __str__(self) -> str:
+        return str(self.bounds)
+
+    def divide(self, difference: int) -> Iterator[tuple[Excuse, int]]:
+        """Yield each excuse's share of a difference that is within the bounds, without its sign."""
+        widths = dict.fromkeys(Excuse, 0)  # Their order breaks ties.
+        for excuse, bounds in self.parts:
+            widths[excuse] += bounds.high if difference > 0 else -bounds.low
+        left = abs(difference)
+        while left:
+            covering = [excuse for excuse, width in widths.items() if width >= left]
+            chosen = min(covering, key=widths.__getitem__) if covering else max(widths, key=widths.__getitem__)
+            share = min(left, widths.pop(chosen))
+            yield chosen, share
+            left -= share
+
+
+class ExcuseRecord:
+    """What each excuse has covered in one history.
+
+    Many comparisons see the same money. An excuse therefore counts with its largest share for each guest or seller,
+    and with the assertion in which those add up to most.
+    """
+
+    def __init__(self) -> None:
+        self._shares = defaultdict[tuple[Excuse, IntEnum], Counter[str]](Counter)
+
+    def add(self, assertion: IntEnum, party: str, difference: int, excused: Margin) -> None:
+        for excuse, cents in excused.divide(difference):
+            by_party = self._shares[excuse, assertion]
+            by_party[party] = max(by_party[party], cents)
+
+    def amounts(self) -> dict[Enum, int]:
+        amounts: dict[Enum, int] = {}
+        for (excuse, _), by_party in self._shares.items():
+            amounts[excuse] = max(amounts.get(excuse, 0), by_party.total())
+        return amounts
