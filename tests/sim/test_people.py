@@ -104,6 +104,7 @@ EPISODES = {
     "only_a_revoked_till_has_read_a_sale": (
         "top_up=300 partition debit_wrong_guest partition@B buy@B return_cups lose revoke find"
     ),
+    "lost_purchase_of_the_whole_balance_is_no_payout": "partition top_up=50 buy=50 lose check_balance@C",
     "spare_shows_a_lost_sale": "top_up=50 partition@B buy@B=30 lose@B check_balance@C",
     # Replacements and corrections
     "late_top_up_follows_the_guest": "top_up partition@B top_up@B=50 lose_wristband ask_at_till",

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 
 from mesh.core.kinds import Kind
+from mesh.errors import LocalError
 from mesh.office.adjustments.expiry import plan_expiry, plan_restoration
 from mesh.office.adjustments.manual import Party, PartyType, plan_cancellation, plan_correction, plan_payment
 from mesh.office.adjustments.missing_taps import plan_missing_taps
@@ -24,7 +27,7 @@ from mesh.payments.views.wristbands.missing_top_ups import draft_top_up_credit
 from tests.simulators.people.money.cases import Case
 from tests.simulators.people.money.festival import TODAY, Festival, action
 from tests.simulators.people.money.steps import Step
-from tests.simulators.people.truth import SELLERS, Deal, Flow, Guest, Wristband
+from tests.simulators.people.truth import SELLERS, Deal, Flow, Guest, Wristband, total
 
 _VENUE = Party(PartyType.VENUE)
 
@@ -234,6 +237,8 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
         count_as = CountAs.DEPOSITS
     elif doubted and all(one.deposit > 0 and not one.states for one in doubted):
         count_as = CountAs.DEPOSITS  # Only interrupted returns are in doubt.
+    elif flows == {Flow.GOODS, Flow.MONEY}:
+        count_as = _count_mixed_taps(festival, real, partial(plan, verdict=Verdict.ACCEPT, bar=bar))
     told = f"adjust missing-taps {band.name} accept --bar {bar and bar.name} --count-as {count_as}"
     signed = festival.adjust(told, partial(plan, verdict=Verdict.ACCEPT, bar=bar, count_as=count_as))
     for adjustment in signed.adjustments if signed else ():
@@ -248,6 +253,16 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
                 deal.is_guessed |= deal.is_cancelled
     if signed and count_as is CountAs.TICKET:
         _check_ticket(festival, guest, band, real, signed)
+
+
+def _count_mixed_taps(festival: Festival, real: list[Deal], draft: Callable[..., AdjustmentPlan]) -> CountAs:
+    """Choose the option whose preview has the true sales. As cash, a purchase of the whole balance is a payout."""
+    sold = -total(deal for deal in real if deal.flow is Flow.GOODS)
+    for count_as in (CountAs.CASH, CountAs.SALES, CountAs.DEPOSITS):
+        with suppress(LocalError):
+            if sum(body.sales_minor for body in draft(festival.office, count_as=count_as).adjustments) == sold:
+                return count_as
+    return CountAs.CASH
 
 
 def _check_ticket(festival: Festival, guest: Guest, band: Wristband, real: list[Deal], signed: AdjustmentPlan) -> None:
