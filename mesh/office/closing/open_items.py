@@ -69,7 +69,7 @@ RISK_LABELS: Final = {
     Risk.CASH_PAYOUTS: "Cash payouts charged to replacements, if a finder took them",
     Risk.BLOCKS: "Spent after a block and not reimbursed, if a finder spent it",
     Risk.REJECTED: "Rejected taps, if real; the result already omits your own sales among them",
-    Risk.GUESSED: "Sales and refunds whose seller is a guess",
+    Risk.GUESSED: "Sales, refunds and payouts whose seller is a guess",
     Risk.CORRECTIONS: "Cancelled corrections, if they were not for a recovered tap",
     Risk.RESERVATIONS: "Released reservations, if a lost device used them",
     Risk.REFUNDS: "Refunded purchases, if a lost till also voided them",
@@ -139,7 +139,8 @@ def _tap_risks(holdings: Holdings, decided: Iterable[tuple[UnpostedTaps, Manager
     for taps, posted in decided:
         yield _adjusted(Risk.REJECTED, posted, taps.rejected_minor(posted))
         if taps.is_party_guessed or has_changed_hands(views, book, taps):
-            yield _adjusted(Risk.GUESSED, posted, abs(posted.sales_minor))
+            payouts_minor = max(0, -posted.top_ups_minor)  # These may have been sales.
+            yield _adjusted(Risk.GUESSED, posted, abs(posted.sales_minor) + payouts_minor)
     for correction in withheld_sales(holdings):
         yield _adjusted(Risk.REJECTED, correction, -correction.trader_minor)
 

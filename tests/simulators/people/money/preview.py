@@ -9,9 +9,11 @@ from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.reading import read_journal
 from mesh.office.closing.outcome import OPEN, Outcome
 from mesh.office.closing.plan import ClosingPlan
+from mesh.office.payouts.planning import closing_obstacles
 from mesh.payments.views.night.wristbands import AttributedLoss, TapReader, examine_wristbands
 from mesh.payments.views.tickets.duplicates import holders_of
 from mesh.payments.views.wristbands.losses import TOP_UP_REASONS, LossAccount
+from mesh.payments.views.wristbands.number import wristband_number
 from tests.simulators.people.money.festival import Assertion, Festival
 from tests.simulators.people.truth import euros
 
@@ -26,6 +28,25 @@ def check_preview(festival: Festival, plan: ClosingPlan, earlier: list[Attribute
     """Check a plan that has just been signed. `earlier` has the losses before that."""
     journal = read_journal(festival.office)
     _check_cost(festival, plan, journal, earlier)
+    _check_risk(festival, plan, journal)
+    if not any(closing_obstacles(festival.office)):
+        _check_warnings(festival, plan, journal)
+
+
+def _check_risk(festival: Festival, plan: ClosingPlan, journal: EventJournal) -> None:
+    """Only an open row may name more than Summary does, which has that row's loss in its accounts."""
+    open_risk = sum(row.risk_minor for row in plan.outcomes if row.chosen == OPEN)
+    named = sum(journal.risks.values())
+    message = f"the preview may cost {euros(plan.total_risk_minor)}, and Summary {euros(named)}"
+    festival.require(0 <= plan.total_risk_minor - named <= open_risk, Assertion.PREVIEW_TRUE, message)
+
+
+def _check_warnings(festival: Festival, plan: ClosingPlan, journal: EventJournal) -> None:
+    """A warning about a guest's money outlasts the closing only if the preview showed it as open."""
+    left_open = _wristbands(festival, (row for row in plan.outcomes if row.chosen == OPEN))
+    shown = {*map(wristband_number, left_open), *(item.wristband for item in plan.other_items if item.warning)}
+    for warning in journal.undecided:
+        festival.require(warning.subject in shown, Assertion.PREVIEW_TRUE, f"no row was about this: {warning.text}")
 
 
 def _check_cost(festival: Festival, plan: ClosingPlan, journal: EventJournal, earlier: list[AttributedLoss]) -> None:
