@@ -5,21 +5,24 @@ A ledger that the office runs itself stays at `event/ledger`. Its register is le
 
 from __future__ import annotations
 
+import errno
 import os
 import tarfile
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
 import apsw
 
+from gateway.office.backup_status import read_versions
 from gateway.office.change_log import CHANGES_FILE
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.database import BUSY_MS, DATABASE_FILE
 from mesh.core.kinds import Role
 from mesh.errors import StorageError, TapmeshError
-from mesh.office.backup import BACKUP_MADE_FILE, add_backup_time, make_portable
+from mesh.office.backup import add_backup_time, make_portable
 from mesh.office.hosted import LEDGER_DIRECTORY, HostedState, keeps_ledger, read_hosted_state
 from mesh.office.payouts.claim_store import CLAIMS_FILE
 from mesh.office.tickets.orders import TICKETS_DIRECTORY
@@ -47,6 +50,13 @@ def require_no_move(venue: Path) -> None:
         )
 
 
+def find_default_ledger(venue: Path) -> Path | None:
+    """Return the ledger's directory, unless this computer has none or several. The office has the sales anyway."""
+    with suppress(Refusal):
+        return find_ledger_directory(venue, None)
+    return None
+
+
 def find_ledger_directory(venue: Path, given: Path | None) -> Path:
     """Check `given`, or else find the event's only settlement service on this computer. Raises `Refusal`."""
     require_no_move(venue)
@@ -72,11 +82,16 @@ def find_ledger_directory(venue: Path, given: Path | None) -> Path:
 
 
 @show_step("Writing the backup")
-def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> None:
-    """Create `path`, or raise a `TapmeshError` and leave no file. `venue` needs room for a copy of one database."""
+def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> dict[str, str]:
+    """Create `path`, or raise a `TapmeshError` and leave no file. `venue` needs room for a copy of one database.
+
+    Returns the versions that it covers, for :mod:`gateway.office.backup_status`.
+    """
+    versions = read_versions(venue)
     root = open_authority(venue / AUTHORITY_DIRECTORY).root
     require_creatable(path)
     with (
+        _explain_full_disk(venue, path),
         create_file(path, private=True) as file,
         tarfile.open(fileobj=file, mode="w:gz", compresslevel=1, dereference=True) as archive,
         TemporaryDirectory(prefix=".backup-", dir=venue) as scratch,
@@ -92,7 +107,28 @@ def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> None:
             _add_tree(archive, ledger, name, snapshot)
             locate_ledger(ledger, root).back_up(snapshot)
             _add_member(archive, snapshot, f"{name}/{DATABASE_FILE}")
-    (venue / BACKUP_MADE_FILE).touch(mode=0o600)
+    return versions
+
+
+@contextmanager
+def _explain_full_disk(venue: Path, path: Path) -> Iterator[None]:
+    """Name the disk that is full: the backup's own, or the event's, on which each database is copied first."""
+    try:
+        yield
+    except StorageError as error:
+        match error.__cause__:
+            case apsw.FullError():
+                directory = venue
+            case apsw.IOError() as cause if getattr(cause, "extendedresult", None) == apsw.SQLITE_IOERR_SHMSIZE:
+                directory = venue  # Even reading a database needs room, for the index of its write-ahead log.
+            case OSError(errno=errno.ENOSPC, filename=filename):
+                is_scratch = filename is not None and Path(filename).parent != path.parent
+                directory = venue if is_scratch else path.parent
+            case _:
+                raise
+        raise StorageError(
+            f"the disk with {directory.absolute()} is full, so no backup was written. Free some space, and try again"
+        ) from error
 
 
 def _add_tree(archive: tarfile.TarFile, source: Path, name: str, snapshot: Path) -> None:
@@ -128,7 +164,8 @@ def _copy_database(source: Path, target: Path) -> None:
             with copy.backup("main", original, "main") as backup:
                 backup.step()
     except apsw.Error as error:
-        raise StorageError(f"{source} cannot be copied ({error}), so no backup was written") from error
+        cause = type(error).__name__  # The message of a failed copy is "not an error".
+        raise StorageError(f"{source} cannot be copied ({cause}), so no backup was written") from error
 
 
 def describe_backup(ledger: Path | None) -> list[str]:

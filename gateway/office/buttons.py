@@ -34,7 +34,7 @@ BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
         "Retire", "/devices#enrolled", "/devices/show?action=retire&device=", form="/devices/retire"
     ),
     remedies.ConfirmMove: Button("Confirm the move", "/devices", form="/devices/moved"),
-    remedies.BackUp: Button("Back up the event", "/backup#full"),
+    remedies.BackUp: Button("Back up the event", "/backup"),
     remedies.PublishPrices: Button("Upload a price list", "/lists#prices", form="/lists/prices"),
     remedies.PublishStaff: Button("Upload a staff list", "/lists#staff", form="/lists/staff"),
     remedies.DeliverStock: Button("Record a delivery", "/lists#delivery", form="/lists/stock"),

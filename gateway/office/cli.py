@@ -28,6 +28,7 @@ from mesh.office.join_server import WELCOME_PORT, JoinServerOptions
 from mesh.office.location import is_venue, nearby_venues, remember_venue
 from mesh.payments.service.program import EVERY_INTERFACE, EndpointType
 from mesh.shell.net.network import Endpoint, NetworkSettings
+from mesh.shell.system.browser import open_in_browser
 from mesh.shell.system.garbage_collector import freeze_loaded_objects, share_heap_between_threads
 from mesh.shell.system.interrupts import receive_signals
 from mesh.shell.system.output import Output
@@ -91,6 +92,10 @@ def office(  # noqa: PLR0913 - one parameter per option
         Output(as_json).emit("ready", f"OFFICE {address}", address=address)
         if url := state.sharing.url:
             Output(as_json).emit("shared", f"SHARED {url} (pair browsers on the Team page)", address=url)
+        if not as_json and sys.stdout.isatty():
+            click.echo("Opening the office in your browser. If nothing appears, open that address yourself.")
+            click.echo("Keep this window open: closing it stops the office, with its ledger and register.")
+            open_in_browser(address)
 
     if (tls_key and not tls_cert) or (tls_cert and not share):
         raise click.UsageError("--tls-cert needs --share" if tls_cert else "--tls-key needs --tls-cert")
@@ -143,12 +148,17 @@ async def serve_office(
     async with trio.open_nursery() as nursery:
         jobs = Jobs(state, nursery)
         nursery.start_soon(OfficeServer(state, ROUTES, access, jobs).serve, listeners)
-        state.rehearsal = Rehearsal(state.venue, nursery)
-        state.sharing = Sharing(state.venue, nursery, partial(_serve_team, state, jobs))
-        if share:
-            await state.sharing.listen(share, tls)
-        else:
-            await state.sharing.resume()
+
+        async def attach_services() -> None:
+            state.rehearsal = Rehearsal(state.venue, nursery)
+            state.sharing = Sharing(state.venue, nursery, partial(_serve_team, state, jobs))
+            if share:
+                await state.sharing.listen(share, tls)
+            else:
+                await state.sharing.resume()
+
+        state.attach_services = attach_services
+        await attach_services()
         task_status.started(f"http://{LOOPBACK}:{port}/#{access.token}")
 
 

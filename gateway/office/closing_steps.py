@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Final
 
+from gateway.office.backup_status import overdue_reason, read_versions
 from gateway.office.bank_debits import debit_warnings
 from gateway.office.payout_steps import Status, Step
 from gateway.settlement.journal.accounts import DEBTS, Account, parent_of
@@ -28,6 +29,7 @@ TITLES: Final = {
     "settle": "Settle open items",
     "totals": "Enter the totals",
     "archive": "Archive the nights",
+    "backup": "Back up the event",
     "guests": "Pay the guests",
     "traders": "Pay the traders",
     "tickets": "Refund ticket credit",
@@ -75,7 +77,12 @@ def closing_steps(
             steps["guests"] = Step(Status.CHECK, join(" ", warnings))
     if not views.tickets.is_used:
         del steps["tickets"]
-    if first := next((name for name, step in steps.items() if step.status is Status.AVAILABLE), None):
+    first = next((name for name, step in steps.items() if step.status is Status.AVAILABLE), None)
+    steps["backup"] = _backup_step(venue, first)
+    # A backup goes before everything but an archive, which would make it overdue again.
+    if steps["backup"].status is Status.AVAILABLE and first != "archive":
+        first = "backup"
+    if first:
         steps[first] = steps[first]._replace(status=Status.NEXT)
     if last_night is None:  # Another night may follow, so this one's archive comes first.
         steps["end"] = Step(Status.AVAILABLE if first else Status.NEXT, "Only after the last night.")
@@ -93,6 +100,17 @@ def closing_verdict(venue: Path, report: NightReport, journal: EventJournal) -> 
 def _nights_to_archive(venue: Path, report: NightReport) -> list[int]:
     archived = archived_figures(venue / MANAGER_DIRECTORY)
     return [night.night for night in report.nights if archived.get(night.night) != night]
+
+
+def _backup_step(venue: Path, next_step: str | None) -> Step:
+    """No other step waits for it. While it is overdue, it names the one that follows."""
+    if reason := overdue_reason(venue):
+        if next_step and next_step != "archive":
+            reason += f" After the backup, {TITLES[next_step].lower()}."
+        return Step(Status.AVAILABLE, reason)
+    if read_versions(venue):
+        return Step(Status.DONE, "The last backup has every archive and payout run.")
+    return Step(Status.WAITING, "After each archive and payout run.")
 
 
 def _nights_step(numbers: Collection[int], problem: str, done: str) -> Step:

@@ -31,7 +31,7 @@ UPLOAD_BYTES_KEPT_MAX: Final = 64 * 1024 * 1024
 UNCHANGING_ROUTES: Final = {
     *("/backup/full", "/sales/balances", "/traders/due", "/tickets/books", "/tickets/upload", "/tickets/columns"),
     *("/payouts/claims", "/payouts/contacts", "/payouts/codes/check", "/settings/guest-page"),
-    *("/team/invite", "/team/cancel", "/rehearsal/start", "/rehearsal/stop"),
+    *("/team/invite", "/team/cancel", "/rehearsal/start", "/rehearsal/stop", "/create/open"),
 }
 """These forms do not change the event, so they hold up no other user, and are not in the list of changes."""
 _FIRST_STEP_ROUTE: Final = "/closing/settle"

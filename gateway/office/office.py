@@ -23,7 +23,7 @@ from gateway.office.roles import User
 from gateway.office.sharing import Sharing
 from gateway.office.sync import POLL_S, BackgroundSync
 from gateway.office.team import Team
-from mesh.office.backup import BACKUP_MADE_FILE
+from mesh.errors import LocalError
 from mesh.office.hosted import REGISTER_NAME
 from mesh.office.join_server import JoinServerOptions
 from mesh.office.location import is_venue
@@ -35,7 +35,6 @@ from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 from mesh.shell.net.network import NetworkSettings
 from mesh.shell.system.lock import share_directory
 
-BACKUP_PENDING_FILE: Final = "backup-pending"
 START_S: Final = 30.0
 """Time for the office's own ledger and register to start and sync, before their silence deserves a warning."""
 _STOP_S_MAX: Final = STOP_S_MAX + 1
@@ -45,17 +44,16 @@ class Office:
     # The server sets these before it answers a request.
     sharing: Sharing
     rehearsal: Rehearsal
+    attach_services: Callable[[], Awaitable[None]]
+    """Builds those two for the current directory. Call it in the server's event loop."""
 
     def __init__(
         self, venue: Path, network: NetworkSettings, joining: JoinServerOptions, ledger: str | None = None
     ) -> None:
-        self.venue, self.network = venue, network
-        self.hosting = Hosting(venue, network)
-        self.sync = BackgroundSync(venue, network, ledger, self.hosting.peers)
-        self.joining = JoinListener(venue, replace(joining, release_ledger=release_ledger))
-        self.acknowledged = AcknowledgedWarnings(venue)
-        self.loader = Loader(venue, self.sync, self.acknowledged.forget_cleared)
-        self.team = Team(venue)
+        self.network = network
+        self._join_options = replace(joining, release_ledger=release_ledger)
+        self._ledger_address = ledger
+        self._use_directory(venue)
         self.changed_at: dict[User, float] = {}
         """When each user last changed something. Their pages never show an older snapshot, but others do not wait."""
         self.claim_index: dict[bytes, bytes] = {}
@@ -68,13 +66,15 @@ class Office:
         self._opening, self._stopping = threading.Lock(), threading.Event()
         self._resources = ExitStack()
 
-    @property
-    def needs_backup(self) -> bool:
-        return (self.venue / BACKUP_PENDING_FILE).exists()
-
-    @property
-    def has_backup(self) -> bool:
-        return (self.venue / BACKUP_MADE_FILE).exists() and not self.needs_backup
+    def _use_directory(self, venue: Path) -> None:
+        """Build everything that depends on the directory. None of it runs before the event is opened."""
+        self.venue = venue
+        self.hosting = Hosting(venue, self.network)
+        self.sync = BackgroundSync(venue, self.network, self._ledger_address, self.hosting.peers)
+        self.joining = JoinListener(venue, self._join_options)
+        self.acknowledged = AcknowledgedWarnings(venue)
+        self.loader = Loader(venue, self.sync, self.acknowledged.forget_cleared)
+        self.team = Team(venue)
 
     @property
     def is_restored(self) -> bool:
@@ -103,16 +103,27 @@ class Office:
     def open_if_created(self) -> None:
         """Start the background work if the event exists. Raises `LocalError` if another office has it open."""
         with self._opening:
-            if self.is_open or not is_venue(self.venue):
-                return
-            self._resources.enter_context(share_directory(self.venue / MANAGER_DIRECTORY, "'tapmesh office'"))
-            self._start_thread(trio.run, self._run_until_stopped, self.sync.run)
-            self._start_thread(trio.run, self._run_until_stopped, self.joining.run)
-            self._start_thread(trio.run, self._run_until_stopped, self.hosting.run)
-            self._start_thread(self.loader.run)
-            self._resources.callback(self.loader.stop)
-            self._opened_at = time.monotonic()
-            self.is_open = True
+            if not self.is_open and is_venue(self.venue):
+                self._open(self.venue)
+
+    def switch_to(self, venue: Path) -> None:
+        """Open an event elsewhere, instead of creating one. Raises `LocalError`, and then changes nothing."""
+        with self._opening:
+            if self.is_open:
+                raise LocalError(f"this office has already opened the event in {self.venue}")
+            self._open(venue)
+
+    def _open(self, venue: Path) -> None:
+        self._resources.enter_context(share_directory(venue / MANAGER_DIRECTORY, "'tapmesh office'"))
+        if venue != self.venue:
+            self._use_directory(venue)
+        self._start_thread(trio.run, self._run_until_stopped, self.sync.run)
+        self._start_thread(trio.run, self._run_until_stopped, self.joining.run)
+        self._start_thread(trio.run, self._run_until_stopped, self.hosting.run)
+        self._start_thread(self.loader.run)
+        self._resources.callback(self.loader.stop)
+        self._opened_at = time.monotonic()
+        self.is_open = True
 
     def close(self) -> None:
         self._stopping.set()

@@ -162,10 +162,11 @@ class OfficeServer:
         return back if back.partition("?")[0] in self._routes.pages and back.isascii() and back.isprintable() else "/"
 
     def _detour(self, path: str) -> str | None:
-        """Allow nothing but creating the event until it exists."""
+        """Allow nothing but creating or opening an event until one is open."""
+        is_first_page = path in {"/create", "/create/open"}
         if self._office.is_open:
-            return "/" if path == "/create" else None
-        return None if path == "/create" else "/create"
+            return "/" if is_first_page else None
+        return None if is_first_page else "/create"
 
     async def _job_page(self, request: Request, user: User) -> Response:
         job = self._jobs.get(request.query.get("id", ""), user)

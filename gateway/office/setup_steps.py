@@ -23,14 +23,19 @@ def setup_steps(
     *,
     has_backup: bool,
     has_sold: bool,
+    lacks_reader: bool,
 ) -> dict[str, Step]:
-    """Return the steps by name, in their order. `unjoined` names the devices with an unused join code."""
+    """Return the steps by name, in their order.
+
+    `unjoined` names the devices with an unused join code. `lacks_reader` is true until the office's own register has
+    had an NFC reader.
+    """
     steps = {
         "prices": _prices_step(prices),
         "staff": _staff_step(staff),
         "devices": _devices_step(report, unjoined),
         "backup": _backup_step(has_backup=has_backup),
-        "sale": _sale_step(report, has_sold=has_sold),
+        "sale": _sale_step(report, has_sold=has_sold, lacks_reader=lacks_reader),
     }
     for name, step in steps.items():
         if step.status is Status.TO_DO:
@@ -64,12 +69,14 @@ def _devices_step(report: NightReport, unjoined: Sequence[str]) -> Step:
 def _backup_step(*, has_backup: bool) -> Step:
     if has_backup:
         return Step(Status.DONE, "Make another after each night.")
-    return Step(Status.TO_DO, "None is on record here. Without one, losing this computer loses the event's keys.")
+    return Step(Status.TO_DO, "Without an up-to-date one, losing this computer loses the event's keys and records.")
 
 
-def _sale_step(report: NightReport, *, has_sold: bool) -> Step:
+def _sale_step(report: NightReport, *, has_sold: bool, lacks_reader: bool) -> Step:
     if not report.devices:
         return Step(Status.WAITING, "Add a register first.")
+    if not has_sold and lacks_reader:
+        return Step(Status.TO_DO, "Without an NFC reader, sell for cash. This is a real sale, which you can void.")
     if not has_sold:
         return Step(Status.TO_DO, "Top up a wristband, and buy something. This is a real sale, which you can void.")
     # A sale that was voided leaves no amount in the ledger.

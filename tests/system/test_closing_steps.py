@@ -5,11 +5,11 @@ from collections import Counter
 
 import pytest
 
-from tests.support.browser.office import RESULT, open_office_user
+from tests.support.browser.office import RESULT, link_to, open_office_user
 from tests.support.processes.commands import GATEWAY, TAPMESH
 from tests.support.processes.deployment import HOST, LOCAL_OPTIONS, Reader, create_office, enrol, peer_option, stop
 from tests.support.processes.payouts import execute
-from tests.support.processes.programs import Program, free_tcp_ports, run_ok
+from tests.support.processes.programs import Program, eventually, free_tcp_ports, run_ok
 from tests.support.processes.readers import clone
 from tests.support.settlement.hledger import hledger_balances
 
@@ -137,6 +137,17 @@ def enter_totals_and_archive(event, user):
     user.confirm()
 
 
+def back_up(event, user):
+    user.see_step("backup", "next")
+    user.take_step("backup")
+    downloads = event.directory / "downloads"
+    for earlier in downloads.glob("*.tar.gz"):
+        earlier.unlink()
+    user.activate(link_to("/backup/download"))
+    eventually(lambda: any(path.stat().st_size for path in downloads.glob("*.tar.gz")))
+    user.submit("/backup/confirm", stored="on")
+
+
 def pay_the_guests(event, user):
     user.see_step("guests", "next")
     user.take_step("guests")
@@ -160,7 +171,9 @@ def test_ordinary_event_is_finished_with_two_decisions(tmp_path, stack, require_
     user.sign_in(event.office.until("ready")["address"])
     settle(event, user)
     enter_totals_and_archive(event, user)
+    back_up(event, user)
     pay_the_guests(event, user)
+    back_up(event, user)
     user.see_step("summary", "done")
     assert not user.has_next_step()
     user.tab.picture(tmp_path / "finished.png")

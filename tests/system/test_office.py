@@ -59,6 +59,7 @@ def create(event):
     user.sign_in(event.office.until("ready")["address"])
     user.fill("/create", name="Riverside")
     user.toggle("/create", "keep_ledger")
+    user.toggle("/create", "be_register")
     event.look("create")
     user.submit("/create")
     user.see_element(CHECKLIST)

@@ -86,7 +86,7 @@ def reach_first_sale(laptop):
     laptop.start_office()
     user = laptop.user
     user.see("While this laptop is closed")
-    user.fill("/create", name="Riverside", be_register="on")
+    user.fill("/create", name="Riverside")
     user.tab.picture(laptop.directory / "create.png")
     user.submit("/create")
     assert "accounted for" not in user.text()
@@ -106,6 +106,7 @@ def reach_first_sale(laptop):
     laptop.order_beer()
     laptop.tap(Headline.PAID)
     assert "A sale has reached the ledger" in laptop.wait_until_settled("4.50")
+    assert "this computer has the only copy" in laptop.pages.get("/").text
     assert user.clicks + laptop.clicks <= 15
 
 
@@ -138,6 +139,7 @@ def move_ledger(laptop):
     overview = pages.wait_for("/", "Nothing needs action").text
     assert f" 13.50 {Figure.IN_LEDGER}" in overview, overview
     assert f"6.50 {Figure.ON_WRISTBANDS}" in overview, overview
+    eventually(lambda: "only copy" not in pages.get("/").text)
     assert "The ledger has moved" in pages.get("/devices").text
 
 

@@ -141,7 +141,7 @@ def test_office_forms_set_up_an_event_whose_backup_restores_on_linux(tmp_path):
     with start_python("-m", "mesh", "office", "--venue=event", *loopback, cwd=site) as office:
         address = (office.stdout.readline() or pytest.fail(office.stderr.read())).split()[-1]
         with closing(OfficeBrowser(address)) as browser:
-            browser.submit(browser.get("/"), "/create", name="Żurek", keep_ledger=None)
+            browser.submit(browser.get("/"), "/create", name="Żurek", keep_ledger=None, be_register=None)
             (tmp_path / "backup.tar.gz").write_bytes(browser.get("/backup/download").body)
             browser.submit(browser.get("/backup"), "/backup/confirm", stored="on")
             page = browser.get("/lists")

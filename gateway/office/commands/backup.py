@@ -21,10 +21,11 @@ def backup_command(file: Path, venue: Path, ledger_dir: Path | None, *, no_ledge
     To restore, unpack it in an empty directory with 'tar -xzf FILE'. That gives the event directory ./event, and the
     ledger's device directory ./ledger.
     """
-    from gateway.office import backup  # noqa: PLC0415 - the other venue commands start without the ledger's modules
+    from gateway.office import backup, backup_status  # noqa: PLC0415 - other commands start without the ledger
 
     if ledger_dir and no_ledger:
         raise click.UsageError("give either --ledger-dir or --no-ledger")
     ledger = None if no_ledger else backup.find_ledger_directory(venue, ledger_dir)
-    backup.write_full_backup(venue, ledger, file)
+    versions = backup.write_full_backup(venue, ledger, file)
+    backup_status.record_backup(venue, versions)  # The operator chose its place, so nothing is left to confirm.
     echo_lines(backup.describe_backup(ledger))

@@ -34,6 +34,7 @@ _COMMANDS: Final = {
     "settle": "night finish --venue {venue}",
     "totals": "adjust totals --cash AMOUNT --card AMOUNT --venue {venue}",
     "archive": "night close {venue}",
+    "backup": "venue backup FILE --venue {venue}",
     "guests": "payouts --help",
     "traders": "traders --help",
     "tickets": "tickets export refunds.csv --venue {venue}",

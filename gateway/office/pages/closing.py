@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
 
+from gateway.office.backup_status import overdue_reason
 from gateway.office.closing_steps import TITLES, closing_steps
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
@@ -24,7 +25,7 @@ from mesh.office.sign_off import end_event, resume_event
 from mesh.payments.archive.archive import missing_lines, read_stated_figures
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.formatting.night import STATE_LABELS, night_lines
-from mesh.payments.remedies import Caution
+from mesh.payments.remedies import BackUp, Caution
 from mesh.payments.service.night import open_holdings
 from mesh.payments.service.night_archive import archive_night, archived_figures
 from mesh.payments.views.night.assemble import night_report
@@ -69,6 +70,9 @@ def closing(visit: Visit) -> Page:
         query = visit.query.get("device", "")
         named = (one for one in views.devices.all() if query in {one.name, one.fingerprint})
         archives = list_exports(visit.venue, _ARCHIVES)
+        warning_count = sum(one.severity is Severity.WARNING for one in without_repeated_faults(current).problems)
+        if overdue_reason(visit.venue):
+            warning_count += 1
         return Page(
             "closing.html",
             steps=closing_steps(
@@ -77,9 +81,7 @@ def closing(visit: Visit) -> Page:
             titles=TITLES,
             is_night_chosen=bool(visit.query.get("night")),
             report=report,
-            warning_count=sum(
-                problem.severity is Severity.WARNING for problem in without_repeated_faults(current).problems
-            ),
+            warning_count=warning_count,
             awaited=sorted(awaited, key=lambda bar: (bar.state is DeviceState.ACTIVE, natural_order(bar.name))),
             overview_warnings=[problem for problem in warnings if problem in on_overview],
             night_warnings=[problem for problem in warnings if problem not in on_overview],
@@ -157,7 +159,8 @@ def archive(form: Submission) -> Done:
     untrusted = archived.checked.untrusted
     return Done(
         f"Archived night {number}, with {archived.checked.entries:,} entries.",
-        f"Wrote {archived.path}. Keep a copy on another disk.",
+        f"Wrote {archived.path}.",
+        BackUp().offer("Now back up the event: an archive cannot restore it."),
         *(f"Missing: {line}" for line in missing_lines(archived.checked.report)),
         *(Caution(f"Warning: a log of {name} has a fork or an invalid signature.") for name in untrusted),
         links={f"Download {archived.path.name}": download_address(archived.path)},

@@ -14,6 +14,7 @@ from gateway.office.backup import (
     find_ledger_directory,
     write_full_backup,
 )
+from gateway.office.backup_status import record_download
 from gateway.office.handlers import Done, Download, Routes, Submission, Visit
 from mesh.errors import LocalError
 from mesh.office.payouts.directory import prepare_directory
@@ -42,7 +43,8 @@ def export_backup(venue: Path, ledger: Path | None) -> Path:
         with suppress(PermissionError):  # Windows cannot delete a file that is still being read.
             previous.unlink()
     name = f"{BACKUP_PREFIX}-{datetime.now().astimezone():%Y-%m-%d-%H%M}.tar.gz"
-    write_full_backup(venue, ledger, path := export_directory(venue, BACKUP_PREFIX) / name)
+    path = export_directory(venue, BACKUP_PREFIX) / name
+    record_download(venue, write_full_backup(venue, ledger, path))
     return path
 
 

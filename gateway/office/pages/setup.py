@@ -1,34 +1,52 @@
-"""Creating the event, and the backup of its root key."""
+"""Creating the event or opening the last one, and its backup."""
 
 from __future__ import annotations
 
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final
 
 import trio
 
-from gateway.office.backup import require_no_move
+from gateway.office import backup_status
+from gateway.office.backup import find_default_ledger, require_no_move
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
-from gateway.office.office import BACKUP_PENDING_FILE
 from gateway.office.pages.exports import export_backup
 from gateway.office.pages.this_computer import host_ledger, host_register
-from mesh.errors import LocalError
-from mesh.office.backup import BACKUP_MADE_FILE, pack_backup
-from mesh.office.hosted import LEDGER_DIRECTORY, keeps_ledger
+from mesh.errors import LocalError, TapmeshError
+from mesh.office.hosted import keeps_ledger
+from mesh.office.location import is_venue, last_venue
 from mesh.office.settings import create_event
+from mesh.office.state import load_office
 from mesh.payments.views.config.settings import PER_TAP_CAP
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_FILE
-
-BACKUP_NAME: Final = "event-backup.tar.gz"
 
 routes = Routes()
 
 
 @routes.page("/create")
 def create_page(visit: Visit) -> Page:
-    return Page("create.html", directory=visit.venue.absolute())
+    last = last_venue()
+    last_name = _read_event_name(last) if last and is_venue(last) else None
+    return Page("create.html", directory=visit.venue.absolute(), last_directory=last, last_name=last_name)
+
+
+def _read_event_name(venue: Path) -> str:
+    """A damaged event is still offered, under its directory's name. Opening it shows what is wrong."""
+    with suppress(TapmeshError, OSError):
+        if config := trio.run(partial(load_office, venue, read_only=True)).views.venue.document():
+            return config.name
+    return venue.name
+
+
+@routes.action("/create/open", "Opening the event")
+def open_last(form: Submission) -> Done:
+    venue = last_venue()
+    if venue is None or str(venue) != form.text("directory") or not is_venue(venue):
+        raise LocalError("that event has moved, or is no longer the last one used. Nothing was opened")
+    form.office.switch_to(venue)
+    trio.from_thread.run(form.office.attach_services)
+    return Done(f"Opened the event in {venue}.", to="/")
 
 
 @routes.action("/create", "Creating the event")
@@ -43,9 +61,8 @@ def create(form: Submission) -> Done:
     event = form.text("name"), form.text("currency").upper(), zones, {PER_TAP_CAP.key: form.text("cap")}
     with suppress(OSError):
         form.venue.rmdir()  # Only if it is empty.
-    trio.run(
-        partial(create_event, form.venue, *event, manager="manager", marker=BACKUP_PENDING_FILE, complete=add_devices)
-    )
+    marker = backup_status.BACKUP_PENDING_FILE
+    trio.run(partial(create_event, form.venue, *event, manager="manager", marker=marker, complete=add_devices))
     form.office.open_if_created()
     return Done("The event was created.", to="/")
 
@@ -53,27 +70,27 @@ def create(form: Submission) -> Done:
 @routes.page("/backup")
 def backup_page(visit: Visit) -> Page:
     return Page(
-        "backup.html", is_required=visit.office.needs_backup, name=BACKUP_NAME, has_ledger=keeps_ledger(visit.venue)
+        "backup.html",
+        overdue=backup_status.overdue_reason(visit.venue),
+        has_ledger=find_default_ledger(visit.venue) is not None,
+        is_ledger_hosted=keeps_ledger(visit.venue),
     )
 
 
 @routes.page("/backup/download")
 def download_backup(visit: Visit) -> Download:
-    venue = visit.venue
-    require_no_move(venue)
-    archive = export_backup(venue, venue / LEDGER_DIRECTORY) if keeps_ledger(venue) else pack_backup(venue)
-    return Download(BACKUP_NAME, "application/gzip", archive)
+    require_no_move(visit.venue)
+    path = export_backup(visit.venue, find_default_ledger(visit.venue))
+    return Download(path.name, "application/gzip", path)
 
 
 @routes.action("/backup/confirm", "Saving")
 def confirm_backup(form: Submission) -> Done:
-    marker = form.venue / BACKUP_PENDING_FILE
-    if marker.exists() and not (form.venue / BACKUP_MADE_FILE).exists():
-        raise LocalError("download the backup first. Without it, losing this computer means losing the root key")
+    versions = backup_status.require_download(form.venue)
     if not form.flag("stored"):
         raise LocalError("copy the backup to another disk, then tick the box")
-    marker.unlink(missing_ok=True)
-    return Done("The event is backed up on another disk.", to="/")
+    backup_status.record_backup(form.venue, versions)
+    return Done("The event is backed up on another disk.", to="/closing" if versions else "/")
 
 
 @routes.page("/venue.pem")

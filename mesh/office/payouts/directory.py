@@ -17,6 +17,7 @@ from mesh.core.entry import NO_PREV
 from mesh.core.kinds import Role
 from mesh.errors import LocalError
 from mesh.messages import with_full_stop
+from mesh.office.backup import LAST_EXPORT_FILE
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.payouts.claim_store import ClaimStore
 from mesh.office.payouts.claims import Fetched, open_claims
@@ -38,7 +39,7 @@ from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_KEY_FILE, op
 from mesh.shell.identity.restore_detection import may_be_copy
 from mesh.shell.storage.store import BatchStore, Durability
 from mesh.shell.system.file_identity import identify_file
-from mesh.shell.system.files import create_file, write_new_file
+from mesh.shell.system.files import create_file, replace_advisory_file, write_new_file
 
 
 class LedgerOrigin(NamedTuple):
@@ -124,6 +125,7 @@ class DirectoryOffice:
                     _write_entries(holdings, entries)
             files = [(export, _write_bank_files(directory, export)) for export in exports]
             claims.store.finish_exports(export.run.id for export in exports)
+        replace_advisory_file(self.venue / LAST_EXPORT_FILE, b"")
         return Exported(files, entries)
 
     def _select(

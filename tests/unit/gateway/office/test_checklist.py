@@ -1,5 +1,7 @@
 """The checklist of a new event. tests/system follows its test sale to the ledger."""
 
+import pytest
+
 from tests.support.guest_page import create_office
 from tests.support.office import running_office
 from tests.support.team_event import TeamEvent
@@ -25,6 +27,7 @@ def test_new_event_has_no_alarm_and_ticks_its_steps(tmp_path):
         browser.confirm(browser.submit(browser.get("/lists"), "/lists/staff", list=b"name,pin\nAda,4821\n"))
         browser.submit(browser.get("/devices"), "/devices/add", name="Bar A", kind="bar")
         browser.get("/backup/download")
+        browser.submit(browser.get("/backup"), "/backup/confirm", stored="on")
         page = browser.get("/")
         assert "Staff Done 1 cashier" in page.text
         assert "Bars and devices Check Waiting to join: Bar A." in page.text
@@ -32,10 +35,32 @@ def test_new_event_has_no_alarm_and_ticks_its_steps(tmp_path):
         assert "Test sale Not yet" in page.text
 
 
+@pytest.mark.full
+def test_laptop_without_a_reader_is_offered_cash_and_a_rehearsal_without_an_alarm(tmp_path, monkeypatch):
+    monkeypatch.setenv("TAPMESH_DEVICE", "none")
+    with running_office(tmp_path / "event") as browser:
+        browser.submit(browser.first_page, "/create", name="Riverside")
+        browser.wait_for("/", "Sell for cash")
+        register = browser.office.hosting.register
+        register.nfc_problem = "no NFC reader was found"
+        page = browser.get("/")
+        assert "Try wristbands in a rehearsal" in page.text
+        assert "uses up sample wristbands" in page.text
+        assert "this computer has the only copy" in page.text
+        assert '<p class="note">No NFC reader was found' in page.html
+
+        register.has_had_reader = True
+        page = browser.get("/")
+        assert "Top up a wristband" in page.text
+        assert "Sell for cash" not in page.text
+        assert '<p class="warning">No NFC reader was found' in page.html
+
+
 def test_unsettled_sale_is_not_ticked_and_hides_no_problem(tmp_path):
     with TeamEvent(tmp_path) as event, running_office(event.office, shared=True) as browser:
         page = browser.wait_for("/", "Test sale Check")
         assert UNFOLDED not in page.html
+        assert "sample wristbands" not in page.text
         assert event.cloned_number in page.text
         with browser.paired("Manager", "manager") as phone:
             assert "Test sale" not in phone.get("/").text

@@ -246,9 +246,10 @@ def test_listed_commands_run_as_printed(ended, monkeypatch):
     network = "--no-mdns", "--interface=127.0.0.1"
     printed = tapmesh("night", "finish", "--venue", ended.home, *network)
     commands = [shlex.split(line.replace("AMOUNT", "0")) for line in re.findall(r"  tapmesh (.*)", printed)]
-    assert len(commands) == 9
+    assert len(commands) == 10
     for words in commands:
-        result = CliRunner().invoke(main, [*words, *(network if "--venue" in words else ())], catch_exceptions=False)
+        syncs = "--venue" in words and "backup" not in words
+        result = CliRunner().invoke(main, [*words, *(network if syncs else ())], catch_exceptions=False)
         assert not re.search("Missing|No such|no device directory|no enrolled device", result.output), words
         assert "--help" in words or str(ended.home) in words
 

@@ -41,7 +41,8 @@ def enrol(venue, name, role="reader"):
 def test_new_event_asks_for_a_backup_that_restores(tmp_path):
     venue = tmp_path / "event"
     with running_office(venue) as browser:
-        refused = browser.submit(browser.get("/devices"), "/create", name="<Lake>", cap="0", keep_ledger=None)
+        unticked = {"keep_ledger": None, "be_register": None}
+        refused = browser.submit(browser.get("/devices"), "/create", name="<Lake>", cap="0", **unticked)
         assert "would decline every sale" in refused.text and refused.fields("/create")["name"] == ["<Lake>"]
         assert browser.submit(refused, "/create", cap="40").url.path == "/"
     with running_office(venue) as browser:
