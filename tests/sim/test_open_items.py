@@ -63,8 +63,9 @@ def test_preview_and_summary_name_the_same_risks(story, euros):
 
 def test_summary_lists_the_nights_warnings_until_they_are_decided():
     with after(f"{BLOCKED} thief.buy@B=10 connect_all") as event:
-        [warning] = read_journal(event.office).undecided
-        assert warning.code == "used_after_block"
+        [item] = read_journal(event.office).open_items
+        warning = item.warning
+        assert (warning.code, item.risk, item.risk_minor) == ("used_after_block", Risk.BLOCKS, 10_00)
         assert warning.subject in {problem.subject for problem in night_report(event.office, 0).problems}
 
 

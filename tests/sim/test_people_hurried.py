@@ -61,6 +61,7 @@ STORIES = {
     "credit_of_an_unknown_ticket_is_kept": (
         f"Bob.order_credit {TICKET} partition load lose buy write_off decide_truthfully Bob.cancel_credit"
     ),
+    "rejected_replacement_costs_nothing": "top_up@B partition lose_wristband ask_at_till#7!dc lose revoke find",
     "reservation_is_released": "top_up=300 pay_out@B!cx lose@B revoke",
     "dead_tills_payout_is_not_paid_again": "top_up=300 pay_out@B!x lose@B",
     "open_reservation_hides_no_cost": "top_up=300 steal@C forge=30 revoke pay_out@B!x lose@B",

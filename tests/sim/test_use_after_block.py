@@ -48,6 +48,12 @@ STORIES = {
     "blocked again": (f"{LOST} thief.buy@B=20 hand_in lose_wristband report_loss", 40, 0, 0),
     "inherited block": (f"{LOST} ask_at_till@B buy@B=20", 60, 20, 0),
     "clone before the block": ("top_up=60 partition@B partition@C copy thief.buy@C=25 report_loss buy@B=5", 30, 0, 30),
+    "torn top-up before the loss": (
+        "top_up=60 top_up=30#4!bc partition@B lose_wristband report_loss thief.buy@B=10 connect_all ask_at_till",
+        90,
+        10,
+        0,
+    ),
     "allowance": (
         "top_up=30 give_allowance@B=5 buy=5 partition@B report_loss give_allowance@B=20 buy@B=20",
         30,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 from gateway.settlement.accounting.drawers import register_drawers
@@ -24,7 +25,7 @@ def drawer_lines(report: TakingsReport, drawers: Drawers, money: MoneyFormat) ->
     added = Counter[int]()
     for key, drawer in drawers.by_key().items():
         labels.setdefault(key.serial, drawer.device)
-        added[key.serial] += drawers.added_minor(key)
+        added[key.serial] += drawers.added_minor(key) + drawers.before_float_minor.get(key, 0)
     cash = [(labels[till.serial], _cash_figures(till, added[till.serial])) for till, _ in tills]
     shifts = {ShiftKey.of_day(till.serial, shift.day): shift for till, of_till in tills for shift in of_till}
     by_card = [
@@ -65,7 +66,8 @@ def _count_lines(
         yield from format_table([("Drawer", "Shift", "Float", "Expected", "Counted", "Difference"), *rows], "<<>")
     for key in {**counts, **shifts}:
         name = "open shift" if key.z is None else f"Z {key.z}"
-        notes = [*(_shift_notes(shifts[key], money) if key in shifts else ()), *drawers.explain(key, money)]
+        kept_minor = drawers.before_float_minor.get(key, 0)
+        notes = [*(_shift_notes(shifts[key], kept_minor, money) if key in shifts else ()), *drawers.explain(key, money)]
         yield from (f"{labels[key.serial]}, {name}: {note}" for note in notes)
 
 
@@ -78,7 +80,7 @@ def _count_cells(drawer: Drawer, shift: ShiftTotals | None, money: MoneyFormat) 
     return f"Z {drawer.z}", *expected, money(drawer.counted_minor), money(drawer.difference_minor)
 
 
-def _shift_notes(shift: ShiftTotals, money: MoneyFormat) -> Iterator[str]:
+def _shift_notes(shift: ShiftTotals, kept_before_float_minor: int, money: MoneyFormat) -> Iterator[str]:
     day, signed, drawer = shift.day, shift.signed, shift.day.drawer
     if signed is not None and day.signed_after_restore:
         yield "the Z report was made after a restore and lacks some earlier transactions. These figures include them."
@@ -87,7 +89,8 @@ def _shift_notes(shift: ShiftTotals, money: MoneyFormat) -> Iterator[str]:
             f"these figures differ from the Z report, which expected {money(signed.expected_minor)}. Some transactions "
             "may not have synced yet."
         )
-    if drawer.opening_difference_minor is not None:
+    drawer = replace(drawer, before_float_minor=drawer.before_float_minor + kept_before_float_minor)
+    if day.drawer.before_float_minor and drawer.opening_difference_minor is not None:
         yield (
             f"opening difference {money(drawer.opening_difference_minor)} (float {money(drawer.float_minor)}, "
             f"previous count {money(drawer.carried_minor)}, net cash taken in between "

@@ -139,6 +139,7 @@ def stale_outcomes(holdings: Holdings, answers: Answers) -> Iterator[Outcome]:
             id=row_id,
             topic="Adjustments that later entries put in doubt",
             card=body.card,
+            other_cards={part.card for part in parts},
             detail=text,
             options=options,
             chosen=chosen,

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cached_property
 from typing import Final
@@ -94,13 +94,23 @@ def find_open_items(holdings: Holdings, warnings: Iterable[Problem]) -> list[Ope
     undecided = [OpenItem(wristband=warning.subject, text=warning.text, warning=warning) for warning in warnings]
     taps = list(find_decided(holdings.views, entry_reader(holdings)))
     decided = [
-        *_wristband_risks(holdings),
+        *_add_to_warnings(_wristband_risks(holdings), undecided),
         *_tap_risks(holdings, taps),
         *_UnpaidCredits(holdings, taps).find(),
         *_possibly_voided_refunds(holdings, (posted for _, posted in taps)),
         *_held_balance_risks(holdings),
     ]
     return undecided + sorted((item for item in decided if item.risk_minor), key=lambda item: -item.risk_minor)
+
+
+def _add_to_warnings(risks: Iterable[OpenItem], undecided: list[OpenItem]) -> Iterator[OpenItem]:
+    """Spending that nobody has decided about is one item, with both a warning and a risk. Yield the other risks."""
+    positions = {item.wristband: position for position, item in reversed(list(enumerate(undecided)))}
+    for item in risks:
+        if item.risk_minor and (position := positions.pop(item.wristband, None)) is not None:
+            undecided[position] = replace(undecided[position], risk=item.risk, risk_minor=item.risk_minor)
+        else:
+            yield item
 
 
 def sum_risks(items: Iterable[OpenItem]) -> dict[Risk, int]:

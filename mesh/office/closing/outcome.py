@@ -37,6 +37,8 @@ class Outcome:
     topic: str
     """The heading of all such rows, such as "Interrupted top-ups"."""
     card: bytes
+    other_cards: Collection[bytes] = ()
+    """Any further wristbands that its adjustments are for."""
     detail: str
     """What happened, in one sentence."""
     options: Mapping[str, str]

@@ -201,7 +201,7 @@ class _Planner:
         views = self._holdings.views
         for drafted in drafter(self._holdings, self._answers):
             row = self._apply_answer(drafted)
-            for card in holders_of(views.cards, row.card):
+            for card in {holder for named in (row.card, *row.other_cards) for holder in holders_of(views.cards, named)}:
                 self._last_rows[card] = row.id
                 if row.entries:
                     self._signed_rows[card] = row.id

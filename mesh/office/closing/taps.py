@@ -48,6 +48,7 @@ from mesh.payments.entries.manager_adjustment import UNFINISHED_TOP_UP, ManagerA
 from mesh.payments.formats.tap_labels import VOIDED_DEPOSITS
 from mesh.payments.views.adjusting.search import TapSearch
 from mesh.payments.views.adjusting.unposted import Doubt, UnpostedTaps, Verdict
+from mesh.payments.views.lists.staff import cashier_label, cashier_names
 from mesh.payments.views.night.drawers import find_difference_minor
 from mesh.payments.views.night.holdings import Holdings, entry_reader
 from mesh.payments.views.night.nights import find_nights
@@ -141,11 +142,12 @@ def interrupted_tap_outcomes(holdings: Holdings, answers: Answers) -> Iterator[O
 def _describe_answer(holdings: Holdings, top_up: UnfinishedTopUp) -> str:
     if top_up.kept is None:
         return ""
+    cashier = cashier_label(cashier_names(holdings.views.staff.known()), top_up.kept.cashier) or "Staff"
     difference_minor = find_difference_minor(holdings, top_up.cash_position) if top_up.cash_position else None
     if difference_minor is None or difference_minor >= 0:
-        return "Staff said that they kept the payment."
+        return f"{cashier} said that they kept the payment."
     shortage = event_config(holdings.views).currency.format(-difference_minor)
-    return f"Staff said that they kept the payment, but with it their shift is {shortage} short."
+    return f"{cashier} said that they kept the payment, but with it their shift is {shortage} short."
 
 
 def _explain_repeat(holdings: Holdings, top_up: UnfinishedTopUp) -> str | None:
@@ -193,6 +195,7 @@ class _Rows:
             id=row_id,
             topic=topic,
             card=first.draft.card,
+            other_cards={taps.draft.card for taps in parts[1:]},
             detail=" ".join(filter(None, (*self._describe(parts, adjustments), reason))),
             options={str(name): options[name].label for name in (standard, *options)},
             chosen=str(chosen),

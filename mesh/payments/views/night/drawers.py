@@ -58,7 +58,8 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
     """
     name, serial = logs[0].genesis.certificate.name, str(logs[0].genesis.certificate.serial)
     expected_minor, used_in, is_whole, bar = 0, set[int](), True, ""
-    kept, kept_minor = list(kept_cash(holdings.views, logs[0].genesis.certificate.serial)), 0
+    kept = list(kept_cash(holdings.views, logs[0].genesis.certificate.serial))
+    kept_minor = kept_before_float_minor = 0
     for log in logs:
         is_whole = is_whole and _has_earlier_logs(holdings, log)
         stated = holdings.views.venue.bars().stated(log.genesis)
@@ -81,10 +82,13 @@ def drawer_shifts(holdings: Holdings, logs: Sequence[MoneyLog], index: NightInde
                 drawer = Drawer(name, serial, expected_minor, z, found_minor, difference_minor)
                 is_unused = not used_in and not drawer.difference_minor
                 if not (is_unused and rules_of(holdings.views.money_rules()).omits_unused_drawers):
-                    yield DrawerShift(drawer, used_in or nights, bar, kept_minor)
+                    yield DrawerShift(drawer, used_in or nights, bar, kept_before_float_minor + kept_minor)
+            # A float replaces the expected cash, but the books must still know of what was kept or committed before it.
+            kept_before_float_minor = 0 if z else kept_before_float_minor + kept_minor
             expected_minor, kept_minor, used_in = found_minor, 0, set() if z else used_in | nights
     if used_in:
-        yield DrawerShift(Drawer(name, serial, expected_minor, None, None, None), used_in, bar, kept_minor)
+        drawer = Drawer(name, serial, expected_minor, None, None, None)
+        yield DrawerShift(drawer, used_in, bar, kept_before_float_minor + kept_minor)
 
 
 def _with_kept_cash(log: MoneyLog, kept: Iterable[CashChange]) -> list[tuple[Run, int]]:

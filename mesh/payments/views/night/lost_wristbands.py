@@ -22,6 +22,6 @@ def used_after_block_problems(holdings: Holdings, wording: Wording) -> Iterator[
         number = wristband_number(wristband)
         text = f"Wristband {number} was used at {wording.clock(used_ms)}, after it was blocked as lost."
         remedy = advise(
-            "Have a manager check its history, and reimburse the guest", ShowWristband(number).phrase(": {}", ".")
+            "Have a manager check its history, and decide what to reimburse", ShowWristband(number).phrase(": {}", ".")
         )
         yield Problem("used_after_block", Severity.WARNING, number, text, remedy, occurrence=str(used_ms))

@@ -59,6 +59,8 @@ class Drawers:
     kept: Mapping[ShiftKey, Sequence[KeptCash]] = field(default_factory=dict)
     adjusted_minor: Mapping[ShiftKey, int] = field(default_factory=dict)
     """The top-ups that managers have added to each shift."""
+    before_float_minor: Mapping[ShiftKey, int] = field(default_factory=dict)
+    """Like `kept`, for the time before each shift's float. It changes the till's total, but not the shift's count."""
 
     def by_key(self) -> dict[ShiftKey, Drawer]:
         return {ShiftKey.of_drawer(shift.drawer): shift.drawer for shift in self.shifts}
@@ -106,7 +108,12 @@ def read_drawers(holdings: Holdings, unposted: Mapping[bytes, Mapping[bytes, int
     registers = read_registers(holdings, unposted, index)
     recorded = [shift for logs in registers.values() for shift in drawer_shifts(holdings, logs, index)]
     shifts = adjust_drawers(recorded, night_adjustments(views, nights), nights, views)
-    return Drawers(shifts, _group_kept_cash(views, registers), _sum_adjustments(recorded, shifts))
+    kept = _group_kept_cash(views, registers)
+    before_float_minor = {}
+    for shift in recorded:
+        key = ShiftKey.of_drawer(shift.drawer)
+        before_float_minor[key] = shift.late_minor - sum(cash.amount_minor for cash in kept.get(key, ()))
+    return Drawers(shifts, kept, _sum_adjustments(recorded, shifts), before_float_minor)
 
 
 def _group_kept_cash(views: DeviceViews, registers: Mapping[int, Sequence[MoneyLog]]) -> dict[ShiftKey, list[KeptCash]]:

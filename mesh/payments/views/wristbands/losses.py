@@ -70,7 +70,7 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
     LossReason.MISSING_ENTRIES: "the wristband spent a credit whose entry has not arrived",
     LossReason.REVOKED_DEVICE: "a revoked device signed taps that are not trusted",
     LossReason.UNTRUSTED_LOG: "a device signed taps after a fork or a bad signature in its log",
-    LossReason.REIMBURSEMENT: "the venue reimbursed the guest for a clone's purchases",
+    LossReason.REIMBURSEMENT: "the venue reimbursed the guest for someone else's purchases",
     LossReason.MISSING_TOP_UP: "a manager credited a top-up whose entry is lost or untrusted",
     LossReason.UNFINISHED_TAP: "a tap was interrupted, and the wristband was not presented again",
     LossReason.VOUCHER_USED_TWICE: "a voucher paid for more than one sale",
@@ -79,7 +79,7 @@ REASON_TEXTS: Final[Mapping[LossReason, str]] = {
     LossReason.WRITTEN_OFF_TAP: "a manager wrote off untrusted taps",
     LossReason.REJECTED_TOP_UP: "a manager rejected an untrusted top-up",
     LossReason.CORRECTION: "a manager made a correction",
-    LossReason.OWN_PURCHASES: "a manager charged the guest for purchases with a replaced wristband",
+    LossReason.OWN_PURCHASES: "a manager charged the guest for spending with a replaced wristband",
     LossReason.DUPLICATE_CREDIT: "a ticket's credit was loaded twice or cancelled, and was spent or paid out",
     LossReason.CARRIED_OVER: "a replacement spent a balance that the office had paid out or debited",
 }

@@ -118,8 +118,8 @@ def ask_about_block(source: CaseSource, card: bytes) -> Question | None:
         with suppress(NoSuchCase):
             case = case_before(source, card, use.taps[0])
             # A credit at this fork would also decide which copy or replacement is the guest's, which no block shows.
-            copies = [tap for tap in case.conflict.facts if tap not in case.conflict.reissues]
-            is_cloned = sum(tap.written != tap.consumed for tap in copies) > 1
+            # Nothing depends on that if the other history spent nothing, such as a torn top-up that a till completed.
+            is_cloned = sum(branch.spent_minor > 0 for branch in case.branches if not branch.is_reissue) > 1
             if not (is_cloned or case.is_double_reissue):
                 return Question(Topic.BLOCK, card, case, options, is_open=True, use=use)
     return None

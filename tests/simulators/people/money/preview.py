@@ -71,4 +71,5 @@ def _check_cost(festival: Festival, plan: ClosingPlan, journal: EventJournal, ea
 
 
 def _wristbands(festival: Festival, rows: Iterable[Outcome]) -> set[bytes]:
-    return {card for row in rows for card in holders_of(festival.office.views.cards, row.card)}
+    named = (card for row in rows for card in (row.card, *row.other_cards))
+    return {holder for card in named for holder in holders_of(festival.office.views.cards, card)}

@@ -147,3 +147,24 @@ def test_z_report_stays_as_signed_and_is_explained(event, browser):
 
 def test_summary_has_a_kept_top_up_that_no_close_lists(event):
     assert json.loads(tapmesh("settlement", "summary", "--dir", event.ledger, "--json"))["interrupted_minor"] == 45_00
+
+
+def test_kept_top_up_that_is_committed_between_two_shifts_counts_once(tmp_path, monkeypatch):
+    monkeypatch.setattr("mesh.office.publishing._FIRST_S", 0)
+    event = RefundEvent(tmp_path)
+    drawer = drawer_of(event, event.till)
+    drawer.count(200_00)
+    drawer.till(TillAction.FLOAT, 100_00)
+    torn = keep(event, DAN, 25_00)
+    drawer.count(125_00)
+    event.guest.tap(event.till.log, Operation.TOP_UP, torn.amount_minor, tap_id=torn.tap_id)
+    drawer.till(TillAction.FLOAT, 125_00)
+    drawer.count(125_00)
+    event.deliver()
+    event.upload()
+
+    text = tapmesh("settlement", "show", "--dir", event.ledger)
+    assert section(text, "Expected cash per drawer")[-1][-1] == "225.00"
+    assert "opening difference" not in text
+    balances = json.loads(tapmesh("settlement", "journal", "--dir", event.ledger, "--json"))["balances_minor"]
+    assert (balances["Cash"], balances.get("Unverified money", 0)) == (225_00, 0)
