@@ -16,7 +16,7 @@ from typing import Final
 
 import apsw
 
-from gateway.office.backup_status import read_versions
+from gateway.office.backup_status import add_confirmation, read_versions
 from gateway.office.change_log import CHANGES_FILE
 from gateway.settlement.opening import locate_ledger
 from gateway.settlement.storage.database import BUSY_MS, DATABASE_FILE
@@ -99,6 +99,7 @@ def write_full_backup(venue: Path, ledger: Path | None, path: Path) -> dict[str,
         snapshot = Path(scratch, "snapshot")
         _add_member(archive, venue, "event")
         add_backup_time(archive)
+        add_confirmation(archive, versions)
         for name in (AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, *_OFFICE_FILES):
             _add_tree(archive, venue / name, f"event/{name}", snapshot)
         if ledger is not None:

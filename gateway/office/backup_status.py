@@ -7,12 +7,13 @@ clock back hides nothing. A download counts only once the organiser confirms tha
 
 from __future__ import annotations
 
+import tarfile
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from mesh.errors import LocalError
-from mesh.office.backup import LAST_EXPORT_FILE
+from mesh.office.backup import LAST_EXPORT_FILE, add_marker
 from mesh.payments.service.night_archive import ARCHIVED_FILE
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.system.files import explain_write_errors, replace_advisory_file, replace_file
@@ -22,6 +23,7 @@ BACKUP_PENDING_FILE: Final = "backup-pending"
 _CONFIRMED_FILE: Final = "backup-made"
 """The versions in the last confirmed backup. Earlier releases left it empty, and their backup may lack the sales."""
 _DOWNLOADED_FILE: Final = "backup-downloaded"
+_NS_PER_S: Final = 10**9
 _MILESTONES: Final = {
     Path(MANAGER_DIRECTORY, ARCHIVED_FILE): "a night was archived",
     Path(LAST_EXPORT_FILE): "a payout run was exported",
@@ -35,6 +37,13 @@ def read_versions(venue: Path) -> dict[str, str]:
         with suppress(FileNotFoundError):
             versions[f"{path.name}@{(venue / path).stat().st_mtime_ns}"] = description
     return versions
+
+
+def add_confirmation(archive: tarfile.TarFile, versions: dict[str, str]) -> None:
+    """An event that is restored from a backup has one. Its files' times are then in whole seconds."""
+    parts = (version.rpartition("@") for version in versions)
+    unpacked = (f"{name}@{int(time_ns) // _NS_PER_S * _NS_PER_S}" for name, _, time_ns in parts)
+    add_marker(archive, _CONFIRMED_FILE, "\n".join(unpacked).encode())
 
 
 def overdue_reason(venue: Path) -> str | None:

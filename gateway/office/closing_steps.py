@@ -14,6 +14,7 @@ from gateway.settlement.journal.entries import EventJournal
 from gateway.settlement.journal.text import FINISHED, journal_verdict
 from mesh.messages import capitalise, join
 from mesh.office.closing.open_items import Risk
+from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import Run
 from mesh.payments.service.night_archive import archived_figures
 from mesh.payments.views.device_views import DeviceViews
@@ -79,13 +80,16 @@ def closing_steps(
         del steps["tickets"]
     first = next((name for name, step in steps.items() if step.status is Status.AVAILABLE), None)
     steps["backup"] = _backup_step(venue, first)
+    if event_config(views).is_sample:
+        steps["backup"] = Step(Status.OPTIONAL, "A real event needs one after each archive and payout run.")
     # A backup goes before everything but an archive, which would make it overdue again.
     if steps["backup"].status is Status.AVAILABLE and first != "archive":
         first = "backup"
     if first:
         steps[first] = steps[first]._replace(status=Status.NEXT)
     if last_night is None:  # Another night may follow, so this one's archive comes first.
-        steps["end"] = Step(Status.AVAILABLE if first else Status.NEXT, "Only after the last night.")
+        advice = "Only after the last night. If another follows, leave this, and open the registers again."
+        steps["end"] = Step(Status.AVAILABLE if first else Status.NEXT, advice)
     return steps
 
 

@@ -3,6 +3,7 @@
 const TIMEOUT_MS = 8000;
 const OLD_S = 60;
 const CONFIRMATION_POLL_MS = 1000;
+const PROGRESS_POLL_MS = 1000;
 const PHONE_COLUMNS_MAX = 5;
 const IS_PAIRED = location.protocol === "https:";
 const LANGUAGE = document.documentElement.lang;
@@ -128,6 +129,8 @@ async function awaitConfirmation() {
 signIn();
 labelWideTables(document);
 if (element("confirmation")) awaitConfirmation();
+// Chromium treats the refresh of an address with a fragment as a jump to that fragment, and loads nothing.
+if (element("working") && location.hash) setTimeout(() => location.reload(), PROGRESS_POLL_MS);
 addEventListener("hashchange", signIn);
 if (!element("form-error")) addEventListener("load", () => openLinkedAction(location.hash));
 addEventListener("hashchange", () => openLinkedAction(location.hash));

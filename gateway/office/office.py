@@ -13,6 +13,7 @@ from typing import Final
 import trio
 
 from gateway.office.acknowledged import AcknowledgedWarnings
+from gateway.office.backup_status import overdue_reason
 from gateway.office.child import STOP_S_MAX
 from gateway.office.hosting import Hosting
 from gateway.office.joining import JoinListener
@@ -93,6 +94,11 @@ class Office:
             return 0
         expected = (bar for bar in replica.report.devices if not (self.is_starting and bar.name == REGISTER_NAME))
         return sum(bar.shown_state == DeviceState.SILENT for bar in expected)
+
+    @property
+    def overdue_backup(self) -> str | None:
+        """Why a backup is needed now. A rehearsal never needs one."""
+        return None if self.config and self.config.is_sample else overdue_reason(self.venue)
 
     @property
     def config(self) -> VenueConfig | None:

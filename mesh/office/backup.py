@@ -17,12 +17,15 @@ BACKUP_TIME_FILE: Final = "backup-time"
 
 
 def add_backup_time(archive: tarfile.TarFile) -> None:
-    now_ms = unix_ms()
-    content = str(now_ms).encode()
-    member = tarfile.TarInfo(f"event/{BACKUP_TIME_FILE}")
+    add_marker(archive, BACKUP_TIME_FILE, str(unix_ms()).encode())
+
+
+def add_marker(archive: tarfile.TarFile, name: str, content: bytes) -> None:
+    """Add a file that only the restored event has."""
+    member = tarfile.TarInfo(f"event/{name}")
     member.size = len(content)
     member.mode = 0o600
-    member.mtime = now_ms // 1000
+    member.mtime = unix_ms() // 1000
     archive.addfile(member, io.BytesIO(content))
 
 
@@ -36,6 +39,7 @@ def read_backup_time_ms(venue: Path) -> int | None:
 
 def make_portable(member: tarfile.TarInfo) -> tarfile.TarInfo:
     """A `tarfile` filter. The file will belong to whoever unpacks it, on any system."""
+    member.mtime = int(member.mtime)  # Programs that unpack it differ in what they keep of a fraction.
     member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
     member.mode &= 0o700 if user_id() is None else 0o7777  # Linux would refuse keys with the modes from Windows.
     return member

@@ -129,6 +129,7 @@ def test_event_without_prices_is_rehearsed_to_a_sample_bank_file(chromium, venue
             block(office, trainee)
             close(office, trainee)
             xml = pay_out(office, trainee)
+            assert "No backup has been confirmed" not in office.get("/").text + office.get("/closing").text
         assert ">41.00</InstdAmt>" in xml and not pain001_schema().is_valid(xml)
         assert_money_stays_out(real, venue)
 

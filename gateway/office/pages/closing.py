@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
 
-from gateway.office.backup_status import overdue_reason
 from gateway.office.closing_steps import TITLES, closing_steps
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
@@ -71,7 +70,7 @@ def closing(visit: Visit) -> Page:
         named = (one for one in views.devices.all() if query in {one.name, one.fingerprint})
         archives = list_exports(visit.venue, _ARCHIVES)
         warning_count = sum(one.severity is Severity.WARNING for one in without_repeated_faults(current).problems)
-        if overdue_reason(visit.venue):
+        if visit.office.overdue_backup:
             warning_count += 1
         return Page(
             "closing.html",

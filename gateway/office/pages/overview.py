@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from gateway.office.acknowledged import warning_keys
-from gateway.office.backup_status import awaits_first_backup, is_backed_up, overdue_reason
+from gateway.office.backup_status import awaits_first_backup, is_backed_up
 from gateway.office.buttons import page_text, with_buttons
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.hosting import Hosting
@@ -37,7 +37,7 @@ def overview(visit: Visit) -> Page:
     report = replace(report, problems=problems, observer=replace(report.observer, is_running=True))
     keys = warning_keys(report)
     acknowledged = {problem for problem, key in keys.items() if key in visit.office.acknowledged.keys}
-    if reason := overdue_reason(visit.venue):  # It has no key, because only a backup may clear it.
+    if reason := visit.office.overdue_backup:  # It has no key, because only a backup may clear it.
         remedy = BackUp().offer("Download one, and copy it to another disk.")
         overdue = Problem("backup_overdue", Severity.WARNING, "backup", reason, remedy)
         report = replace(report, problems=(*report.problems, overdue))
@@ -90,7 +90,7 @@ def _find_setup_steps(visit: Visit) -> dict[str, Step] | None:
     if not visit.user.is_organiser or replica is None or isinstance(replica.sales, Progress):
         return None
     is_first_night = replica.report.night == 1 and not replica.report.is_complete
-    if not (is_first_night or awaits_first_backup(visit.venue)):
+    if replica.config.is_sample or not (is_first_night or awaits_first_backup(visit.venue)):
         return None
     _, takings = replica.sales.select("")
     has_sold = any(hour.sales for hour in takings.hours.values())

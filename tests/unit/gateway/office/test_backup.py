@@ -11,6 +11,7 @@ from pathlib import Path
 
 import apsw
 
+from gateway.office.backup_status import is_backed_up
 from gateway.office.pages.exports import export_backup, export_directory
 from gateway.settlement.sqlite_store import SqliteLedger
 from mesh.office import backup
@@ -97,12 +98,14 @@ def test_archive_makes_the_backup_next_until_a_later_one_is_downloaded_and_confi
         assert "Close the bars Next" in page.text
         assert OVERDUE not in browser.get("/").text
         archive(browser)
-        os.utime(event.office / "manager/archived-nights.json", (0, 0))  # The clock was set back.
+        os.utime(event.office / "manager/archived-nights.json", (0.5, 0.5))  # The clock was set back.
         assert OVERDUE in browser.get("/").text
         tapmesh("venue", "backup", tmp_path / "stick.tar.gz", "--venue", event.office, "--no-ledger")
         assert OVERDUE not in browser.get("/").text
     with tarfile.open(fileobj=io.BytesIO(download.body)) as file:
         assert "event/manager/replica.db" in file.getnames()
+    subprocess.run(["tar", "-xzf", "stick.tar.gz", "--one-top-level"], cwd=tmp_path, check=True)
+    assert is_backed_up(tmp_path / "stick/event"), "a restored event asks for the backup that it came from"
 
 
 def test_full_disk_is_named_and_leaves_no_backup(tmp_path, monkeypatch):
