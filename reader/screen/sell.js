@@ -132,6 +132,7 @@ export function sellKeys(app) {
 
   function drawBar() {
     if (!bar.children.length) return; // The price list has not arrived yet.
+    if (app.offersBoth !== bar.classList.contains("both")) makeBar(); // An NFC reader was connected or removed.
     drawTopUps();
     const { order, hasPrices, sells } = app, button = (action) => bar.querySelector(`[data-do=${action}]`);
     const total = hasPrices ? order.total : Number(desk.typed), any = app.isEntering;

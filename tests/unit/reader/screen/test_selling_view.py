@@ -10,12 +10,12 @@ import pytest
 from mesh.payments.entries.catalogue import Catalogue, Product
 from reader.display.panel_parts import Light, Panel
 from reader.display.translation import load_translator
-from reader.screen.page_protocol import RegisterInfo, encode_prices
+from reader.screen.page_protocol import RegisterInfo, encode_about, encode_prices
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.contrast import contrast
 from tests.support.browser.scripted_page import still_page
 from tests.support.browser.touch_screen import Fingers
-from tests.support.wording import Headline
+from tests.support.wording import Button, Headline
 
 DRINKS = [Product(number, f"Beer 0.{number}", f"Tap {number % 5}", 450, 1900) for number in range(1, 14)]
 CREPE = Product(14, "Crêpe", "Food", 600, 700, bars=("Crêperie",))
@@ -68,3 +68,21 @@ def test_each_category_has_a_colour_that_is_legible_and_unlike_a_verdict(browser
                 assert contrast(text, fill) >= 7.4 and contrast(stripe, fill) >= 3
                 hue, saturation, _value = colorsys.rgb_to_hsv(*stripe)
                 assert saturation == 0 or 190 < hue * 360 < 315
+
+
+@pytest.mark.full
+def test_top_up_button_follows_the_nfc_reader_and_takes_the_typed_amount(browser):
+    def announce(may):
+        still.page.run(f"answers['/about'] = {json.dumps(encode_about(replace(cash_only, may=may)))}")
+        still.says(Panel(Light.PLAIN, Headline.READY, staff="The NFC reader has changed.", choices=may), 4)
+
+    cash_only = replace(ABOUT, list="")
+    with still_page(browser, about=cash_only) as still:
+        staff = Fingers(still.page)
+        staff.type("30")
+        announce(("sale", "topup"))
+        staff.touch(Button.TOP_UP)
+        assert still.said == ["topup 30.00"]
+        announce(("sale",))
+        staff.reads(Button.PAY)
+        assert Button.TOP_UP not in staff.text(".sell")
