@@ -13,13 +13,15 @@ import click
 
 from mesh.commands.options import DIRECTORY, FILE, dir_option, interface_option, json_option
 from mesh.commands.output import EXIT_LOCAL, EXIT_OTHER, echo
+from mesh.commands.reopen import reopen_page
 from mesh.commands.running import run_interruptible
 from mesh.core.join_code import parse_code
 from mesh.payments.service.laptop import register_options, upright_address
 from mesh.payments.service.program import EndpointType, ProgramOptions, device_options
 from mesh.shell.net.network import Endpoint
-from mesh.shell.system.browser import open_in_browser
+from mesh.shell.system.browser import open_in_browser, record_page
 from mesh.shell.system.garbage_collector import importing_without_collection
+from mesh.shell.system.lock import ALREADY_RUNNING_ADVICE, StoreInUse, read_lock_owner
 from mesh.shell.system.output import Output
 from reader.cli_options import CardTerminalType
 from reader.program.requirements import require_screen_for_tablets
@@ -102,6 +104,8 @@ def run(  # noqa: PLR0913 - one for each option
     needs the wristband that paid. With no order open, a tap shows the wristband's balance, number and last five
     transactions. 'refund' is a credit without receipt: it raises the balance.
     """
+    if browser:
+        _refuse_if_running(options)
     with importing_without_collection():  # Imported late to keep --help fast.
         from reader.display.translation import ENGLISH, load_translator  # noqa: PLC0415
         from reader.program.app import ScreenOptions  # noqa: PLC0415
@@ -115,13 +119,21 @@ def run(  # noqa: PLR0913 - one for each option
     translator = ENGLISH if texts is None else load_translator(texts, options.directory)
     screens = ScreenOptions(screen_port, tablets, fills_terminal, texts=translator)
     if browser:
-        screens = replace(screens, opened=partial(_open_page, options))
+        screens = replace(screens, opened=partial(_open_page, click.get_current_context(), options))
     options = replace(options, program="reader", own_catalogue=translator.own_catalogue)
     run_reader(options, device_path, screens, equipment, Output(options.as_json))
 
 
-def _open_page(options: ProgramOptions, address: str) -> None:
+def _refuse_if_running(options: ProgramOptions) -> None:
+    """Replace the lock's own refusal, whose advice to use another directory is wrong for a repeated command."""
+    if owner := read_lock_owner(options.directory):
+        reopen_page(options.directory, as_json=options.as_json)
+        raise StoreInUse(f"this register is already in use by process {owner}. {ALREADY_RUNNING_ADVICE}")
+
+
+def _open_page(context: click.Context, options: ProgramOptions, address: str) -> None:
     address = upright_address(address)
+    context.with_resource(record_page(options.directory, address))
     if not options.as_json:
         echo("The register is open. If no browser shows it, use this address on this computer:")
         echo(f"  {address}")

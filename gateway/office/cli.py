@@ -23,10 +23,12 @@ from gateway.office.server import OfficeServer
 from gateway.office.sharing import Sharing
 from mesh.commands.default_venue import default_venue
 from mesh.commands.options import DIRECTORY
+from mesh.commands.reopen import reopen_page
 from mesh.errors import LocalError
 from mesh.office.join_server import WELCOME_PORT, JoinServerOptions
 from mesh.office.location import is_venue, nearby_venues, remember_venue
 from mesh.payments.service.program import EVERY_INTERFACE, EndpointType
+from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.net.network import Endpoint, NetworkSettings
 from mesh.shell.system.browser import open_in_browser
 from mesh.shell.system.garbage_collector import freeze_loaded_objects, share_heap_between_threads
@@ -107,7 +109,9 @@ def office(  # noqa: PLR0913 - one parameter per option
         Endpoint(host, 0), peers, mdns, None if interface is None else (interface,), is_transient=True
     )
     joining = JoinServerOptions(Endpoint(host, join_port), mdns, interface, until_all_joined=False)
-    with closing(Office(_choose_directory(venue), network, joining, ledger)) as state:
+    venue = _choose_directory(venue)
+    reopen_page(venue / MANAGER_DIRECTORY, as_json=as_json)  # Opening the event below then fails.
+    with closing(Office(venue, network, joining, ledger)) as state:
         freeze_loaded_objects()
         trio.run(_serve_until_signal, partial(serve_office, state, port, share, tls), announce)
 
@@ -145,6 +149,8 @@ async def serve_office(
     listeners = await _listen(port)
     port = listeners[0].socket.getsockname()[1]
     access = LocalAccess(port)
+    address = f"http://{LOOPBACK}:{port}/#{access.token}"
+    state.set_address(address)
     async with trio.open_nursery() as nursery:
         jobs = Jobs(state, nursery)
         nursery.start_soon(OfficeServer(state, ROUTES, access, jobs).serve, listeners)
@@ -159,7 +165,7 @@ async def serve_office(
 
         state.attach_services = attach_services
         await attach_services()
-        task_status.started(f"http://{LOOPBACK}:{port}/#{access.token}")
+        task_status.started(address)
 
 
 async def _serve_team(state: Office, jobs: Jobs, site: Site) -> None:

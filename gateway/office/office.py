@@ -34,6 +34,7 @@ from mesh.payments.views.night.report import DeviceState
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_KEY_FILE
 from mesh.shell.identity.restore_detection import AuthorityOrigin, detect_origin
 from mesh.shell.net.network import NetworkSettings
+from mesh.shell.system.browser import record_page
 from mesh.shell.system.lock import share_directory
 
 START_S: Final = 30.0
@@ -63,6 +64,7 @@ class Office:
         self.shop_lists: dict[str, tuple[ShopList | None, bytes]] = {}
         """The ticket shop's list that was last uploaded, by a random token, and its file if columns can be chosen."""
         self.is_open = False
+        self._address: str | None = None
         self._opened_at = 0.0
         self._opening, self._stopping = threading.Lock(), threading.Event()
         self._resources = ExitStack()
@@ -130,6 +132,16 @@ class Office:
         self._resources.callback(self.loader.stop)
         self._opened_at = time.monotonic()
         self.is_open = True
+        self._record_address()
+
+    def set_address(self, address: str) -> None:
+        """Let a repeated command find these pages, as soon as there is an event."""
+        self._address = address
+        self._record_address()
+
+    def _record_address(self) -> None:
+        if self.is_open and self._address:
+            self._resources.enter_context(record_page(self.venue / MANAGER_DIRECTORY, self._address))
 
     def close(self) -> None:
         self._stopping.set()

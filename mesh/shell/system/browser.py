@@ -6,14 +6,19 @@ import os
 import threading
 import time
 import webbrowser
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from html import escape
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from mesh.shell.system.lock import hold_note, read_note
+
 LAUNCH_S_MAX: Final = 120.0
 """Time for a browser to start and read the launch file, which is then deleted."""
+_PAGE_FILE: Final = "lock.page"
+"""Named like a lock, so that backups omit it."""
 _LAUNCH: Final = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><title>tapmesh</title>
 <meta http-equiv="refresh" content="0; url={url}">
@@ -21,10 +26,33 @@ _LAUNCH: Final = """<!doctype html>
 """
 
 
-def open_in_browser(url: str) -> None:
-    """Open `url` in the background. Callers print it too, because nothing happens without a graphical browser."""
+@contextmanager
+def record_page(directory: Path, url: str) -> Iterator[None]:
+    """Keep a running program's address in a private file, for :func:`find_page`."""
+    with ExitStack() as stack:
+        with suppress(OSError):  # A full disk must not stop the program, which has printed its address too.
+            stack.enter_context(hold_note(directory / _PAGE_FILE, url))
+        yield
+
+
+def find_page(directory: Path) -> str | None:
+    """Return the recorded address only while its program runs: afterwards, a stranger may have the port."""
+    try:
+        url = read_note(directory / _PAGE_FILE)
+    except OSError:
+        return None
+    return url if url and url.startswith("http://127.0.0.1:") else None
+
+
+def open_in_browser(url: str, *, wait_s: float = 0) -> None:
+    """Open `url` in the background. Callers print it too, because nothing happens without a graphical browser.
+
+    Exiting deletes the launch file, so a program that is about to exit gives the browser `wait_s` to read it.
+    """
     # Some browsers block until their window is closed.
-    threading.Thread(target=_browse, args=(url,), daemon=True).start()
+    thread = threading.Thread(target=_browse, args=(url,), daemon=True)
+    thread.start()
+    thread.join(wait_s)
 
 
 def _browse(url: str) -> None:

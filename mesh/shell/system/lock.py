@@ -19,6 +19,9 @@ from mesh.errors import LocalError
 from mesh.shell.system.files import open_descriptor
 
 TURN_S_MAX: Final = 60.0
+ALREADY_RUNNING_ADVICE: Final = (
+    "Use that one: its address is in the window where it was started. Or stop it there with Ctrl-C, and try again"
+)
 _POLL_S: Final = 0.02
 _PROBE_S_MAX: Final = 0.5
 _LOCK_FILE: Final = "lock"
@@ -88,7 +91,7 @@ def share_directory(directory: Path, program: str = "another program") -> Iterat
     """Make all users of `directory` take turns. Raises :class:`StoreInUse` if it is already shared."""
     with _open(directory / _SHARED_FILE) as descriptor:
         if not _lock_within(descriptor, _PROBE_S_MAX):
-            raise StoreInUse(f"{program} is already running for {directory.parent}. Use that one, or stop it")
+            raise StoreInUse(f"{program} is already running for {directory.parent}. {ALREADY_RUNNING_ADVICE}")
         yield
 
 
