@@ -61,8 +61,8 @@ class DiskHealth:
         """Return a message for staff if new taps must be declined, else None."""
         if self.free_bytes < FREE_BYTES_MIN:
             return _(
-                "Use another reader: this one's storage is full ({megabytes} MB left). It resumes once space is freed. "
-                "Nothing was charged, and earlier sales are safe."
+                "The disk is full ({megabytes} MB left): free some space. Until then, use another reader if you have "
+                "one. Nothing was charged, and earlier sales are safe."
             ).format(megabytes=self.free_bytes // 1_000_000)
         if self.is_slow:
             return _(

@@ -37,6 +37,9 @@ READ_S: Final = 20.0
 POLL_S: Final = 1.0
 PROBE_BYTES: Final = 1024 * 1024
 ELSEWHERE: Final = _("Use another reader: this one cannot save sales. Earlier sales are safe.")
+DISK_FULL: Final = _(
+    "The disk is full: free some space. Until then, use another reader if you have one. Earlier sales are safe."
+)
 UNFINISHED: Final = _(
     "If the last order did not turn green, do not serve it yet. Once this reader works again, tap the same wristband "
     "to finish it. If the guest has left or paid elsewhere, cancel it instead, to refund any charge."
@@ -80,7 +83,11 @@ async def show_closed(
     directory: Path, port: int, failure: str, progress: SellingProgress, output: Output, texts: Translator = ENGLISH
 ) -> None:
     """Serve the CLOSED page until a restart could succeed."""
-    reason = sentences(ELSEWHERE, UNFINISHED if progress.has_started else "", f"{failure}.")
+    unfinished = UNFINISHED if progress.has_started else ""
+    if await trio.to_thread.run_sync(_is_full, directory):
+        reason = sentences(DISK_FULL, unfinished)  # The failure's details are printed at exit.
+    else:
+        reason = sentences(ELSEWHERE, unfinished, f"{failure}.")
     live = LiveScreen(
         lambda: TapState(Idle(), ()),
         lambda: NO_CURRENCY,
@@ -100,6 +107,13 @@ async def show_closed(
                 break
             await trio.sleep(POLL_S)
         nursery.cancel_scope.cancel()
+
+
+def _is_full(directory: Path) -> bool:
+    try:
+        return SYSTEM_RUNTIME.free_bytes(directory) < PROBE_BYTES
+    except OSError:
+        return False
 
 
 def is_writable(directory: Path) -> bool:

@@ -59,7 +59,8 @@ def test_full_storage_takes_no_order_until_there_is_room_again(bar: Bar, evening
         bar.machine.free_bytes = FREE_BYTES_MIN - 1
         await trio.sleep(2 * POLL_INTERVAL_S)
         said = await refused(life, evening.band)
-        assert "storage is full" in said and Effect.NOTHING_CHARGED in said and "another reader" in said
+        assert said.startswith("The disk is full") and "free some space" in said
+        assert Effect.NOTHING_CHARGED in said and "another reader" in said
         bar.machine.free_bytes = FREE_BYTES_MIN
         await trio.sleep(2 * POLL_INTERVAL_S)
         await sold(life, evening.band)
