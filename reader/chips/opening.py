@@ -221,8 +221,17 @@ def _explain_usb_error(code: int | None, error: Exception) -> str:
                 "user to the device's group, then log in again"
             )
         case _:
-            detail = "" if code == errno.ENODEV else f" ({error})"
+            detail = "" if code == errno.ENODEV else f" ({describe_driver_error(error)})"
             return f"no NFC reader found on USB{detail}: plug it in, or unplug and reconnect it"
+
+
+def describe_driver_error(error: Exception) -> str:
+    """Return an error's text without its number. A terminal's error would otherwise print as a tuple."""
+    match error.args:
+        case (int(), str(text)):
+            return text
+        case _:
+            return str(error)
 
 
 def _explain_serial_error(path: str, code: int | None, error: Exception) -> str:
@@ -243,8 +252,8 @@ def _explain_serial_error(path: str, code: int | None, error: Exception) -> str:
             )
         case _:
             return (
-                f"no NFC reader responds at {port} ({error}): reconnect it, and check that its switches are set to "
-                "UART (HSU) and that its TX goes to the adapter's RX"
+                f"no NFC reader responds at {port} ({describe_driver_error(error)}): reconnect it, and check that its "
+                "switches are set to UART (HSU) and that its TX goes to the adapter's RX"
             )
 
 

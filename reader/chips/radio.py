@@ -27,7 +27,14 @@ from reader.chips.line import ChipChannel, Pn532Channel
 from reader.chips.link import RANDOM_UID as RANDOM_UID  # noqa: PLC0414 - a released name
 from reader.chips.link import BadDevicePath, ChipLink, HardwareAntenna, open_driver, stable_uid
 from reader.chips.loopback import LoopbackReader
-from reader.chips.opening import DRIVER_ERRORS, FASTEST_BAUD, open_frontend, transfer_s, transport_of
+from reader.chips.opening import (
+    DRIVER_ERRORS,
+    FASTEST_BAUD,
+    describe_driver_error,
+    open_frontend,
+    transfer_s,
+    transport_of,
+)
 from reader.chips.pcsc import PcscAntenna
 from reader.chips.profile import Antenna, ChipLost, ChipProfile, ChipRefused, DetectedChip, NoReaderDevice
 
@@ -172,7 +179,8 @@ class Radio:
             raise ChipLost(_("the wristband was removed too early")) from error
         except DRIVER_ERRORS as error:
             self.poll()  # Raises NoReaderDevice if the reader no longer works.
-            raise ChipLost(_("the NFC reader reported an error ({error})").format(error=error)) from error
+            text = _("the NFC reader reported an error ({error})")
+            raise ChipLost(text.format(error=describe_driver_error(error))) from error
 
     def close(self) -> None:
         transport = getattr(getattr(self._frontend.device, "chipset", None), "transport", None)
@@ -319,4 +327,4 @@ def _parse_ats(ats: bytes) -> tuple[int, float]:
 
 
 def _device_lost_message(error: Exception) -> str:
-    return f"the NFC reader is not responding ({error}): reconnect it"
+    return f"the NFC reader is not responding ({describe_driver_error(error)}): reconnect it"

@@ -236,3 +236,11 @@ def test_serial_reader_keeps_working_after_a_wristband_is_removed(board):
         assert radio.poll() is None
         board.board.chip = band.on_antenna()
         assert find(radio).read_slots() == (BLANK_SLOT, BLANK_SLOT)
+
+
+@pytest.mark.parametrize("kind", [termios.error, OSError])
+def test_unplugged_reader_is_reported_in_words(board, monkeypatch, kind):
+    with closing(open_radio(PATH)) as radio, monkeypatch.context() as patch:
+        patch.setattr(board, "write", Mock(side_effect=kind(errno.EIO, "Input/output error")))
+        with pytest.raises(NoReaderDevice, match=r"not responding \(Input/output error\): reconnect it"):
+            radio.poll()
