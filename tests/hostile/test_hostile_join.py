@@ -63,7 +63,7 @@ async def test_office_of_another_venue_is_told_nothing(tmp_path: Path) -> None:
     here, there = await make_event(tmp_path / "here"), await make_event(tmp_path / "there")
     async with open_for_joining(here) as office, open_for_joining(there) as other:
         (code,) = other.invite("Bar A")
-        with pytest.raises(WrongOffice):
+        with pytest.raises(WrongOffice, match="code is probably for another event"):
             await office.join(code, tmp_path / "bar-a")
         assert not [said for said in office.said.events if said["event"] == "wrong_code"]
         joined = await other.join(code, tmp_path / "bar-a")

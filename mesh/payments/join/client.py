@@ -115,9 +115,9 @@ async def join_venue(
         result = await client.run(at, interface)
     except WrongServer as error:
         raise WrongOffice(
-            "the server is not the office that issued this code, so nothing was sent to it. It belongs to another "
-            "event or is an impostor, or the code was mistyped. Check the code; if it is correct, join over a cable to "
-            "the office machine"
+            "the server is not the office that issued this code, so nothing was sent to it. The code is probably "
+            "for another event: check that it is from your event's slip, and that your office is running on this "
+            "network. If both are true, the server may be an impostor"
         ) from error
     if result is not None:
         return result

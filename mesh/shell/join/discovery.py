@@ -12,7 +12,14 @@ from functools import partial
 from typing import Final
 
 import trio
-from zeroconf import ServiceBrowser, ServiceInfo, ServiceStateChange, Zeroconf
+from zeroconf import (  # type: ignore[attr-defined]  # Its __all__ omits the resolver.
+    AddressResolverIPv4,
+    IPVersion,
+    ServiceBrowser,
+    ServiceInfo,
+    ServiceStateChange,
+    Zeroconf,
+)
 
 from mesh.errors import LocalError
 from mesh.limits import JOIN_OFFICES_MAX, PEER_ADDRESSES_MAX
@@ -25,6 +32,8 @@ JOIN_SERVICE_TYPE: Final = "_tapmesh-join._tcp.local."
 _NAME_DIGITS: Final = 16
 _SECOND_RESPONSE_S: Final = 0.3
 """IPv4 and IPv6 addresses arrive in separate responses, and only one kind may be reachable."""
+_IPV4_QUERY_MS: Final = 2_000
+"""A responder repeats a record at most once a second (RFC 6762, section 6)."""
 
 
 class NoNetworkInterface(LocalError):
@@ -97,9 +106,21 @@ async def _resolve(zeroconf: Zeroconf, name: str, send: trio.MemorySendChannel[l
     info = await trio.to_thread.run_sync(request_service, zeroconf, name, JOIN_SERVICE_TYPE, abandon_on_cancel=True)
     if info is None or info.port is None or not 0 < info.port < 2**16:
         return
-    addresses = nearest_first(info.parsed_scoped_addresses(), own_addresses())[:PEER_ADDRESSES_MAX]
+    found = info.parsed_scoped_addresses()
+    if info.server and not info.parsed_addresses(IPVersion.V4Only):
+        found = await trio.to_thread.run_sync(_request_ipv4, zeroconf, info.server, abandon_on_cancel=True) + found
+    addresses = nearest_first(found, own_addresses())[:PEER_ADDRESSES_MAX]
     with suppress(trio.BrokenResourceError):
         await send.send([Endpoint(address, info.port) for address in addresses])
+
+
+def _request_ipv4(zeroconf: Zeroconf, host: str) -> list[str]:
+    """Ask for the addresses that people recognise. zeroconf stops asking once it has an address of either kind."""
+    with suppress(*MDNS_ERRORS):
+        resolver = AddressResolverIPv4(host)
+        if resolver.request(zeroconf, _IPV4_QUERY_MS):
+            return resolver.parsed_addresses(IPVersion.V4Only)
+    return []
 
 
 def _addresses(interface: str | None) -> Sequence[OwnAddress]:
