@@ -69,7 +69,8 @@ def closing(visit: Visit) -> Page:
         query = visit.query.get("device", "")
         named = (one for one in views.devices.all() if query in {one.name, one.fingerprint})
         archives = list_exports(visit.venue, _ARCHIVES)
-        warning_count = sum(one.severity is Severity.WARNING for one in without_repeated_faults(current).problems)
+        problems = without_repeated_faults(current).problems
+        warning_count = sum(problem.severity is Severity.WARNING for problem in problems)
         if visit.office.overdue_backup:
             warning_count += 1
         return Page(
