@@ -110,7 +110,7 @@ def office(  # noqa: PLR0913 - one parameter per option
     )
     joining = JoinServerOptions(Endpoint(host, join_port), mdns, interface, until_all_joined=False)
     venue = _choose_directory(venue)
-    reopen_page(venue / MANAGER_DIRECTORY, as_json=as_json)  # Opening the event below then fails.
+    reopen_page(venue / MANAGER_DIRECTORY, as_json=as_json)
     with closing(Office(venue, network, joining, ledger)) as state:
         freeze_loaded_objects()
         trio.run(_serve_until_signal, partial(serve_office, state, port, share, tls), announce)

@@ -31,7 +31,7 @@ def browsed(tmp_path, monkeypatch):
 
 
 def repeat_on_terminal(browsed, *arguments):
-    """Return the error of a command that must be refused."""
+    """Return the error of a command that must start nothing. It has none if it reopens the page."""
     ours, theirs = pty.openpty()
     try:
         result = subprocess.run(
@@ -47,7 +47,8 @@ def repeat_on_terminal(browsed, *arguments):
     finally:
         os.close(ours)
         os.close(theirs)
-    assert result.returncode == 2 and "Ctrl-C" in result.stderr, result.stderr
+    assert result.returncode == 2, result.stderr
+    assert "Ctrl-C" in result.stderr if "--json" in arguments else not result.stderr
     return result.stderr
 
 
@@ -58,9 +59,9 @@ def test_register_reopens_in_the_browser(tmp_path, browsed):
         command = ("reader", "open", str(code), f"--at={office.at}", f"--dir={directory}", *LOCAL, "--device=none")
         with Program(TAPMESH, *command, "--screen=0", "--json") as register:
             address = register.until("screen")["address"].replace("#", "?upright#")
-            repeat_on_terminal(browsed, *command, "--screen=0", "--json")
+            error = repeat_on_terminal(browsed, *command, "--screen=0", "--json")
             assert not browsed.exists()
-            error = repeat_on_terminal(browsed, *command, "--screen=0")
+            repeat_on_terminal(browsed, *command, "--screen=0")
     assert address in browsed.read_text()
     assert "own directory" not in error and address not in error
     assert stat.S_IMODE((directory / "lock.page").stat().st_mode) == 0o600

@@ -19,7 +19,8 @@ from mesh.office.location import is_venue, last_venue
 from mesh.office.settings import create_event
 from mesh.office.state import load_office
 from mesh.payments.views.config.settings import PER_TAP_CAP
-from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, ROOT_FILE
+from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_FILE
+from mesh.shell.system.browser import find_page
 
 routes = Routes()
 
@@ -28,7 +29,13 @@ routes = Routes()
 def create_page(visit: Visit) -> Page:
     last = last_venue()
     last_name = _read_event_name(last) if last and is_venue(last) else None
-    return Page("create.html", directory=visit.venue.absolute(), last_directory=last, last_name=last_name)
+    return Page(
+        "create.html",
+        directory=visit.venue.absolute(),
+        last_directory=last,
+        last_name=last_name,
+        running_address=find_page(last / MANAGER_DIRECTORY) if last else None,
+    )
 
 
 def _read_event_name(venue: Path) -> str:

@@ -38,7 +38,8 @@ def test_last_event_is_offered_by_name_and_opens_with_its_sharing(venue, tmp_pat
 
 
 def test_event_that_another_office_has_open_is_refused_and_a_new_one_can_be_created(venue, tmp_path):
-    with running_office(venue), running_office(tmp_path / "event") as browser:
+    with running_office(tmp_path / "event") as browser, running_office(venue) as other:
+        assert f"{other.origin}/#{other.token}" in browser.get("/").links
         refused = browser.submit(browser.first_page, "/create/open")
         assert "already running" in refused.text
         browser.submit(refused, "/create", name="Lake", keep_ledger=None, be_register=None)
