@@ -42,7 +42,8 @@ class Trainee(Visitor):
         staff = self.screen(name)
         staff.touch(Button.MORE, Button.CASH_DRAWER, Button.COUNT_AND_CLOSE, *counted, "OK")
         staff.reads("That is as expected.")
-        staff.touch(Button.END_SHIFT, "Continue", "Close night 1")
+        staff.touch(Button.END_SHIFT, "Continue")
+        staff.choose("Close night 1")
         staff.reads("Night 1 is closed")
 
     def claim(self, wristband, iban):
