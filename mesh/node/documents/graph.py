@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter, defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
@@ -104,6 +105,14 @@ class ChangeGraph:
             if change.hash not in self.applied:
                 return change
             generation += 1
+
+    def heads_of(self, hashes: Iterable[bytes]) -> list[bytes]:
+        """Return those of these applied changes that are not an ancestor of another, sorted."""
+        heads: list[AppliedChange] = []
+        for applied in sorted((self.applied[digest] for digest in hashes), key=lambda applied: -applied.index):
+            if not any(head.has_seen(applied) for head in heads):
+                heads.append(applied)
+        return sorted(head.change.hash for head in heads)
 
     def change_of(self, operation: OperationId) -> AppliedChange:
         counter, actor = operation

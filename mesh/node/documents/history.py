@@ -10,8 +10,9 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from copy import copy
+from enum import Enum, auto
 from hashlib import sha256
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from automerge import core
 
@@ -25,6 +26,24 @@ _PartId: TypeAlias = tuple[bytes, int, bytes]
 """A log, a seq and the hash of the data."""
 _QUICK_CHANGES_MAX: Final = 32
 _QUICK_ROWS_MAX: Final = 20_000
+_INCOMPLETE: Final = "the edit, or one that it depends on, is missing or malformed"
+
+
+class ChangeStatus(Enum):
+    APPLIED = auto()
+    NOT_APPLIED = auto()
+    """Trusted, but waiting or rejected."""
+    REVOKED = auto()
+    UNKNOWN = auto()
+    """Not stored here, which a revoked change may never be."""
+
+
+class EditRecord(NamedTuple):
+    """An edit's last entry, the heads that it depends on, and its own."""
+
+    entry: Entry
+    before: list[bytes]
+    after: list[bytes]
 
 
 class History:
@@ -43,6 +62,8 @@ class History:
         """The last entry of each edit that contains a change."""
         self._unreadable: set[bytes] = set()
         self._validated: dict[bytes, AppliedChange] = {}
+        self._pinned: list[bytes] = []
+        """The heads of an old version, which are wanted whatever their trust."""
         self.pending: list[Change] = []
         """The changes of the local edit that is not stored yet."""
         self.changed_keys: set[str] = set()
@@ -118,6 +139,56 @@ class History:
         is_complete = self.graph.applied and not self.omits_edits()
         require(is_complete, "the edit, or one that it depends on, is missing or malformed")
 
+    def at(self, heads: Iterable[bytes], actor: bytes | None = None) -> History:
+        """Return a separate history of these changes and their ancestors, trusted or not, or raise ValueError.
+
+        Another thread may change this history meanwhile. The binding's `fork(heads)` panics on concurrent changes.
+        """
+        past = History(self._author)
+        past._changes = self._changes.copy()
+        past._validated = self.graph.applied.copy()
+        past._pinned = list(heads)
+        past._unmerged = past._select()
+        past.merge()
+        require(not past.omits_edits(), _INCOMPLETE)
+        if actor is not None:
+            past.automerge.set_actor(actor)
+        return past
+
+    def hashes_of(self, entry: Entry) -> list[bytes]:
+        """Return the changes of the edit that ends with this entry, or raise ValueError if it has none."""
+        hashes = [digest for digest, sources in self._sources.items() if entry in sources]
+        require(hashes, _INCOMPLETE)
+        return hashes
+
+    def status_of(self, digest: bytes) -> ChangeStatus:
+        if digest in self.graph.applied:
+            return ChangeStatus.APPLIED
+        if not self._sources.get(digest):
+            return ChangeStatus.UNKNOWN
+        return ChangeStatus.NOT_APPLIED if self._is_trusted(digest) else ChangeStatus.REVOKED
+
+    def edits(self) -> list[EditRecord]:
+        """Return the applied edits in the order of their times, but none before one that it depends on."""
+        contents = defaultdict[Entry, set[bytes]](set)
+        times: dict[bytes, int] = {}
+        for digest, applied in self.graph.applied.items():
+            sources = [entry for entry in self._sources[digest] if entry.id in self._trusted] or self._sources[digest]
+            for entry in sources:
+                contents[entry].add(digest)
+            written = min((entry.time_ms for entry in sources), default=0)
+            times[digest] = max([written, *(times[parent] for parent in applied.change.dependencies)])
+
+        def position(edit: EditRecord) -> tuple[int, int]:
+            time_ms = max(edit.entry.time_ms, *(times[head] for head in edit.after))
+            return time_ms, max(self.graph.applied[head].next_op for head in edit.after)
+
+        return sorted((self._describe(entry, contents[entry]) for entry in _sort(contents)), key=position)
+
+    def _describe(self, entry: Entry, hashes: set[bytes]) -> EditRecord:
+        parents = {parent for digest in hashes for parent in self._changes[digest].dependencies}
+        return EditRecord(entry, self.graph.heads_of(parents - hashes), self.graph.heads_of(hashes))
+
     def omits_edits(self) -> bool:
         """Return True if any edit is waiting or rejected."""
         undecoded = self._incomplete.keys() & self._trusted or self._malformed.keys() & self._trusted
@@ -142,7 +213,7 @@ class History:
         return {entry for digest in hashes for entry in self._sources[digest]}
 
     def _is_trusted(self, digest: bytes) -> bool:
-        return any(entry.id in self._trusted for entry in self._sources[digest])
+        return any(entry.id in self._trusted for entry in self._sources.get(digest, ()))
 
     def _assemble(self, entries: Iterable[Entry]) -> list[bytes]:
         """Return the hashes of the changes whose edits these entries complete."""
@@ -229,7 +300,8 @@ class History:
         self.changed_keys = changed_keys.union(*(either[digest].root_keys for digest in differing))
 
     def _select(self) -> list[Change]:
-        wanted = self._want([*filter(self._is_trusted, self._changes), *(change.hash for change in self.pending)])
+        pending = [change.hash for change in self.pending]
+        wanted = self._want([*filter(self._is_trusted, self._changes), *pending, *self._pinned])
         for rivals in self._claims.values():
             for digest in sorted(rivals, key=self._rank)[1:]:
                 self._rejected[digest] = "another change has the same sequence number"

@@ -91,3 +91,41 @@ def test_shared_change_keeps_its_bytes():
 )
 def test_members_converge_on_random_and_corrupted_changes(seeds):
     subprocess.run([sys.executable, "-m", "tests.support.document_fuzz", "0", str(seeds)], cwd=TREE, check=True)
+
+
+def test_old_version_is_edited_like_an_offline_members_copy():
+    member = History("a")
+    _, first = put(member, key=1)
+    put(member, later=2)
+    past = member.at([first.hash])
+    assert extract(past.automerge) == {"key": 1}
+    entry, change = put(past, other=3)
+    assert change.dependencies == [first.hash]
+    assert extract(past.automerge) == {"key": 1, "other": 3}
+    assert extract(deliver(member, entry).automerge) == {"key": 1, "later": 2, "other": 3}
+    assert extract(member.at([]).automerge) == {}
+
+
+def test_status_tells_why_a_change_is_not_applied():
+    author = History("a")
+    (first, applied), (_, missing), (third, waiting) = (put(author, key=number) for number in range(3))
+    stolen, revoked = put(History("thief"), key="stolen")
+    member = deliver(History("b"), first, third, stolen)
+    member.receive([], {stolen.id: False})
+    member.merge()
+    statuses = [member.status_of(change.hash).name for change in (applied, missing, waiting, revoked)]
+    assert statuses == ["APPLIED", "UNKNOWN", "NOT_APPLIED", "REVOKED"]
+    assert extract(member.at(member.hashes_of(stolen)).automerge) == {"key": "stolen"}
+    with pytest.raises(ValueError, match="missing or malformed"):
+        member.at(member.hashes_of(third))
+
+
+def test_edits_follow_their_dependencies_despite_a_slow_clock():
+    author = History("a")
+    first, one = put(author, key=1)
+    second, two = put(author, items=[1])
+    second = replace(second, time_ms=0)
+    concurrent, three = put(History("b"), other=1)
+    expected = [(first, [], [one.hash]), (second, [one.hash], [two.hash]), (concurrent, [], [three.hash])]
+    for order in permutations([first, second, concurrent]):
+        assert deliver(History("c"), *order).edits() == expected
