@@ -34,7 +34,7 @@ environment:
 	@python=$$(tools/find-python) && "$$python" -m tools.environment
 
 office: environment ## Create or open your own event in a browser, until Ctrl-C
-	@$(BIN)/tapmesh office $(ARGS)
+	@$(BIN)/python -m tools.office $(ARGS)
 
 play: environment ## A small festival to play in a browser, until Ctrl-C
 	@$(BIN)/tapmesh demo --play $(ARGS)

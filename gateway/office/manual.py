@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import lru_cache
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final
@@ -14,7 +16,7 @@ from mesh.web.pages import CONTENT_TYPES, PAGE_HEADERS
 
 PREFIX: Final = "/help/"
 DIRECTORIES: Final = (Path(sys.prefix) / "share/tapmesh/manual", Path(__file__).parents[2] / "build/manual")
-"""Where the archive's installer puts the site, and where `make docs` does."""
+"""Where the archive's installer puts the site, and where `make docs` and `make office` do."""
 TOPICS: Final = {
     "/": "dashboard",
     "/adjustments": "adjustments",
@@ -52,23 +54,30 @@ _HEADERS: Final = {
 }
 
 
+@lru_cache(maxsize=1)
+def _list_files(site: Path, built_ns: int) -> Mapping[str, Path]:
+    """Return the files by their addresses. `built_ns` tells the cache of a new build."""
+    return {PREFIX + file.relative_to(site).as_posix(): file for file in site.rglob("*") if file.is_file()}
+
+
 class Manual:
-    """The files of the first directory that has a site."""
+    """The files of the first directory that has a site. `make office` builds one while the office is running."""
 
     def __init__(self, directories: Sequence[Path]) -> None:
-        sites = [directory for directory in directories if (directory / "index.html").is_file()]
-        self._files = {
-            PREFIX + file.relative_to(site).as_posix(): file
-            for site in sites[:1]
-            for file in site.rglob("*")
-            if file.is_file()
-        }
+        self._directories = directories
+
+    def _find(self, address: str) -> Path | None:
+        for site in self._directories:
+            with suppress(OSError):
+                file = _list_files(site, (site / "index.html").stat().st_mtime_ns).get(address)
+                return file if file and file.is_file() else None
+        return None
 
     def link(self, route: str) -> str | None:
         """Return the address of the help for one of the office's routes, or None if there is no site."""
         topic = TOPICS.get(route) or TOPICS.get(route.rpartition("/")[0], "office")
         address = f"{PREFIX}docs/operating/{topic}.html"
-        return address if address in self._files else None
+        return address if self._find(address) else None
 
     def response(self, path: str) -> Response | None:
         """Return one of the site's files, or None if it has no such file. The sheets for bar staff need no site."""
@@ -76,8 +85,7 @@ class Manual:
             if path == PREFIX + name:
                 sheet = render_staff_sheet(language).encode()
                 return Response(HTTPStatus.OK, CONTENT_TYPES[".html"], sheet, headers=_HEADERS)
-        file = self._files.get(path)
-        if file is None or not file.is_file():  # An upgrade deletes the previous version's.
+        if (file := self._find(path)) is None:
             return None
         content_type = CONTENT_TYPES.get(file.suffix, "text/plain; charset=utf-8")
         return Response(HTTPStatus.OK, content_type, b"", headers=_HEADERS, file=file)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -37,8 +38,12 @@ def _run_sphinx(tree: Path, site: Path) -> None:
         options = ("--quiet", "--fail-on-warning", "--conf-dir", _CONFIGURATION, "--doctree-dir", f"{temporary}/cache")
         if subprocess.run([sys.executable, "-m", "sphinx", *options, source, output], cwd=TREE, check=False).returncode:
             raise BuildFailed("the manual has the errors above")
+        # An office may be serving the site, and must never find half of one.
+        staged = site.with_suffix(".new")
+        shutil.rmtree(staged, ignore_errors=True)
+        shutil.copytree(output, staged, ignore=shutil.ignore_patterns(".*", "*.map", "objects.inv"))
         shutil.rmtree(site, ignore_errors=True)
-        shutil.copytree(output, site, ignore=shutil.ignore_patterns(".*", "*.map", "objects.inv"))
+        staged.rename(site)
 
 
 def build_site(tree: Path = TREE) -> Path:
@@ -54,6 +59,7 @@ def build_site(tree: Path = TREE) -> Path:
 
 
 def main() -> int:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Also stop Sphinx, and remove its files.
     try:
         print(build_site() / "index.html")
     except (BuildFailed, OSError) as failure:
