@@ -28,7 +28,7 @@ class Progress:
 
     @contextmanager
     def show_step(self, label: str) -> Iterator[Update]:
-        """A job's display for :mod:`mesh.progress`. A step that counts its items hides those within it."""
+        """The office's display for :mod:`mesh.progress`. A step that counts its items hides those within it."""
         if self.total:
             yield lambda done, total: None
             return

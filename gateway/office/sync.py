@@ -29,6 +29,7 @@ from mesh.office.venue import build_bootstrap
 from mesh.payments.running.device import Device, open_device
 from mesh.payments.service.status import StatusReporter
 from mesh.payments.service.status_socket import StatusSocketError, serve_status
+from mesh.progress import Update, use_display
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.system.files import replace_advisory_file
@@ -111,7 +112,8 @@ class BackgroundSync:
     async def run(self) -> NoReturn:
         while True:
             try:
-                await self._sync_until_needed()
+                with use_display(self._show_step):
+                    await self._sync_until_needed()
             except* StoreInUse:
                 pass
             except* Exception as errors:  # noqa: BLE001  # Visitors must learn of every failure, including a bug.
@@ -119,6 +121,22 @@ class BackgroundSync:
                 await trio.sleep(RETRY_S)
             self.state = _("Sync is paused while a change or a command is running")
             await self._wait_until_free()
+
+    @contextmanager
+    def _show_step(self, label: str) -> Iterator[Update]:
+        """Explain on every page why nothing syncs while the manager's checkpoint is rebuilt, as after an upgrade."""
+        previous, shown = self.state, None
+
+        def update(done: int, total: int) -> None:
+            nonlocal shown
+            if total:
+                self.state = shown = join(": ", (_("Reading the event"), f"{100 * done // total}%"))
+
+        try:
+            yield update
+        finally:
+            if self.state is shown:
+                self.state = previous
 
     async def _wait_until_free(self) -> None:
         free_at = trio.current_time() + RESUME_S

@@ -44,7 +44,7 @@ from mesh.payments.views.wristbands.evidence import DoubleSpendProof
 from mesh.payments.views.wristbands.standing import Conflict, TapRef
 from mesh.replication import events
 from mesh.replication.close_reasons import FAILURES, Cause, CloseReason
-from mesh.shell.devices.host import Host, open_host
+from mesh.shell.devices.host import Host, RebuildCallback, open_host
 from mesh.shell.identity.keys import Identity, load_identity
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointFile
 from mesh.shell.storage.damage import explain_own_damage
@@ -53,7 +53,6 @@ from mesh.shell.storage.own_logs import AppendResult
 from mesh.shell.storage.replica import Replica
 from mesh.shell.storage.store import OWN_FILE, BatchStore
 from mesh.shell.system.alerts import Alert
-from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.lock import lock_directory
 from mesh.shell.system.output import Json
 from mesh.shell.system.runtime import SYSTEM_RUNTIME, Runtime
@@ -309,14 +308,15 @@ class Device(Host):
 
 @asynccontextmanager
 async def open_device(
-    directory: Path, *, zone: str = "", surroundings: Runtime = SYSTEM_RUNTIME, progress: LoadProgress | None = None
+    directory: Path, *, zone: str = "", surroundings: Runtime = SYSTEM_RUNTIME, progress: RebuildCallback | None = None
 ) -> AsyncIterator[Device]:
     """Open the device in `directory` exclusively, and run its background tasks for the duration of the block.
 
     Args:
         zone: The part of the venue that the device reports to peers as its location.
         surroundings: Clocks, threads and randomness; simulations replace them.
-        progress: Shows a long rebuild of the checkpoint. The default is a bar on standard error, if that is a terminal.
+        progress: Called in a worker thread as `progress(done, total, reason=...)` while the entries that the checkpoint
+            does not cover are read. Without it, only the `tapmesh` command and the office show that progress.
 
     Raises:
         LocalError: The device is not enrolled, or another process has it open.
@@ -329,7 +329,5 @@ async def open_device(
 
     with lock_directory(directory):
         note_missing_store(identity)
-        async with open_host(
-            identity, create, program=None, runtime=surroundings, progress=progress or LoadProgress()
-        ) as device:
+        async with open_host(identity, create, program=None, runtime=surroundings, progress=progress) as device:
             yield device

@@ -46,6 +46,7 @@ from mesh.payments.service.heartbeats import HeartbeatWriter
 from mesh.payments.service.metrics import monitor_device
 from mesh.payments.service.night_end import NIGHT_END_SUFFIX, end_night_from_file
 from mesh.payments.service.notice_text import emit_notice, roles, roles_text
+from mesh.payments.service.rebuild_events import rebuild_events
 from mesh.payments.service.spool import serve_spool
 from mesh.payments.service.status import StatusReporter
 from mesh.payments.service.status_socket import StatusSocketError, serve_status
@@ -57,7 +58,6 @@ from mesh.shell.monitoring.port import open_monitor
 from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.system.garbage_collector import freeze_loaded_objects
 from mesh.shell.system.interrupts import receive_signals
-from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.output import Json, Output
 from mesh.shell.system.services import load_service
 from mesh.shell.system.standard_input import input_lines
@@ -302,7 +302,7 @@ async def _run(
     if warning is not None:
         output.emit("note", warning, text=warning)
     freeze_loaded_objects()  # Otherwise loading would scan every module several times.
-    async with open_device(options.directory, zone=options.zone or "", progress=LoadProgress(output)) as device:
+    async with open_device(options.directory, zone=options.zone or "", progress=rebuild_events(output)) as device:
         freeze_loaded_objects()
         if role is not None:
             require_role(device.certificate, role)

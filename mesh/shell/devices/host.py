@@ -10,9 +10,9 @@ from __future__ import annotations
 import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractContextManager, asynccontextmanager
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import Final, Protocol, TypeVar
 
 import trio
 
@@ -23,6 +23,7 @@ from mesh.core.revocation import RevocationStatement, parse_revocation
 from mesh.device.coverage import Coverage
 from mesh.device.writing import deferred_write, heights
 from mesh.ports import Application, Links, Store
+from mesh.progress import show_step
 from mesh.replication import events
 from mesh.replication.close_reasons import CloseReason
 from mesh.replication.frontier import Segment
@@ -43,11 +44,9 @@ from mesh.shell.storage.store_file import StoreDamaged
 from mesh.shell.system.alerts import Alerts
 from mesh.shell.system.runtime import Runtime
 
-if TYPE_CHECKING:
-    from mesh.shell.system.load_progress import LoadProgress
-
 _Result = TypeVar("_Result")
 _Host = TypeVar("_Host", bound="Host")
+_REBUILDING: Final = "Rebuilding the checkpoint"
 
 
 class Host(ABC):
@@ -421,6 +420,11 @@ def _apply_link_effect(
             links.on_contacts(link, contacts)
 
 
+class RebuildCallback(Protocol):
+    def __call__(self, done: int, total: int, /, reason: str) -> None:
+        """Report that `done` of `total` entries are folded. `reason` says why the checkpoint does not cover them."""
+
+
 @asynccontextmanager
 async def open_host(
     identity: Identity,
@@ -428,28 +432,33 @@ async def open_host(
     *,
     program: str | None,
     runtime: Runtime,
-    progress: LoadProgress | None,
+    progress: RebuildCallback | None,
 ) -> AsyncIterator[_Host]:
     """Load a host from its directory, which the caller has locked, and run it for the duration of the block.
 
     Args:
         create: Builds the host. It is called a second time if the checkpoint turns out to be unusable.
         program: Identifies the application and the format of its tables. Another program's checkpoint is rebuilt.
-        progress: Shows a long rebuild of the checkpoint.
+        progress: Receives the progress of the load, which is otherwise shown as a step (:mod:`mesh.progress`).
     """
     with open_device_files(identity, runtime, program) as files:
 
-        async def load(reason: str) -> tuple[_Host, list[events.Effect]]:
+        async def load(label: str, reason: str) -> tuple[_Host, list[events.Effect]]:
             host = create(files)
-            on_progress = (lambda done, total: None) if progress is None else partial(progress, reason=reason)
-            return host, await runtime.in_thread(partial(host.load, files.own, files.replica_writer, on_progress))
+            # A terminal draws only the steps that begin in the main thread.
+            with show_step(label) if progress is None else nullcontext(partial(progress, reason=reason)) as update:
+                return host, await runtime.in_thread(partial(host.load, files.own, files.replica_writer, update))
 
         try:
-            exists = await runtime.in_thread(files.checkpoint.open)
-            host, effects = await load("it is out of date" if exists else "there is none yet")
+            with show_step("Verifying the checkpoint"):
+                exists = await runtime.in_thread(files.checkpoint.open)
+            if exists:
+                host, effects = await load("Reading new entries", "it is out of date")
+            else:
+                host, effects = await load(_REBUILDING, "there is none yet")
         except CheckpointUnusable as error:
             files.checkpoint.discard()
-            host, effects = await load(str(error))
+            host, effects = await load(_REBUILDING, str(error))
         async with trio.open_nursery() as nursery:
             await host.run(nursery, effects)
             yield host

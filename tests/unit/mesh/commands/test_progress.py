@@ -7,14 +7,17 @@ from threading import Timer
 
 import click
 import pytest
+import trio
 from rich.live import Live
 
 from mesh.cli import main
 from mesh.commands import progress
 from mesh.errors import LocalError
+from mesh.payments.running.device import open_device
 from mesh.payments.storage.verify import verify_store
 from mesh.progress import show_step, track, use_display
 from mesh.shell.identity.keys import read_device_certificates
+from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from tests.support.night.closing import ClosingNight, tapmesh
 from tests.support.processes.terminal import on_terminal
 
@@ -77,6 +80,20 @@ def test_night_report_shows_that_it_is_working(tmp_path, capsys):
     _, shown = on_terminal(f"night show {ClosingNight(tmp_path).replica()} --json", "", streams=["stderr"])
     assert "Checking the night" in shown
     assert json.loads(capsys.readouterr().out)["night"] == 1
+
+
+def test_rebuild_of_a_checkpoint_is_shown_from_its_start(tmp_path, monkeypatch):
+    directory = ClosingNight(tmp_path).replica()
+    (directory / CHECKPOINT_FILE).unlink(missing_ok=True)
+
+    async def start():
+        async with open_device(directory):
+            pass
+
+    monkeypatch.setitem(main.commands, "start", click.Command("start", callback=lambda: trio.run(start)))
+    _, shown = on_terminal("start", "", streams=["stderr"])
+    assert shown.index("Rebuilding the checkpoint") < shown.index("%") < shown.rindex(ERASE_LINE)
+    assert "100%" in shown
 
 
 def test_script_gets_no_bar():

@@ -1,5 +1,6 @@
 """A checkpoint shortens the next start, and is rebuilt whenever it cannot be trusted."""
 
+import json
 import random
 import shutil
 from contextlib import closing
@@ -12,13 +13,12 @@ from mesh.advice import use_advice
 from mesh.commands.advice import PAYMENT_ADVICE
 from mesh.errors import StorageError
 from mesh.payments.running.device import open_device
+from mesh.payments.service.rebuild_events import ENTRIES_REPORTED_MIN, rebuild_events
 from mesh.payments.storage.quarantine import quarantine_replica
 from mesh.replication.frontier import Segment
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE, CheckpointUnusable
 from mesh.shell.storage.store import REPLICA_FILE
 from mesh.shell.storage.store_file import StoreDamaged
-from mesh.shell.system import load_progress
-from mesh.shell.system.load_progress import LoadProgress
 from mesh.shell.system.output import Output
 from tests.support.devices.checkpoints import OBSERVER, SAVE_S, deliver, observe, run_virtually, runtime
 from tests.support.factory import LogWriter, Wristband
@@ -215,17 +215,23 @@ def test_a_command_that_waits_for_its_checkpoint_leaves_nothing_to_fold(bar):
     assert bar.folded == 0
 
 
-@pytest.mark.parametrize("is_terminal", [False, True])
-def test_a_long_rebuild_shows_its_progress(capsys, monkeypatch, is_terminal):
-    monkeypatch.setattr("sys.stderr.isatty", lambda: is_terminal)
-    progress, total = LoadProgress(Output(as_json=False)), load_progress.ENTRIES_SHOWN_MIN
+def test_a_long_rebuild_logs_its_progress(capsys):
+    progress, total = rebuild_events(Output(as_json=False)), ENTRIES_REPORTED_MIN
     progress(1, total - 1, "it is out of date")
     assert capsys.readouterr() == ("", "")
     for done in range(100, total + 1, 100):
         progress(done, total, "it is damaged")
-    heading, *bars = capsys.readouterr()[is_terminal].replace("\n\r", "\n").splitlines()
+    heading, *bars = capsys.readouterr().out.splitlines()
     assert heading == "Rebuilding the checkpoint from 20,000 entries, because it is damaged. No sale is lost."
-    assert (len(bars), bars[-1]) == (101 if is_terminal else 11, f"[{'#' * 30}] 100%")
+    assert (len(bars), bars[-1]) == (11, f"[{'#' * 30}] 100%")
+
+
+def test_a_terminal_gets_rebuilding_events_only_as_json(capsys, monkeypatch):
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    assert rebuild_events(Output(as_json=False)) is None
+    rebuild_events(Output(as_json=True))(2_000, 20_000, reason="it is damaged")
+    expected = {"event": "rebuilding", "done": 2_000, "total": 20_000, "reason": "it is damaged"}
+    assert json.loads(capsys.readouterr().out).items() >= expected.items()
 
 
 def test_a_row_lost_below_the_checkpoint_is_reported_when_it_is_read(bar):
