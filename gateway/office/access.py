@@ -22,6 +22,7 @@ from mesh.web.site import Site
 
 _PAIRING_COOKIE: Final = "__Host-tapmesh-office"
 _LANGUAGE_COOKIE: Final = "__Host-tapmesh-language"
+_LOCAL_ATTRIBUTES: Final = "Path=/; HttpOnly; SameSite=Strict"
 _SHARED_ATTRIBUTES: Final = f"Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={365 * 24 * 3600}"
 """With SameSite=Strict, a link from another app would look unpaired."""
 
@@ -34,6 +35,7 @@ class LocalAccess:
     def __init__(self, port: int) -> None:
         self.token, self._session = new_token(), new_token()
         self._cookie = f"tapmesh-office-{port}"  # Browsers share cookies between ports.
+        self._was_locked = False
 
     def accepts_host(self, request: Request) -> bool:
         return is_own_host(request)
@@ -41,13 +43,22 @@ class LocalAccess:
     def sign_in(self, token: str) -> str | None:
         """Return the `Set-Cookie` header if the token is right."""
         is_valid = is_same_token(token, self.token)
-        return f"{self._cookie}={self._session}; Path=/; HttpOnly; SameSite=Strict" if is_valid else None
+        return f"{self._cookie}={self._session}; {_LOCAL_ATTRIBUTES}" if is_valid else None
+
+    def lock(self) -> str:
+        """End the session, and return the `Set-Cookie` header that deletes its cookie.
+
+        The token stays valid, so that the printed address signs in again. Anyone at this computer can find that
+        address, which is why locking only prevents accidents.
+        """
+        self._session, self._was_locked = new_token(), True
+        return f"{self._cookie}=; {_LOCAL_ATTRIBUTES}; Max-Age=0"
 
     def identify(self, request: Request) -> User | None:
         return ORGANISER if is_same_token(_read_cookie(request, self._cookie), self._session) else None
 
     def sign_in_page(self, request: Request) -> Page:
-        return Page("sign_in.html")
+        return Page("sign_in.html", is_locked=self._was_locked)
 
     def language(self, request: Request) -> str | None:
         return None

@@ -1,4 +1,5 @@
-// Signs in with the token in the address, keeps the page's age true, and refreshes the parts marked `data-live`.
+// Signs in with the token in the address, keeps the page's age true, refreshes the parts marked `data-live`,
+// and leaves the page when the office is locked.
 
 const TIMEOUT_MS = 8000;
 const OLD_S = 60;
@@ -49,7 +50,7 @@ function showAge() {
 
 /** A phone shows each row of a wide table as a block, in which the cells need their columns' names. */
 function labelWideTables(page) {
-  for (const table of page.querySelectorAll(".page table:not(.stacked)")) {
+  for (const table of page.querySelectorAll(".page table:not(.stacked, .fits)")) {
     const headings = table.tHead?.rows[0].cells ?? [];
     if (headings.length <= PHONE_COLUMNS_MAX) continue;
     table.classList.add("stacked", "labelled");
@@ -81,15 +82,40 @@ function replacePart(part, fresh) {
   return true;
 }
 
-async function refresh() {
-  const parts = [...document.querySelectorAll("[data-live]")];
+async function fetchPage(address) {
   const request = new AbortController();
   setTimeout(() => request.abort(), TIMEOUT_MS);
-  const response = await fetch(parts.length ? location.href : `/sync?lang=${LANGUAGE}`, { signal: request.signal });
-  const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
+  const response = await fetch(address, { signal: request.signal });
+  return new DOMParser().parseFromString(await response.text(), "text/html");
+}
+
+/** Hide the page at once, because loading the next one takes a moment. */
+function leave() {
+  document.body.hidden = true;
+  location.replace("/");
+}
+
+async function leaveIfLocked() {
+  const fresh = await fetchPage("/sync").catch(() => null);
+  if (fresh?.getElementById("locked")) leave();
+}
+
+/** Hidden tabs do not poll, so the locked page tells them. A tab that was frozen or cached asks when it is shown. */
+function watchLock() {
+  const tabs = new BroadcastChannel("lock");
+  if (element("locked")) tabs.postMessage("locked");
+  if (!element("sync")) return;
+  tabs.addEventListener("message", leaveIfLocked);
+  document.addEventListener("visibilitychange", () => document.hidden || leaveIfLocked());
+  addEventListener("pageshow", ({ persisted }) => persisted && leaveIfLocked());
+}
+
+async function refresh() {
+  const parts = [...document.querySelectorAll("[data-live]")];
+  const fresh = await fetchPage(parts.length ? location.href : `/sync?lang=${LANGUAGE}`);
   labelWideTables(fresh);
   const sync = fresh.getElementById("sync");
-  if (fresh.getElementById("unpaired")) return location.replace("/");
+  if (fresh.querySelector("#unpaired, #locked")) return leave();
   if (fresh.getElementById("working")) return;
   if (sync && fresh.documentElement.lang !== LANGUAGE) return location.reload(); // Another tab has changed it.
   if (sync && parts.length && !fresh.getElementById("restored")) element("restored")?.remove();
@@ -98,6 +124,7 @@ async function refresh() {
   } else if (!parts.length) {
     element("sync-state").textContent = `${fresh.getElementById("sync-state").textContent} · ${TEXTS.reload}`;
   } else if (parts.map((part) => replacePart(part, fresh.getElementById(part.id))).every(Boolean)) {
+    for (const part of document.querySelectorAll("[data-status]")) replacePart(part, fresh.getElementById(part.id));
     element("sync").replaceWith(sync);
     ageReceivedMs = Date.now();
   }
@@ -128,6 +155,7 @@ async function awaitConfirmation() {
 
 signIn();
 labelWideTables(document);
+if (!IS_PAIRED) watchLock();
 if (element("confirmation")) awaitConfirmation();
 // Chromium treats the refresh of an address with a fragment as a jump to that fragment, and loads nothing.
 if (element("working") && location.hash) setTimeout(() => location.reload(), PROGRESS_POLL_MS);

@@ -98,6 +98,11 @@ class Office:
         return sum(bar.shown_state == DeviceState.SILENT for bar in expected)
 
     @property
+    def open_cases(self) -> int:
+        replica = self.loader.latest
+        return 0 if replica is None else sum(not case.resolution for case in replica.report.cases)
+
+    @property
     def overdue_backup(self) -> str | None:
         """Why a backup is needed now. A rehearsal never needs one."""
         return None if self.config and self.config.is_sample else overdue_reason(self.venue)

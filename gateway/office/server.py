@@ -23,6 +23,7 @@ from gateway.office.form_data import TEXT_BYTES_MAX, BadForm, FormData, parse_fo
 from gateway.office.handlers import Done, Download, Page, Routes, Visit, render
 from gateway.office.jobs import Failed, Job, Jobs, Preview
 from gateway.office.language import TRANSLATED_PAGES
+from gateway.office.navigation import build_navigation
 from gateway.office.office import Office
 from gateway.office.progress import describe_failure
 from gateway.office.replica import StillLoading
@@ -50,7 +51,8 @@ HEADERS: Final = {
 _HTML: Final = "text/html; charset=utf-8"
 _CONFIRMATION_FIELDS: Final = {"_token", "_page", "_form", "job"}
 _FILES: Final = {
-    "gateway.office": ("office.css", "books.css", "office.js"),
+    "gateway.office": ("office.css", "forms.css", "books.css", "overview.css", "office.js"),
+    # No page links to these two any more, but their routes are released.
     "mesh.dashboard": ("dashboard.css",),
     "mesh.web": ("look.css",),
 }
@@ -130,7 +132,7 @@ class OfficeServer:
             return _redirect("/")
         typed = parse_form(request.headers.get("content-type", ""), request.body).text("token")
         if cookie := self._access.sign_in(typed.rpartition("#")[2]):
-            return replace(_redirect("/"), headers={**_redirect("/").headers, "set-cookie": cookie})
+            return _redirect_with_cookie("/", cookie)
         return self._sign_in_page(request, self._access.wrong_token)
 
     async def _route(self, request: Request) -> Response:
@@ -147,6 +149,8 @@ class OfficeServer:
         if not self._form_tokens.is_valid(user, data.text("_token")):
             reason = _("this form has expired. Nothing was changed: reload its page")
             return self._refuse(HTTPStatus.FORBIDDEN, reason, request)
+        if request.path == "/lock" and isinstance(self._access, LocalAccess):
+            return _redirect_with_cookie("/", self._access.lock())
         if request.path == "/confirm":
             answers = {name: values for name, values in data.fields.items() if name not in _CONFIRMATION_FIELDS}
             return _redirect("/job", id=self._jobs.confirm(data.text("job"), user, answers))
@@ -217,9 +221,11 @@ class OfficeServer:
         query = urlencode({name: value for name, value in request.query.items() if name not in {"job", "lang"}})
         synced_at = office.sync.synced_at if visit.shown is None else visit.shown.synced_at
         here = here or request.path + (f"?{query}" if query else "")
+        route = here.partition("?")[0]
         frame = {
             "here": here,
-            "help": self._manual.link(here.partition("?")[0]),
+            "help": self._manual.link(route),
+            "navigation": build_navigation(visit.user, route),
             "form_token": partial(self._form_tokens.issue, visit.user),
             "has_navigation": self._detour("/") is None,
             "duration": format_duration,
@@ -228,6 +234,7 @@ class OfficeServer:
             "refresh_s": office.loader.refresh_s,
             "is_starting": office.is_starting,
             "silent_bars": office.silent_bars,
+            "open_cases": office.open_cases if visit.user.may("GET", "/cases") else 0,
             "is_restored": office.is_open and office.is_restored,
             "age_s": None if synced_at is None else max(0, int(time.time() - synced_at)),
             "done": job.outcome if job and isinstance(job.outcome, Done) else None,
@@ -259,6 +266,11 @@ def _redirect(address: str, **query: str) -> Response:
         address += ("&" if "?" in address else "?") + urlencode(query)
     location = f"{address}#{fragment}" if fragment else address
     return Response(HTTPStatus.SEE_OTHER, _HTML, b"", headers={**HEADERS, "location": location})
+
+
+def _redirect_with_cookie(address: str, cookie: str) -> Response:
+    response = _redirect(address)
+    return replace(response, headers={**response.headers, "set-cookie": cookie})
 
 
 def _download(download: Download) -> Response:

@@ -43,18 +43,28 @@ class Document(HTMLParser):
         self.status, self.body, self.headers = response.status_code, response.content, response.headers
         self.url, self.html = response.url, response.text if "html" in response.headers["content-type"] else ""
         self.forms, self.links, self._words, self._select = [], [], [], None
+        self._is_in_amount = False
         self.help = None  # Apart from the links, because it exists only after `make docs`.
         self.feed(self.html)
         self.text = " ".join(" ".join(self._words).split())
 
     def handle_data(self, data):
-        if self.lasttag != "style":
+        if self._is_in_amount:
+            self._words[-1] += data
+        elif self.lasttag != "style":
             self._words.append(data)
+
+    def handle_endtag(self, tag):
+        if tag == "data":
+            self._is_in_amount = False
 
     def handle_starttag(self, tag, attrs):
         attrs = dict(attrs)
         if attrs.get("id") == "help":
             self.help = attrs["href"]
+        elif tag == "data":  # Its currency, digits and decimals are styled separately.
+            self._words.append("")
+            self._is_in_amount = True
         elif tag == "a":
             self.links.append(attrs.get("href"))
         elif tag == "form":

@@ -11,7 +11,6 @@ from tests.support.browser.chromium import Chromium
 from tests.support.browser.forms import Visitor
 from tests.support.browser.office import (
     HOME_BY_ROLE,
-    MENU_BUTTON,
     NIGHT_REPORT,
     PAIRING_CODE,
     UNPAIRED,
@@ -136,14 +135,12 @@ def test_no_page_overflows_a_phone_with_everything_unfolded(tmp_path, require_pr
         phone.visit(f"{laptop.origin}/#{laptop.token}")
         phone.sees_element(NIGHT_REPORT)
         assert "Site map" not in phone.page.run("document.body.innerText")
-        assert not phone.can_see(navigation_entry("/overview"))
-        phone.page.run(f"document.querySelector({MENU_BUTTON!r}).click()")
         phone.sees_element(navigation_entry("/overview"))
         phone.page.picture(tmp_path / "menu.png")
         widths = {}
         for address in addresses.values():
             phone.visit(address)
-            phone.sees_element(MENU_BUTTON)
+            phone.sees_element(navigation_entry("/overview"))
             phone.page.run(
                 "for (const part of document.querySelectorAll('details')) { part.name = ''; part.open = true }"
             )

@@ -6,15 +6,13 @@ the navigation leads to a page, and which element shows a state.
 
 from contextlib import contextmanager
 
+from gateway.office.navigation import ENTRIES
 from tests.support.browser.keyboard import Keyboard, open_tab
 
-LINKED_FROM = {
-    "/traders": "/devices",
-    "/sales/z-reports": "/sales",
-}
-"""The page that links to each page without an entry in the navigation."""
+ENTRY_ROUTES = {tab.route: entry.route for entry in ENTRIES for tab in entry.tabs}
+"""The route of the organiser's navigation entry for each tab."""
 
-MENU_BUTTON = "#menu-button"
+LOCKED = "#locked"
 NIGHT_REPORT = "#report #verdict"
 NO_PROBLEMS = "#problems:not(:has(> ol))"
 NIGHT_IS_COMPLETE = "#night-state .complete"
@@ -54,11 +52,9 @@ class OfficeUser(Keyboard):
 
     def open(self, route):
         """Go to a page through the navigation."""
-        if route in LINKED_FROM:
-            self.open(LINKED_FROM[route])
-            self.follow(route)
-        else:
-            self.go(navigation_entry(route))
+        self.go(navigation_entry(ENTRY_ROUTES[route]))
+        if route != ENTRY_ROUTES[route]:
+            self.go(f".tabs {link_to(route)}")
 
     def follow(self, route, naming=""):
         """Follow a link in the page's content."""
