@@ -57,7 +57,7 @@ _PORT: Final = click.IntRange(0, 65_535)
 @click.option(
     "--join-port", type=_PORT, default=WELCOME_PORT, show_default=True, help="Port for joining devices; 0 for any."
 )
-@click.option("--share", type=EndpointType(), help="For this run, serve paired browsers here [default: as on Team].")
+@click.option("--share", type=EndpointType(), help="For this run, serve paired browsers here [default: as in Settings].")
 @click.option("--tls-cert", type=_PEM, help="PEM certificate chain for --share [default: self-signed].")
 @click.option("--tls-key", type=_PEM, help="Its private key [default: in the certificate's file].")
 @network_options
@@ -76,11 +76,11 @@ def office(  # noqa: PLR0913 - one parameter per option
     ledger: str | None,
     as_json: bool,
 ) -> None:
-    """Run the office in a browser: sales, wristbands, cases, lists, devices, settings and closing.
+    """Run the office in a browser: sales, wristbands, prices, devices, closing and settings.
 
-    The pages need no internet, and are served only to this machine until you share them on the Team page. The office
-    syncs with the devices by itself, and lets them join while a join code is unused. Other office commands keep
-    working. If there is no event yet, the first page creates one, and offers to run its ledger and a register
+    The pages need no internet, and are served only to this machine until you share them under Settings, Team. The
+    office syncs with the devices by itself, and lets them join while a join code is unused. Other office commands
+    keep working. If there is no event yet, the first page creates one, and offers to run its ledger and a register
     for as long as the office runs.
 
     \b
@@ -93,7 +93,7 @@ def office(  # noqa: PLR0913 - one parameter per option
     def announce(address: str) -> None:
         Output(as_json).emit("ready", f"OFFICE {address}", address=address)
         if url := state.sharing.url:
-            Output(as_json).emit("shared", f"SHARED {url} (pair browsers on the Team page)", address=url)
+            Output(as_json).emit("shared", f"SHARED {url} (pair browsers under Settings, Team)", address=url)
         if not as_json and sys.stdout.isatty():
             click.echo("Opening the office in your browser. If nothing appears, open that address yourself.")
             click.echo("Keep this window open: closing it stops the office, with its ledger and register.")

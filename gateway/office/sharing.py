@@ -54,7 +54,7 @@ class Sharing:
             await self.listen(Endpoint(host, port))
         except (LocalError, OSError, ValueError, TypeError) as error:
             self.problem = f"Sharing could not be resumed: {error.__cause__ or error}."
-            log_to_stderr(f"{self.problem} Switch it on again on the Team page.")
+            log_to_stderr(f"{self.problem} Switch it on again under Settings, Team.")
 
     async def listen(self, address: Endpoint, tls: ssl.SSLContext | None = None) -> None:
         """Share the office for this run only. Raises `LocalError`."""

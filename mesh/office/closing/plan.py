@@ -167,7 +167,8 @@ def plan_closing(holdings: Holdings, answers: Answers = _STANDARD) -> ClosingPla
 def _obstacle(holdings: Holdings) -> str | None:
     obstacle = signing_obstacle(holdings, RULES_ADJUSTMENTS, "standard outcomes")
     if obstacle and not rules_of(holdings.views.money_rules()).has_adjustments:
-        return advise(obstacle, ". Or resolve each case", option(" with 'tapmesh cases resolve'", " under Cases"))
+        where = option(" with 'tapmesh cases resolve'", " under Wristbands, Cases")
+        return advise(obstacle, ". Or resolve each case", where)
     return obstacle
 
 
