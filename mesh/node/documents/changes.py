@@ -9,9 +9,9 @@ from hashlib import sha256
 from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from mesh.core.binary_reader import Reader
 from mesh.node.documents.columns import (
     Column,
-    Reader,
     decode_column,
     encode_bytes,
     encode_column,
@@ -72,11 +72,11 @@ class Change:
 
     raw: bytes
     hash: bytes
-    dependencies: list[bytes]
+    dependencies: tuple[bytes, ...]
     actor: bytes
     seq: int
     start_op: int
-    other_actors: list[bytes]
+    other_actors: tuple[bytes, ...]
     columns_at: int
     is_shared: bool
     """Its actor is the hash of its contents, so any member may write it."""
@@ -97,20 +97,21 @@ def _require_sorted(items: list[Any]) -> None:
 
 def decode_change(raw: bytes) -> Change:
     """Decode the header of exactly one uncompressed change, or raise ValueError."""
-    contents = Reader(raw[9:]).sized()
+    contents = Reader(raw, 9).sized()
     require(_wrap(contents) == raw, "not an Automerge change")
     reader = Reader(contents)
     dependencies = [reader.take(HASH_BYTES) for _ in range(reader.number())]
     _require_sorted(dependencies)
     actor = reader.sized()
-    is_shared = actor == _shared_actor(encode_list(dependencies), contents[reader.tell() :])
+    is_shared = actor == _shared_actor(encode_list(dependencies), contents[reader.offset :])
     seq = reader.number()
     start_op = reader.number()
     require(0 <= reader.number(signed=True) < _TIMESTAMPS_MS.stop, "the time is out of range")
     reader.sized().decode()  # The commit message.
     others = [reader.sized() for _ in range(reader.number())]
     columns_at = len(raw) - reader.remaining()
-    return Change(raw, sha256(raw[8:]).digest(), dependencies, actor, seq, start_op, others, columns_at, is_shared)
+    digest = sha256(raw[8:]).digest()
+    return Change(raw, digest, tuple(dependencies), actor, seq, start_op, tuple(others), columns_at, is_shared)
 
 
 def decode_operations(change: Change) -> Iterator[Operation]:
@@ -146,7 +147,7 @@ def decode_operations(change: Change) -> Iterator[Operation]:
         is_text = value_type & 15 == ValueType.STRING and bool(value)
         yield Operation(container, key, is_insert, Action(action), is_text, predecessors)
     require(not is_in_mark and not values.remaining(), "the operations end too early")
-    require(change.other_actors == sorted(used - {change.actor}), "the actors are not those of the operations")
+    require(list(change.other_actors) == sorted(used - {change.actor}), "the actors are not those of the operations")
 
 
 def count_rows(change: Change) -> int:
@@ -157,7 +158,7 @@ def count_rows(change: Change) -> int:
 
 def _split_columns(change: Change) -> tuple[dict[Column, bytes], Reader]:
     """Return the encoded columns, and the bytes of the values."""
-    reader = Reader(change.raw[change.columns_at :])
+    reader = Reader(change.raw, change.columns_at)
     sizes = [(Column(reader.number()), reader.number()) for _ in range(reader.number())]
     _require_sorted([column for column, _ in sizes])
     encoded = {column: reader.take(size) for column, size in sizes}

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
-from io import BytesIO
 from itertools import groupby
 from typing import Any, Final
+
+from mesh.core.binary_reader import Reader
 
 _DELTA: Final = 3
 _BOOLEAN: Final = 4
@@ -54,35 +55,6 @@ def encode_bytes(data: bytes) -> bytes:
 
 def encode_list(items: Sequence[bytes]) -> bytes:
     return encode_number(len(items)) + b"".join(items)
-
-
-class Reader(BytesIO):
-    def __init__(self, data: bytes) -> None:
-        super().__init__(data)
-        self._size = len(data)
-
-    def remaining(self) -> int:
-        return self._size - self.tell()
-
-    def take(self, size: int) -> bytes:
-        require(size <= self.remaining(), "the data ends too early")
-        return self.read(size)
-
-    def number(self, *, signed: bool = False) -> int:
-        """Read a LEB128 number in its shortest encoding."""
-        number = 0
-        for index in range(10):
-            (byte,) = self.read(1)
-            number |= (byte & 0x7F) << 7 * index
-            if not byte & 0x80:
-                if signed and byte & 0x40:
-                    number -= 0x80 << 7 * index
-                require(not index or len(encode_number(number, signed=signed)) > index, "a number is padded")
-                return number
-        raise ValueError("a number is too long")
-
-    def sized(self) -> bytes:
-        return self.take(self.number())
 
 
 def read_runs(column: Column, data: bytes) -> Iterator[tuple[Any, int]]:

@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from hashlib import sha256
 from typing import Final, NamedTuple
 
+from mesh.core.binary_reader import Reader
 from mesh.core.kinds import APPLICATION_KINDS, DOCUMENT_KIND
 from mesh.node.documents.changes import ACTOR_BYTES, HASH_BYTES, MAGIC, Change, count_rows, decode_change
-from mesh.node.documents.columns import Reader, encode_bytes, encode_list, encode_number, require
+from mesh.node.documents.columns import encode_bytes, encode_list, encode_number, require
 from mesh.node.events import Entry
 
 RECIPE_KIND: Final = APPLICATION_KINDS.start
@@ -63,7 +64,7 @@ def decode_part(entry: Entry) -> Part:
     document = reader.sized().decode()
     parts = reader.number()
     earlier = [reader.take(HASH_BYTES) for _ in range(parts - 1)] if parts else None
-    return Part(document, earlier, reader.read())
+    return Part(document, earlier, reader.take(reader.remaining()))
 
 
 def decode_edit(last: Entry, data: bytes) -> list[Change]:

@@ -14,6 +14,7 @@ import hashlib
 from dataclasses import dataclass
 from typing import Final
 
+from mesh.core.binary_reader import Reader
 from mesh.errors import PeerError
 from mesh.limits import (
     DOCUMENT_CHANGE_DEPENDENCIES_MAX,
@@ -30,7 +31,6 @@ _ACTION_COLUMN: Final = 0x42
 _COLUMNS_MAX: Final = 64
 _ACTORS_MAX: Final = 4096
 _ACTOR_BYTES_MAX: Final = 64
-_LEB_BYTES_MAX: Final = 10
 _COMPRESSED_BIT: Final = 0x08
 _BOOLEAN, _STRING, _RAW = 4, 5, 7
 """The low three bits of a column's specification; the other types are run-length coded integers."""
@@ -70,106 +70,76 @@ def parse_change(raw: bytes) -> Change:
     digest = hashlib.sha256(raw[_CHUNK_TYPE_AT:]).digest()
     if raw[4:8] != digest[:4]:
         raise BadChange("the change's checksum does not match its content")
-    cursor = _Cursor(raw, _CHUNK_TYPE_AT + 1)
-    if cursor.unsigned() != cursor.remaining:
+    try:
+        return _parse_contents(raw, digest)
+    except ValueError as error:
+        raise BadChange(str(error)) from None
+
+
+def _parse_contents(raw: bytes, digest: bytes) -> Change:
+    reader = Reader(raw, _CHUNK_TYPE_AT + 1, allow_padding=True)  # Released devices accept padded numbers.
+    if reader.number() != reader.remaining():
         raise BadChange("not exactly one change")
-    count = cursor.count(DOCUMENT_CHANGE_DEPENDENCIES_MAX, "dependencies")
-    dependencies = tuple(cursor.take(HASH_BYTES) for _ in range(count))
-    actor = cursor.sized(_ACTOR_BYTES_MAX)
-    seq, start_op = cursor.unsigned(), cursor.unsigned()
-    cursor.signed()  # timestamp, ignored
-    cursor.sized(ENTRY_BODY_BYTES_MAX)  # commit message, ignored
-    for _ in range(cursor.count(_ACTORS_MAX, "actors")):
-        cursor.sized(_ACTOR_BYTES_MAX)
-    operations = _count_operations(cursor)
+    count = _read_count(reader, DOCUMENT_CHANGE_DEPENDENCIES_MAX, "dependencies")
+    dependencies = tuple(reader.take(HASH_BYTES) for _ in range(count))
+    actor = _read_sized(reader, _ACTOR_BYTES_MAX)
+    seq, start_op = reader.number(), reader.number()
+    reader.number(signed=True)  # timestamp, ignored
+    _read_sized(reader, ENTRY_BODY_BYTES_MAX)  # commit message, ignored
+    for _ in range(_read_count(reader, _ACTORS_MAX, "actors")):
+        _read_sized(reader, _ACTOR_BYTES_MAX)
+    operations = _count_operations(reader)
     return Change(digest, actor, seq, start_op, operations, dependencies, raw)
 
 
-def _count_operations(cursor: _Cursor) -> int:
+def _count_operations(reader: Reader) -> int:
     """Check every column's row count, and return that of the action column, which has one row per operation."""
-    count = cursor.count(_COLUMNS_MAX, "columns")
-    columns = [(cursor.unsigned(), cursor.unsigned()) for _ in range(count)]
+    count = _read_count(reader, _COLUMNS_MAX, "columns")
+    columns = [(reader.number(), reader.number()) for _ in range(count)]
     operations = 0
     for specification, length in columns:
         if specification & _COMPRESSED_BIT:
             raise BadChange("a compressed column")
-        rows = _count_rows(_Cursor(cursor.take(length), 0), specification & 7)
+        rows = _count_rows(Reader(reader.take(length), allow_padding=True), specification & 7)
         if specification == _ACTION_COLUMN:
             operations = rows
-    if cursor.remaining:
+    if reader.remaining():
         raise BadChange("bytes after the last column")
     return operations
 
 
-def _count_rows(column: _Cursor, kind: int) -> int:
+def _count_rows(column: Reader, kind: int) -> int:
     """Count a column's rows without expanding it."""
     rows = 0
-    while column.remaining and kind != _RAW:
-        rows += column.unsigned() if kind == _BOOLEAN else _read_run_length(column, kind)
+    while column.remaining() and kind != _RAW:
+        rows += column.number() if kind == _BOOLEAN else _read_run_length(column, kind)
         if rows > DOCUMENT_CHANGE_OPERATIONS_MAX:
             raise ChangeTooBig(f"a change has at most {DOCUMENT_CHANGE_OPERATIONS_MAX} operations")
     return rows
 
 
-def _read_run_length(column: _Cursor, kind: int) -> int:
+def _read_run_length(column: Reader, kind: int) -> int:
     """Skip one run and return its rows. A positive length repeats a value, a negative one lists values, 0 is nulls."""
-    length = column.signed()
+    length = column.number(signed=True)
     if length == 0:
-        return column.unsigned()
+        return column.number()
     for _ in range(1 if length > 0 else -length):
         if kind == _STRING:
-            column.sized(DOCUMENT_KEY_BYTES_MAX)
+            _read_sized(column, DOCUMENT_KEY_BYTES_MAX)
         else:
-            column.unsigned()
+            column.number()
     return abs(length)
 
 
-class _Cursor:
-    """A cursor over bytes; running out of them is a :class:`BadChange`."""
+def _read_sized(reader: Reader, bytes_max: int) -> bytes:
+    length = reader.number()
+    if length > bytes_max:
+        raise ChangeTooBig(f"{length} bytes where at most {bytes_max} are allowed")
+    return reader.take(length)
 
-    __slots__ = ("_data", "_offset")
 
-    def __init__(self, data: bytes, offset: int) -> None:
-        self._data = data
-        self._offset = offset
-
-    @property
-    def remaining(self) -> int:
-        return len(self._data) - self._offset
-
-    def take(self, length: int) -> bytes:
-        if length > self.remaining:
-            raise BadChange("the change ends too early")
-        self._offset += length
-        return self._data[self._offset - length : self._offset]
-
-    def sized(self, bytes_max: int) -> bytes:
-        length = self.unsigned()
-        if length > bytes_max:
-            raise ChangeTooBig(f"{length} bytes where at most {bytes_max} are allowed")
-        return self.take(length)
-
-    def count(self, count_max: int, noun: str) -> int:
-        value = self.unsigned()
-        if value > count_max:
-            raise ChangeTooBig(f"{value} {noun} where at most {count_max} are allowed")
-        return value
-
-    def unsigned(self) -> int:
-        """An unsigned LEB128 number of at most ten bytes."""
-        return self._number()[0]
-
-    def signed(self) -> int:
-        """A signed LEB128 number of at most ten bytes."""
-        value, bits, negative = self._number()
-        return value - (1 << bits) if negative else value
-
-    def _number(self) -> tuple[int, int, bool]:
-        """Return the value, its width in bits, and whether its sign bit is set."""
-        value = 0
-        for index in range(_LEB_BYTES_MAX):
-            byte = self.take(1)[0]
-            value |= (byte & 0x7F) << (7 * index)
-            if not byte & 0x80:
-                return value, 7 * (index + 1), bool(byte & 0x40)
-        raise BadChange("a number longer than ten bytes")
+def _read_count(reader: Reader, count_max: int, noun: str) -> int:
+    count = reader.number()
+    if count > count_max:
+        raise ChangeTooBig(f"{count} {noun} where at most {count_max} are allowed")
+    return count
