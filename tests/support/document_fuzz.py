@@ -9,16 +9,19 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from hashlib import sha256
 from itertools import count
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 from automerge import core
 
+from mesh.core.binary_reader import Reader
 from mesh.core.kinds import DOCUMENT_KIND
 from mesh.node import Entry, Text
+from mesh.node.documents import snapshot
 from mesh.node.documents.changes import _wrap
 from mesh.node.documents.columns import (
     Column,
-    Reader,
     decode_column,
     encode_bytes,
     encode_column,
@@ -40,7 +43,7 @@ def entry_of(author, *raw_changes):
 
 
 def deliver(history, *entries):
-    entries = [entry for entry in entries if entry.id not in history._trusted]
+    entries = [entry for entry in entries if entry.id not in history.index.trusted]
     history.receive(entries, {entry.id: True for entry in entries})
     history.merge()
     return history
@@ -148,10 +151,54 @@ def state_of(history):
     assert not history._unreadable
     assert history.omits_edits() == bool(history.waiting() or history.rejected())
     conflicts = list(find_conflicts(history.automerge, history.graph, core.ROOT, ()))
-    return contents, repr(conflicts), saved.get_heads(), history.waiting(), history.rejected(), history.to_review()
+    lists = history.waiting(), history.rejected(), history.to_review(), history.edits()
+    statuses = {digest: history.status_of(digest) for digest in history.index.changes}
+    return contents, repr(conflicts), saved.get_heads(), *lists, statuses, describe_graph(history.graph)
 
 
-def run(rng):
+def describe_graph(graph):
+    """Check who has seen whom against the dependencies, and return what must not depend on the order of arrival."""
+    ancestors = {}
+    for digest, applied in graph.applied.items():
+        ancestors[digest] = {digest}.union(*(ancestors[parent] for parent in applied.change.dependencies))
+        assert {other for other in ancestors if applied.has_seen(graph.applied[other])} == ancestors[digest]
+    changes = {digest: (applied.change, applied.slots, applied.root_keys) for digest, applied in graph.applied.items()}
+    versions = {
+        (container, key, value): {edit.change.hash for edit in edits}
+        for container, keys in graph.versions.items()
+        for key, values in keys.items()
+        for value, edits in values.items()
+    }
+    return changes, versions, graph._generations
+
+
+def replay(entries, trusted):
+    history = History("fresh")
+    history.receive(entries, dict.fromkeys(trusted, True))
+    history.merge()
+    return history
+
+
+def check_snapshots(rng, path, entries):
+    """Between openings, entries arrive or are lost, and lose or regain trust."""
+    present = set(rng.sample(entries, len(entries) // 2))
+    untrusted = set()
+    for _ in range(8):
+        match rng.randrange(6):
+            case 0 | 1:
+                present.update(entries[: rng.randint(0, len(entries) + 5)])
+            case 2 | 3:
+                untrusted ^= set(rng.sample(entries, min(len(entries), rng.randint(1, 4))))
+            case 4:
+                untrusted.clear()
+            case _:
+                present -= set(rng.sample(entries, min(len(entries), 1)))
+        stored = [entry for entry in entries if entry in present]
+        trusted = {entry.id for entry in present - untrusted}
+        assert state_of(snapshot.restore(path, "reopened", stored, trusted)) == state_of(replay(stored, trusted))
+
+
+def run(rng, directory):
     def make_edits(root):
         for _ in range(rng.randint(1, 4)):
             edit_randomly(rng, root)
@@ -161,7 +208,14 @@ def run(rng):
     members = [History(name) for name in "abc"]
     entries = []
     for _ in range(30):
-        member = rng.choice(members)
+        index = rng.randrange(len(members))
+        member = members[index]
+        if rng.random() < 0.2:
+            path = directory / member._author
+            snapshot.save(path, member)
+            stored = [entry for entry in entries if entry.id in member.index.received]
+            member = members[index] = snapshot.restore(path, member._author, stored, member.index.trusted)
+            assert member.cached_changes == len(member.graph.applied)
         deliver(member, *rng.sample(entries, rng.choice([0, len(entries) // 2, len(entries)])))
         is_faulty = rng.random() < 0.3
         if is_faulty:
@@ -177,9 +231,7 @@ def run(rng):
         for entry in rng.sample(entries, len(entries)):
             deliver(member, entry)
     for retracted in ([], entries[-8::2]):
-        fresh = History("fresh")
-        fresh.receive(entries, {entry.id: entry not in retracted for entry in entries})
-        fresh.merge()
+        fresh = replay(entries, [entry.id for entry in entries if entry not in retracted])
         assert {entry.author for entry in fresh.rejected()} <= {"faulty"}
         for member in members:
             member.receive([], {entry.id: False for entry in retracted})
@@ -187,11 +239,13 @@ def run(rng):
             forked.merge()
             member.merge()
             assert state_of(member) == state_of(forked) == state_of(fresh)
+    check_snapshots(rng, directory / "reopened", entries)
 
 
 if __name__ == "__main__":
+    snapshot._UNCACHED_CHANGES_MAX = 0
     for seed in range(int(sys.argv[1]), int(sys.argv[2])):
         print("seed", seed, flush=True)  # noqa: T201
         generator = random.Random(seed)
-        with patch("os.urandom", generator.randbytes):
-            run(generator)
+        with patch("os.urandom", generator.randbytes), TemporaryDirectory() as temporary:
+            run(generator, Path(temporary))

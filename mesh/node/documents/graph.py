@@ -9,7 +9,9 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import reduce
+from operator import and_, attrgetter
 from typing import Any, Final, NamedTuple
 
 from mesh.node.documents.changes import (
@@ -27,7 +29,7 @@ DEPTH_MAX: Final = 64
 _MAKES: Final = frozenset({Action.MAKE_MAP, Action.MAKE_LIST, Action.MAKE_TEXT})
 
 
-class _Slot(NamedTuple):
+class Slot(NamedTuple):
     """Where an operation wrote. An insertion has no key, so that a paste's operations can share one instance."""
 
     container: OperationId
@@ -36,25 +38,35 @@ class _Slot(NamedTuple):
     depth: int
 
 
-_ROOT: Final = _Slot(ORIGIN, None, Action.MAKE_MAP, 0)
+_ROOT: Final = Slot(ORIGIN, None, Action.MAKE_MAP, 0)
 
 
 @dataclass(slots=True)
 class AppliedChange:
+    """A change and its place in the graph.
+
+    Attributes:
+        index: The number of changes that were applied before it.
+        anchor: The index at which its run begins. In a run, each change directly follows its only parent.
+        concurrent: Bit n is set if the change n places before the anchor is not an ancestor. Unlike a vector clock,
+            this does not grow with the number of actors. A run shares one instance, because it can be long.
+        slots: Where each of its operations wrote.
+        root_keys: The top-level keys under which they wrote.
+    """
+
     change: Change
     index: int
+    anchor: int
     concurrent: int
-    """Bit n is set if the change that was applied n places earlier is not an ancestor. Unlike a vector clock, this
-    does not grow with the number of actors."""
-    slots: list[_Slot] = field(default_factory=list)
-    root_keys: set[str] = field(default_factory=set)
+    slots: list[Slot]
+    root_keys: tuple[str, ...] = ()
 
     @property
     def next_op(self) -> int:
         return self.change.start_op + len(self.slots)
 
     def has_seen(self, earlier: AppliedChange) -> bool:
-        return not self.concurrent >> (self.index - earlier.index) & 1
+        return earlier.index >= self.anchor or not self.concurrent >> (self.anchor - earlier.index) & 1
 
 
 class ChangeGraph:
@@ -70,29 +82,47 @@ class ChangeGraph:
 
         `validated` is its record in an earlier graph, if any, which saves decoding its operations.
         """
-        parents = [self.applied[dependency] for dependency in change.dependencies]
-        index = len(self.applied)
-        concurrent = (2 << index) - 2
-        for parent in parents:
-            concurrent &= ((parent.concurrent + 1) << (index - parent.index)) - 1
-        added = AppliedChange(change, index, concurrent)
+        added = self._place(change, [])
         own = self._by_actor[change.actor]
         require(change.seq == len(own) + 1 and all(map(added.has_seen, own[-1:])), "the sequence number is wrong")
-        require(change.start_op == max((parent.next_op for parent in parents), default=1), "the counter is wrong")
+        start_op = max((self.applied[parent].next_op for parent in change.dependencies), default=1)
+        require(change.start_op == start_op, "the counter is wrong")
         if validated:
             added.slots = validated.slots
         else:
-            distinct: dict[_Slot, _Slot] = {}
+            distinct: dict[Slot, Slot] = {}
             for operation in decode_operations(change):
                 slot = self._check(operation, added)
                 added.slots.append(distinct.setdefault(slot, slot))
-        own.append(added)
-        self.applied[change.hash] = added
+        self._insert(added)
         self._record_versions(added)
+        return added
+
+    def restore(self, change: Change, slots: list[Slot], root_keys: tuple[str, ...]) -> None:
+        """Record a change from a snapshot, without any check. The caller restores `versions`."""
+        added = self._place(change, slots)
+        added.root_keys = root_keys
+        self._insert(added)
+
+    def _place(self, change: Change, slots: list[Slot]) -> AppliedChange:
+        index = len(self.applied)
+        if len(change.dependencies) == 1 and (parent := self.applied[change.dependencies[0]]).index == index - 1:
+            return AppliedChange(change, index, parent.anchor, parent.concurrent, slots)
+        unseen_by_parents = []
+        for digest in change.dependencies:
+            parent = self.applied[digest]
+            since_parent = (1 << index - parent.index) - 2
+            unseen_by_parents.append(parent.concurrent << index - parent.anchor | since_parent)
+        concurrent = reduce(and_, unseen_by_parents) if unseen_by_parents else (2 << index) - 2
+        return AppliedChange(change, index, index, concurrent, slots)
+
+    def _insert(self, added: AppliedChange) -> None:
+        change = added.change
+        self.applied[change.hash] = added
+        self._by_actor[change.actor].append(added)
         if change.is_shared:
             created = added.slots[0]
             self._generations[created.container, created.key, created.action] += 1
-        return added
 
     def creation(self, parent: OperationId, key: str, action: Action) -> Change:
         """Return the shared change that creates a container. A deleted one cannot return, so generations differ."""
@@ -121,7 +151,7 @@ class ChangeGraph:
         require(position and counter < changes[position - 1].next_op, "an operation is unknown")
         return changes[position - 1]
 
-    def _find(self, operation: OperationId, seen_by: AppliedChange) -> _Slot:
+    def _find(self, operation: OperationId, seen_by: AppliedChange) -> Slot:
         if operation == ORIGIN:
             return _ROOT
         counter, actor = operation
@@ -131,7 +161,7 @@ class ChangeGraph:
         require(seen_by.has_seen(source), "a dependency is missing")
         return source.slots[counter - source.change.start_op]
 
-    def _check(self, operation: Operation, added: AppliedChange) -> _Slot:
+    def _check(self, operation: Operation, added: AppliedChange) -> Slot:
         container, key, is_insert, action, _, predecessors = operation
         parent = self._find(container, added)
         require(_suits(operation, parent.action), "an operation does not suit its container")
@@ -143,10 +173,11 @@ class ChangeGraph:
             replaced = self._find(predecessor, added)
             require(replaced.container == container and key in (replaced.key, predecessor), "a predecessor is wrong")
             require(replaced.action not in (Action.DELETE, Action.MARK), "a predecessor has no value")
-        return _Slot(container, None if is_insert else key, action, parent.depth + 1)
+        return Slot(container, None if is_insert else key, action, parent.depth + 1)
 
     def _record_versions(self, added: AppliedChange) -> None:
         edited = ORIGIN
+        root_keys = set()
         for counter, slot in enumerate(added.slots, added.change.start_op):
             if slot.container != edited:
                 edited = ancestor = slot.container
@@ -154,14 +185,17 @@ class ChangeGraph:
                     place = self._find(ancestor, added)
                     self._record_version(place, ancestor, added, replaces=False)
                     ancestor = place.container
+                    if ancestor == ORIGIN:
+                        root_keys.add(str(place.key))
+            if slot.container == ORIGIN:
+                root_keys.add(str(slot.key))
             self._record_version(slot, (counter, added.change.actor), added, replaces=True)
+        added.root_keys = tuple(sorted(root_keys))
 
-    def _record_version(self, slot: _Slot, value: OperationId, added: AppliedChange, *, replaces: bool) -> None:
+    def _record_version(self, slot: Slot, value: OperationId, added: AppliedChange, *, replaces: bool) -> None:
         if slot.key is None and replaces:  # Nobody can replace an insertion without having seen it.
             return
         key = value if slot.key is None else slot.key
-        if slot.container == ORIGIN:
-            added.root_keys.add(str(key))
         versions = self.versions[slot.container].setdefault(key, {})
         for version in list(versions) if replaces else [value]:
             if unseen := [edit for edit in versions.pop(version, ()) if not added.has_seen(edit)]:
@@ -170,6 +204,23 @@ class ChangeGraph:
             versions.setdefault(value, []).append(added)
         if not versions:
             del self.versions[slot.container][key]
+
+
+def sort_causally(changes: Iterable[Change]) -> list[Change]:
+    """Put ancestors first, and keep each branch together, so that `AppliedChange.concurrent` stays short or shared.
+
+    The longest branch goes first, and a shared change directly before the first change that needs it.
+    """
+    remaining = {change.hash: change for change in changes}
+    depth = attrgetter("start_op", "hash")
+    stack = sorted(remaining.values(), key=depth)
+    ordered = []
+    while stack:
+        if parents := [remaining[digest] for digest in stack[-1].dependencies if digest in remaining]:
+            stack += sorted(parents, key=depth)
+        elif change := remaining.pop(stack.pop().hash, None):
+            ordered.append(change)
+    return ordered
 
 
 def _suits(operation: Operation, container: Action) -> bool:

@@ -11,20 +11,21 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from copy import copy
 from enum import Enum, auto
-from hashlib import sha256
-from typing import Any, Final, NamedTuple, TypeAlias
+from itertools import filterfalse
+from typing import Any, Final, NamedTuple
 
 from automerge import core
 
 from mesh.node.documents.changes import Change, count_rows
 from mesh.node.documents.columns import encode_bytes, encode_list, require
-from mesh.node.documents.entries import decode_edit, decode_part, new_actor
-from mesh.node.documents.graph import AppliedChange, ChangeGraph
+from mesh.node.documents.edit_index import EditIndex
+from mesh.node.documents.entries import new_actor
+from mesh.node.documents.graph import AppliedChange, ChangeGraph, sort_causally
 from mesh.node.events import Entry
 
-_PartId: TypeAlias = tuple[bytes, int, bytes]
-"""A log, a seq and the hash of the data."""
-_QUICK_CHANGES_MAX: Final = 32
+_QUICK_CHANGES_MAX: Final = 128
+_QUICK_ACTORS_MAX: Final = 32
+"""The binding holds the GIL, and rewrites a document for each new actor."""
 _QUICK_ROWS_MAX: Final = 20_000
 _INCOMPLETE: Final = "the edit, or one that it depends on, is missing or malformed"
 
@@ -51,15 +52,7 @@ class History:
 
     def __init__(self, author: str) -> None:
         self._author = author
-        self._trusted: set[bytes] = set()
-        self._parts: dict[_PartId, bytes] = {}
-        self._awaited = defaultdict[_PartId, set[Entry]](set)
-        """The last entries of incomplete edits, by a part that they lack."""
-        self._incomplete: dict[bytes, Entry] = {}
-        self._malformed: dict[bytes, Entry] = {}
-        self._changes: dict[bytes, Change] = {}
-        self._sources = defaultdict[bytes, set[Entry]](set)
-        """The last entry of each edit that contains a change."""
+        self.index = EditIndex()
         self._unreadable: set[bytes] = set()
         self._validated: dict[bytes, AppliedChange] = {}
         self._pinned: list[bytes] = []
@@ -75,25 +68,42 @@ class History:
         self._needs_rebuild = False
         self._unmerged: list[Change] = []
         self._wanted: set[bytes] = set()
-        self._claims = defaultdict[tuple[bytes, int], set[bytes]](set)
-        """The wanted changes by actor and sequence number. Automerge can apply only one of each."""
+        self._claims: dict[tuple[bytes, int], bytes] = {}
+        """The first wanted change with each actor and sequence number."""
+        self._rivals = defaultdict[tuple[bytes, int], set[bytes]](set)
+        """All of them, where there are several. Automerge can apply only one."""
         self._blocked = defaultdict[bytes, list[Change]](list)
         self._rejected = dict.fromkeys(self._unreadable, "Automerge cannot apply the change")
+        self.cached_changes = 0
+        """How many of the applied changes, from the first, a snapshot has."""
+
+    @classmethod
+    def resume(cls, author: str, index: EditIndex, graph: ChangeGraph, automerge: core.Document) -> History:
+        """Continue from a snapshot, whose changes are all applied."""
+        history = cls(author)
+        history.index = index
+        history.graph = graph
+        history.automerge = automerge
+        automerge.set_actor(new_actor(author))  # Peers reject the binding's default.
+        history._wanted = set(graph.applied)
+        history._claims = {(change.actor, change.seq): digest for digest, change in index.changes.items()}
+        history.cached_changes = len(graph.applied)
+        return history
 
     def receive(self, entries: Iterable[Entry], trust: dict[bytes, bool]) -> None:
         """Add entries, and change the trust in those with the given ids. An entry starts untrusted."""
         retracted = {entry_id for entry_id, is_trusted in trust.items() if not is_trusted}
-        self._trusted.update(trust)
-        self._trusted -= retracted
-        arrived = self._assemble(entries)
-        wanted = self._want([digest for digest in arrived if digest in self._wanted or self._is_trusted(digest)])
+        self.index.trusted.update(trust)
+        self.index.trusted -= retracted
+        arrived = self.index.add(entries)
+        wanted = self._want([digest for digest in arrived if digest in self._wanted or self.index.is_trusted(digest)])
         self._unmerged += wanted
-        if retracted or any(len(self._claims[change.actor, change.seq]) > 1 for change in wanted):
+        if retracted or any((change.actor, change.seq) in self._rivals for change in wanted):
             self._needs_rebuild = True
 
     def add_pending(self, change: Change) -> None:
         self.pending.append(change)
-        self._changes[change.hash] = change
+        self.index.changes[change.hash] = change
         self._unmerged += self._want([change.hash])
 
     def check_pending(self) -> None:
@@ -103,11 +113,11 @@ class History:
 
     def end_edit(self) -> None:
         """Discard the local edit unless its entries have arrived."""
-        unstored = [change for change in self.pending if not self._is_trusted(change.hash)]
+        unstored = [change for change in self.pending if not self.index.is_trusted(change.hash)]
         self.pending = []
         for change in unstored:
-            if not self._sources[change.hash]:
-                del self._changes[change.hash], self._sources[change.hash]
+            if change.hash not in self.index.sources:
+                del self.index.changes[change.hash]
         if unstored:
             self._needs_rebuild = True
 
@@ -117,7 +127,13 @@ class History:
             changes.extend(self._blocked.get(change.hash, ()))
             if len(changes) > _QUICK_CHANGES_MAX:
                 return False
-        return not self._needs_rebuild and sum(map(count_rows, changes)) <= _QUICK_ROWS_MAX
+        if self._needs_rebuild or _has_many_new_actors(changes):
+            return False
+        return sum(map(count_rows, changes)) <= _QUICK_ROWS_MAX
+
+    def is_at_rest(self) -> bool:
+        """Return True if the document reflects exactly the entries that were received."""
+        return not (self.pending or self._unmerged or self._needs_rebuild)
 
     def merge(self) -> None:
         """Bring the document up to date with what was received, added or discarded."""
@@ -133,7 +149,7 @@ class History:
 
     def rewind(self, entry: Entry) -> None:
         """Keep only one edit, and those that it depends on."""
-        self._trusted = {entry.id}
+        self.index.trusted = {entry.id}
         self.pending = []
         self._rebuild()
         is_complete = self.graph.applied and not self.omits_edits()
@@ -145,7 +161,7 @@ class History:
         Another thread may change this history meanwhile. The binding's `fork(heads)` panics on concurrent changes.
         """
         past = History(self._author)
-        past._changes = self._changes.copy()
+        past.index.changes = self.index.changes.copy()
         past._validated = self.graph.applied.copy()
         past._pinned = list(heads)
         past._unmerged = past._select()
@@ -157,23 +173,24 @@ class History:
 
     def hashes_of(self, entry: Entry) -> list[bytes]:
         """Return the changes of the edit that ends with this entry, or raise ValueError if it has none."""
-        hashes = [digest for digest, sources in self._sources.items() if entry in sources]
+        hashes = [digest for digest, sources in self.index.sources.items() if entry in sources]
         require(hashes, _INCOMPLETE)
         return hashes
 
     def status_of(self, digest: bytes) -> ChangeStatus:
         if digest in self.graph.applied:
             return ChangeStatus.APPLIED
-        if not self._sources.get(digest):
+        if digest not in self.index.sources:
             return ChangeStatus.UNKNOWN
-        return ChangeStatus.NOT_APPLIED if self._is_trusted(digest) else ChangeStatus.REVOKED
+        return ChangeStatus.NOT_APPLIED if self.index.is_trusted(digest) else ChangeStatus.REVOKED
 
     def edits(self) -> list[EditRecord]:
         """Return the applied edits in the order of their times, but none before one that it depends on."""
         contents = defaultdict[Entry, set[bytes]](set)
         times: dict[bytes, int] = {}
         for digest, applied in self.graph.applied.items():
-            sources = [entry for entry in self._sources[digest] if entry.id in self._trusted] or self._sources[digest]
+            stored = self.index.sources.get(digest, set())
+            sources = self.index.trusted_among(stored) or list(stored)
             for entry in sources:
                 contents[entry].add(digest)
             written = min((entry.time_ms for entry in sources), default=0)
@@ -186,74 +203,39 @@ class History:
         return sorted((self._describe(entry, contents[entry]) for entry in _sort(contents)), key=position)
 
     def _describe(self, entry: Entry, hashes: set[bytes]) -> EditRecord:
-        parents = {parent for digest in hashes for parent in self._changes[digest].dependencies}
+        parents = {parent for digest in hashes for parent in self.index.changes[digest].dependencies}
         return EditRecord(entry, self.graph.heads_of(parents - hashes), self.graph.heads_of(hashes))
 
     def omits_edits(self) -> bool:
         """Return True if any edit is waiting or rejected."""
-        undecoded = self._incomplete.keys() & self._trusted or self._malformed.keys() & self._trusted
+        index = self.index
+        undecoded = index.incomplete.keys() & index.trusted or index.malformed.keys() & index.trusted
         return bool(undecoded) or len(self._wanted) > len(self.graph.applied)
 
     def lacks_dependencies(self) -> bool:
-        return not self._blocked.keys() <= self._changes.keys()
+        return not self._blocked.keys() <= self.index.changes.keys()
 
     def to_review(self) -> list[Entry]:
-        return _sort(self._entries_of(digest for digest in self.graph.applied if not self._is_trusted(digest)))
+        return _sort(self.index.entries_of(filterfalse(self.index.is_trusted, self.graph.applied)))
 
     def waiting(self) -> list[Entry]:
-        blocked = self._entries_of(change.hash for changes in self._blocked.values() for change in changes)
-        entries = blocked.union(self._incomplete.values()).difference(self.rejected())
-        return _sort(entry for entry in entries if entry.id in self._trusted)
+        blocked = self.index.entries_of(change.hash for changes in self._blocked.values() for change in changes)
+        entries = blocked.union(self.index.incomplete.values()).difference(self.rejected())
+        return _sort(self.index.trusted_among(entries))
 
     def rejected(self) -> list[Entry]:
-        entries = self._entries_of(self._rejected).union(self._malformed.values())
-        return _sort(entry for entry in entries if entry.id in self._trusted)
-
-    def _entries_of(self, hashes: Iterable[bytes]) -> set[Entry]:
-        return {entry for digest in hashes for entry in self._sources[digest]}
-
-    def _is_trusted(self, digest: bytes) -> bool:
-        return any(entry.id in self._trusted for entry in self._sources.get(digest, ()))
-
-    def _assemble(self, entries: Iterable[Entry]) -> list[bytes]:
-        """Return the hashes of the changes whose edits these entries complete."""
-        candidates: list[Entry] = []
-        for entry in entries:
-            if (part := decode_part(entry)).earlier is None:
-                key = entry.log_id, entry.seq, sha256(part.data).digest()
-                self._parts[key] = part.data
-                candidates += self._awaited.pop(key, ())
-            else:
-                candidates.append(entry)
-        return [change.hash for entry in candidates for change in self._complete(entry)]
-
-    def _complete(self, last: Entry) -> list[Change]:
-        _, earlier, data = decode_part(last)
-        assert earlier is not None
-        keys = [(last.log_id, seq, digest) for seq, digest in enumerate(earlier, last.seq - len(earlier))]
-        if missing := [key for key in keys if key not in self._parts]:
-            self._awaited[missing[-1]].add(last)
-            self._incomplete[last.id] = last
-            return []
-        self._incomplete.pop(last.id, None)
-        try:
-            changes = decode_edit(last, b"".join(self._parts[key] for key in keys) + data)
-        except ValueError:
-            self._malformed[last.id] = last
-            return []
-        for change in changes:
-            self._changes.setdefault(change.hash, change)
-            self._sources[change.hash].add(last)
-        return changes
+        entries = self.index.entries_of(self._rejected).union(self.index.malformed.values())
+        return _sort(self.index.trusted_among(entries))
 
     def _want(self, hashes: list[bytes]) -> list[Change]:
         """Return these changes, and those of their ancestors that were not wanted before."""
         self._wanted.update(hashes)
         found = []
         while hashes:
-            if change := self._changes.get(hashes.pop()):
+            if change := self.index.changes.get(hashes.pop()):
                 found.append(change)
-                self._claims[change.actor, change.seq].add(change.hash)
+                if (first := self._claims.setdefault((change.actor, change.seq), change.hash)) != change.hash:
+                    self._rivals[change.actor, change.seq] |= {first, change.hash}
                 hashes += set(change.dependencies) - self._wanted
                 self._wanted.update(change.dependencies)
         return found
@@ -261,7 +243,7 @@ class History:
     def _admit(self, changes: list[Change]) -> list[Change]:
         """Empty the list. Add to the graph what is valid and has its dependencies, and return it, ancestors first."""
         admitted = []
-        changes.sort(key=lambda change: (change.start_op, change.hash), reverse=True)
+        changes[:] = reversed(sort_causally(changes))
         while changes:
             change = changes.pop()
             if change.hash in self.graph.applied or change.hash in self._rejected:
@@ -270,7 +252,7 @@ class History:
                 self._blocked[missing[0]].append(change)
                 continue
             try:
-                self.changed_keys |= self.graph.add(change, self._validated.get(change.hash)).root_keys
+                self.changed_keys.update(self.graph.add(change, self._validated.get(change.hash)).root_keys)
             except ValueError as error:
                 self._rejected[change.hash] = str(error)
             else:
@@ -279,7 +261,7 @@ class History:
         return admitted
 
     def _apply(self, changes: Sequence[Change]) -> bool:
-        if len(changes) > _QUICK_CHANGES_MAX:  # The binding holds the GIL, and rewrites a document for each new actor.
+        if _has_many_new_actors(changes):
             self.automerge = core.Document(self.automerge.get_actor())
             return _try_to_apply(self.automerge, [applied.change for applied in self.graph.applied.values()])
         committed = [change for change in self.pending[-1:] if not change.is_shared]
@@ -301,20 +283,24 @@ class History:
 
     def _select(self) -> list[Change]:
         pending = [change.hash for change in self.pending]
-        wanted = self._want([*filter(self._is_trusted, self._changes), *pending, *self._pinned])
-        for rivals in self._claims.values():
+        wanted = self._want([*filter(self.index.is_trusted, self.index.changes), *pending, *self._pinned])
+        for rivals in self._rivals.values():
             for digest in sorted(rivals, key=self._rank)[1:]:
                 self._rejected[digest] = "another change has the same sequence number"
         return wanted
 
     def _rank(self, digest: bytes) -> tuple[bool, int, bytes]:
-        sources = self._sources[digest]
-        return *min(((entry.id not in self._trusted, entry.time_ms) for entry in sources), default=(True, 0)), digest
+        ranks = ((entry.id not in self.index.trusted, entry.time_ms) for entry in self.index.sources.get(digest, ()))
+        return *min(ranks, default=(True, 0)), digest
+
+
+def _has_many_new_actors(changes: Iterable[Change]) -> bool:
+    return sum(change.seq == 1 for change in changes) > _QUICK_ACTORS_MAX
 
 
 def _copy_containers(value: Any) -> Any:
     """Unlike `deepcopy`, share the entries and changes, which are never modified."""
-    if not isinstance(value, (dict, list, set, History, ChangeGraph)):
+    if not isinstance(value, (dict, list, set, History, EditIndex, ChangeGraph)):
         return value
     copied = copy(value)
     if not isinstance(copied, (list, set)):

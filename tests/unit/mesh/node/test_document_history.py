@@ -8,7 +8,7 @@ from itertools import permutations
 import pytest
 from automerge.core import extract
 
-from mesh.node.documents import history
+from mesh.node.documents import edit_index, history
 from mesh.node.documents.columns import Column
 from mesh.node.documents.history import History
 from tests.support.document_fuzz import deliver, edit, entry_of, rewrite
@@ -73,11 +73,35 @@ def test_incomplete_edits_are_not_decoded_again(monkeypatch):
     incomplete = replace(entry_of("faulty"), body=b"\0\2" + bytes(33))
     member = deliver(History("a"), incomplete)
     decoded = set()
-    decode = history.decode_part
-    monkeypatch.setattr(history, "decode_part", lambda entry: decoded.add(entry) or decode(entry))
+    decode = edit_index.decode_part
+    monkeypatch.setattr(edit_index, "decode_part", lambda entry: decoded.add(entry) or decode(entry))
     entry, _ = put(member, key=1)
     assert decoded == {entry}
     assert member.waiting() == [incomplete]
+
+
+def test_bit_sets_stay_small_after_late_containers_and_a_long_partition():
+    """Each change with a bit for every earlier one would take 600 MB at 100,000 changes."""
+    entries = []
+    for name in "ab":
+        author = History(name)
+        entries += [put(author, key=number)[0] for number in range(200)]
+        entries += [put(author, **{name: [1]})[0], put(author, key=None)[0]]
+    graph = deliver(History("c"), *entries).graph
+    bit_sets = {id(applied.concurrent): applied.concurrent for applied in graph.applied.values()}
+    assert sum(bits.bit_length() for bits in bit_sets.values()) < 5 * len(graph.applied)
+
+
+def test_batch_from_a_known_actor_is_applied_without_a_replay():
+    author = History("a")
+    first, *batch = (put(author, key=number)[0] for number in range(41))
+    member = deliver(History("b"), first)
+    automerge = member.automerge
+    member.receive(batch, {entry.id: True for entry in batch})
+    assert member.can_merge_quickly()
+    member.merge()
+    assert member.automerge is automerge
+    assert extract(automerge) == {"key": 40}
 
 
 def test_shared_change_keeps_its_bytes():
@@ -100,7 +124,7 @@ def test_old_version_is_edited_like_an_offline_members_copy():
     past = member.at([first.hash])
     assert extract(past.automerge) == {"key": 1}
     entry, change = put(past, other=3)
-    assert change.dependencies == [first.hash]
+    assert change.dependencies == (first.hash,)
     assert extract(past.automerge) == {"key": 1, "other": 3}
     assert extract(deliver(member, entry).automerge) == {"key": 1, "later": 2, "other": 3}
     assert extract(member.at([]).automerge) == {}
