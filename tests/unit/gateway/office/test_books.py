@@ -271,7 +271,7 @@ def test_refusals_about_traders_name_controls_and_have_buttons(event):
 
 
 def steps(page):
-    return re.findall(r'class="step-\w+">([^<]+)', page.html)
+    return re.findall(r'class="badge step-\w+">([^<]+)', page.html)
 
 
 @pytest.fixture
