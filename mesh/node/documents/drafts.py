@@ -13,7 +13,7 @@ from mesh.node.documents.columns import require
 from mesh.node.documents.diff import diff
 from mesh.node.documents.graph import DEPTH_MAX
 from mesh.node.documents.history import History
-from mesh.node.documents.values import Text, extract, operation_id, scalar_type
+from mesh.node.documents.values import Text, Whole, extract, operation_id, scalar_type
 
 _SHARED_RECORDS_MAX: Final = 100
 """A larger top-level assignment is an import. Each shared container is an actor, and slows down every later edit."""
@@ -79,13 +79,18 @@ class Transaction:
         self, parent: bytes, key: str | int, value: Any, *, insert: bool = False, share_records: bool = False
     ) -> None:
         """Store a value that `_copy` has checked."""
+        share = True
+        while isinstance(value, Whole):  # Whatever a private container contains is private too.
+            value, share = value.value, False
         match value:
             case Text():
-                TextDraft(self, self._create(parent, key, ObjType.Text, Action.MAKE_TEXT, insert=insert)).append(value)
+                handle = self._create(parent, key, ObjType.Text, Action.MAKE_TEXT, insert=insert, share=share)
+                TextDraft(self, handle).append(value)
             case list():
-                ListDraft(self, self._create(parent, key, ObjType.List, Action.MAKE_LIST, insert=insert)).extend(value)
+                handle = self._create(parent, key, ObjType.List, Action.MAKE_LIST, insert=insert, share=share)
+                ListDraft(self, handle).extend(value)
             case dict():
-                share = share_records or parent == ROOT or not _is_record(value)
+                share = share and (share_records or parent == ROOT or not _is_record(value))
                 handle = self._create(parent, key, ObjType.Map, Action.MAKE_MAP, insert=insert, share=share)
                 for name, item in value.items():
                     self.write(handle, name, item, share_records=share_records)
@@ -94,7 +99,7 @@ class Transaction:
                 store(parent, key, scalar_type(value), value)
 
     def _create(
-        self, parent: bytes, key: str | int, kind: ObjType, action: Action, *, insert: bool, share: bool = True
+        self, parent: bytes, key: str | int, kind: ObjType, action: Action, *, insert: bool, share: bool
     ) -> Any:
         if share and isinstance(key, str) and operation_id(parent) not in self._private:
             # Changes that were waiting for a shared container may delete it at once.
@@ -124,6 +129,8 @@ def _copy(value: Any, levels_left: int = DEPTH_MAX) -> Any:
     match value:
         case _Draft():
             return _copy(value.copy(), levels_left)
+        case Whole():
+            return Whole(_copy(value.value, levels_left))
         case Mapping():
             return {_check_key(key): _copy(item, levels_left - 1) for key, item in value.items()}
         case list() | tuple():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
 from automerge.core import ROOT, ObjType, ScalarType
@@ -30,6 +31,21 @@ class Text(str):
     """
 
     __slots__ = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Whole:
+    """Marks a list, dict or text as one value: ``root["position"] = Whole([47.1, 8.5])``.
+
+    If members assign to the key concurrently, one value wins, and `Document.conflicts` has the others. Without this
+    wrapper, containers under a new key merge, so that two positions would become four numbers. Reads return the plain
+    value, and later edits within it merge as usual.
+
+    Attributes:
+        value: Anything that a document can store.
+    """
+
+    value: object
 
 
 def scalar_type(value: object) -> ScalarType:
