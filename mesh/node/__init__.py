@@ -26,13 +26,17 @@ from mesh.node.status import Member, PeerStatus, Status
 if TYPE_CHECKING:
     from mesh.node.authority import Authority
     from mesh.node.documents.document import Document
-    from mesh.node.documents.values import Text
+    from mesh.node.documents.values import Text, Whole
+    from mesh.node.documents.versions import Edit, VersionError
     from mesh.node.joining import accept_approval, join, request_join
 else:
     _LAZY_MODULES = {
         "Authority": "authority",
         "Document": "documents.document",
+        "Edit": "documents.versions",
         "Text": "documents.values",
+        "VersionError": "documents.versions",
+        "Whole": "documents.values",
         "accept_approval": "joining",
         "join": "joining",
         "request_join": "joining",
@@ -53,6 +57,7 @@ __all__ = [
     "Authority",
     "Cursor",
     "Document",
+    "Edit",
     "Entry",
     "Event",
     "ExchangeResult",
@@ -68,6 +73,8 @@ __all__ = [
     "Revocation",
     "Status",
     "Text",
+    "VersionError",
+    "Whole",
     "accept_approval",
     "join",
     "open_node",

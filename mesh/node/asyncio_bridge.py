@@ -13,7 +13,7 @@ from typing import Generic, TypeVar, TypeVarTuple
 import outcome
 import trio
 
-from mesh.node.calls import Calls, Job, MakeCalls
+from mesh.node.calls import Calls, Job, Lock, MakeCalls
 
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
@@ -159,8 +159,16 @@ class _AsyncioCalls(Calls):
     async def checkpoint_if_cancelled(self) -> None:
         """Do nothing: asyncio cancels a task only while it is suspended."""
 
-    def create_lock(self) -> AbstractAsyncContextManager[None]:
+    def create_lock(self) -> Lock:
         return asyncio.Lock()
+
+    async def acquire_within(self, lock: Lock, seconds: float) -> bool:
+        try:
+            async with asyncio.timeout(seconds):
+                await lock.acquire()
+        except TimeoutError:
+            return False
+        return True
 
     def current_task(self) -> object:
         return asyncio.current_task()

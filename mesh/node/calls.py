@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import AbstractAsyncContextManager, contextmanager
+from contextlib import contextmanager
 from typing import Protocol, TypeAlias, TypeVar, TypeVarTuple
 
 import trio
@@ -22,6 +22,14 @@ class Job(Protocol):
     def cancel(self) -> bool:
         """End the job now if it has done nothing yet, and return True in that case."""
         ...
+
+
+class Lock(Protocol):
+    """What the locks of trio and asyncio have in common."""
+
+    async def acquire(self) -> object: ...
+
+    def release(self) -> None: ...
 
 
 async def complete(job: Job) -> None:
@@ -81,9 +89,15 @@ class Calls:
     async def checkpoint_if_cancelled(self) -> None:
         await trio.lowlevel.checkpoint_if_cancelled()
 
-    def create_lock(self) -> AbstractAsyncContextManager[None]:
+    def create_lock(self) -> Lock:
         """Return a lock for the application's tasks."""
         return trio.Lock()
+
+    async def acquire_within(self, lock: Lock, seconds: float) -> bool:
+        """Acquire a lock from :meth:`create_lock`, or return False after a timeout."""
+        with trio.move_on_after(seconds) as scope:
+            await lock.acquire()
+        return not scope.cancelled_caught
 
     def current_task(self) -> object:
         return trio.lowlevel.current_task()

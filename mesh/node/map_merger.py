@@ -52,15 +52,31 @@ class MapMerger:
     async def open(self, name: str, listener: Callable[[Contents], None]) -> None:
         """Pass a map's contents, and later its changed keys, to `listener` in the application's thread."""
         async with self._merging:
-            if self._started is None:
-                store = await self._open_store()
-                self._host.tasks.start_soon(self._follow, store)
-                self._started = store, Feed(self._host, store.cursor, ordered=False)
+            store = await self._start_once()
             if name not in self._listeners:
-                contents = await trio.to_thread.run_sync(self._started[0].load, name)
+                contents = await trio.to_thread.run_sync(store.load, name)
                 self._listeners[name] = listener
                 self._notify(name, partial(listener, contents))
         await self.catch_up()
+
+    async def start(self) -> MapStore:
+        """Merge the stored entries, and follow later ones, without opening a map."""
+        async with self._merging:
+            store = await self._start_once()
+        await self.catch_up()
+        return store
+
+    async def names(self) -> list[str]:
+        store = await self.start()
+        async with self._merging:
+            return await trio.to_thread.run_sync(store.names)
+
+    async def _start_once(self) -> MapStore:
+        if self._started is None:
+            store = await self._open_store()
+            self._host.tasks.start_soon(self._follow, store)
+            self._started = store, Feed(self._host, store.cursor, ordered=False)
+        return self._started[0]
 
     def _create_store(self) -> MapStore:
         return MapStore(self._host.identity.directory / MAPS_FILE)
@@ -157,8 +173,11 @@ class MapMerger:
     async def _save(self, store: MapStore) -> None:
         if self._unsaved:
             changed, self._unsaved = await trio.to_thread.run_sync(store.apply, self._unsaved), []
-            for name in changed.keys() & self._listeners:
-                self._notify(name, partial(self._listeners[name], changed[name]))
+            self._announce(changed)
+
+    def _announce(self, changed: dict[str, Contents]) -> None:
+        for name in changed.keys() & self._listeners:
+            self._notify(name, partial(self._listeners[name], changed[name]))
 
     def _notify(self, name: str, update: Callable[[], None]) -> None:
         self._host.calls.notify(update)

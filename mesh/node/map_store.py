@@ -137,6 +137,11 @@ class MapStore:
             self._discard()
             raise StoreDamaged(f"{self._path} was damaged. Nothing is lost: open the node again") from error
 
+    def names(self) -> list[str]:
+        """Return the sorted names of the maps that have a current write."""
+        with self._transaction():
+            return [name for (name,) in self._db.execute("SELECT DISTINCT map FROM write WHERE is_current ORDER BY 1")]
+
     def load(self, name: str) -> Contents:
         """Return a map without reading its history."""
         with self._transaction():

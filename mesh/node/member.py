@@ -25,8 +25,8 @@ from mesh.node.status import Status, read_status
 from mesh.node.syncing import wait_replicated, wait_synced
 
 if TYPE_CHECKING:
+    from mesh.node.documents.collection import DocumentCollection
     from mesh.node.documents.document import Document
-    from mesh.node.documents.merger import DocumentMerger
     from mesh.node.folder import Folders
 
 _Result = TypeVar("_Result")
@@ -43,8 +43,7 @@ class Node:
         self._host, self._port = host, port
         self._merger = MapMerger(host)
         self._maps: dict[str, Map] = {}
-        self._document_merger: DocumentMerger | None = None
-        self._documents: dict[str, Document] = {}
+        self._documents: DocumentCollection | None = None
         self._folders: Folders | None = None
         self._forwarding: set[str] = set()
         host.index.on_change = host.followers.unpark_all
@@ -145,14 +144,26 @@ class Node:
 
         It reflects all entries that this node has, and stays up to date while the node is open.
         """
-        from mesh.node.documents.document import Document  # noqa: PLC0415
-        from mesh.node.documents.merger import DocumentMerger  # noqa: PLC0415
-
         check_name(name, "a document's name")
-        self._document_merger = self._document_merger or DocumentMerger(self._host, partial(fetch_refused, self))
-        opened = self._documents.setdefault(name, Document(name, self._document_merger, self._host.calls))
-        await opened._open()  # noqa: SLF001
-        return opened
+        return await self._load_documents().open(name)
+
+    async def documents(self) -> list[str]:
+        """Return the sorted names of the documents with a trusted edit, also emptied ones, without opening them."""
+        return await self._load_documents().names()
+
+    def document_changes(self) -> AsyncIterator[str]:
+        """Iterate for ever over the names of the documents that change after this call, whether they are open or not.
+
+        A name that changes again before its turn comes once. It can also come although the contents are the same, or
+        for an earlier change. The iterator needs no closing, and a cancelled step loses no name.
+        """
+        return self._load_documents().changes()
+
+    def _load_documents(self) -> DocumentCollection:
+        from mesh.node.documents.collection import DocumentCollection  # noqa: PLC0415
+
+        self._documents = self._documents or DocumentCollection(self._host, partial(fetch_refused, self))
+        return self._documents
 
     async def forward(
         self,
@@ -288,14 +299,21 @@ async def run_and_merge(
 
     async def call() -> _Result:
         result = await function(*arguments)
-        for merger in filter(None, [node._merger, node._document_merger]):  # noqa: SLF001
-            await merger.catch_up()
+        await node._merger.catch_up()  # noqa: SLF001
+        if documents := node._documents:  # noqa: SLF001
+            await documents.merger.catch_up()
         return result
 
     result = await host_of(node).calls.run(call)
-    for document in list(node._documents.values()):  # noqa: SLF001
-        await document._catch_up()  # noqa: SLF001
+    if documents := node._documents:  # noqa: SLF001
+        await documents.catch_up()
     return result
+
+
+def save_snapshots(node: Node) -> None:
+    """Cache the open documents for their next opening, in the application's thread. This blocks."""
+    if documents := node._documents:  # noqa: SLF001
+        documents.save_snapshots()
 
 
 async def fetch_refused(node: Node, serial: int) -> None:

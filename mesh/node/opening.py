@@ -17,7 +17,7 @@ from mesh.node.directories import require_directory
 from mesh.node.host import IndexHost
 from mesh.node.index import CHECKPOINT_FORMAT
 from mesh.node.last_errors import LOGGER
-from mesh.node.member import Node
+from mesh.node.member import Node, save_snapshots
 from mesh.node.syncing import linger
 from mesh.shell.devices.entry_import import ENTRIES_SUFFIX, import_entries_file
 from mesh.shell.devices.host import open_host
@@ -68,7 +68,10 @@ async def open_node(
     open_on_trio = partial(_open_on_trio, require_directory(directory, "member"), settings)
     try:
         async with open_from_any_loop(open_on_trio) as node:
-            yield node
+            try:
+                yield node
+            finally:
+                save_snapshots(node)
     except BaseExceptionGroup as group:
         if group.split(KeyboardInterrupt)[1] is None:  # Ctrl-C strikes in whichever task is running.
             raise KeyboardInterrupt from None

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, ItemsView, Iterator, Mapping, MutableMapping, ValuesView
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from typing import Any, Final, NoReturn, TypeAlias
-from weakref import WeakSet
 
 import trio
 from automerge import core
@@ -14,13 +13,16 @@ from automerge.core import ROOT, ObjType
 
 from mesh.core.kinds import DOCUMENT_KIND
 from mesh.node.calls import Calls
+from mesh.node.documents import snapshot
 from mesh.node.documents.drafts import MapDraft, Transaction
 from mesh.node.documents.entries import encode_edit
 from mesh.node.documents.history import History
+from mesh.node.documents.locks import EditLock
 from mesh.node.documents.merger import DocumentMerger
+from mesh.node.documents.subscribers import Subscribers
 from mesh.node.documents.values import extract, find_conflicts
+from mesh.node.documents.versions import Edit, encode_version, resolve_version
 from mesh.node.events import Entry
-from mesh.node.maps import ChangedKeys
 
 _Update: TypeAlias = Callable[[History], None]
 _QUICK_BYTES_MAX: Final = 64 * 1024
@@ -38,21 +40,32 @@ class Document(Mapping[str, Any]):
 
     KIND: Final = DOCUMENT_KIND
 
-    def __init__(self, name: str, merger: DocumentMerger, calls: Calls) -> None:
+    def __init__(
+        self, name: str, merger: DocumentMerger, calls: Calls, on_change: Callable[[], None] = lambda: None
+    ) -> None:
         self._name = name
         self._merger = merger
         self._calls = calls
         self._history = History(merger.author)
-        self._lock = calls.create_lock()
-        self._editor: object = None
+        self._snapshot_path = snapshot.path_of(merger.directory, name)
+        self._is_open = False
+        self._stored: list[Entry] = []
+        """The entries that arrive before it is open. They are merged at once, so that a snapshot can replace that."""
+        self._stored_trust: dict[bytes, bool] = {}
+        self._lock = EditLock(name, calls)
+        self._spare_actors: dict[bytes, bytes] = {}
+        """The actors that have edited old versions, each with its last change. An edit that has seen that change can
+        continue as the actor, which matters because every further actor slows the document down."""
         self._transaction: Transaction | None = None
         self._updates: list[_Update] = []
         self._queued_bytes = 0
         self._merging: trio.Event | None = None
         """Exists while a worker thread prepares the next history. The current one is read-only until then."""
         self._reported = (False, False)
-        self._subscribers = WeakSet[ChangedKeys]()
-        self._changed: trio.Event | None = None
+        self._subscribers = Subscribers(calls)
+        self._on_change = on_change
+        self._is_intact = True
+        """False once Ctrl-C has interrupted a merge."""
 
     @property
     def _source(self) -> Any:
@@ -88,63 +101,114 @@ class Document(Mapping[str, Any]):
         """Return a snapshot of the values."""
         return dict(self).values()
 
+    @property
+    def version(self) -> str:
+        """The state that reads show now, as hexadecimal digits for a form field or an ETag.
+
+        Read it together with the values, with no `await` in between. It stays valid after a restart, and on every
+        member that has the same edits.
+        """
+        return encode_version(self._name, self._flush().get_heads())
+
     @asynccontextmanager
-    async def edit(self) -> AsyncIterator[MutableMapping[str, Any]]:
+    async def edit(self, *, at: str | None = None) -> AsyncIterator[MutableMapping[str, Any]]:
         """Edit the document in a transaction: ``async with document.edit() as root``.
 
-        Other edits, local or remote, wait for the block. When it ends, the edit is stored as by `Node.append`, whose
-        errors it can raise. If that fails, or the block raises an exception, the whole edit is undone.
+        Other edits on this node wait for the block. When it ends, the edit is stored as by `Node.append`, whose errors
+        it can raise. If that fails, or the block raises an exception, the whole edit is undone.
 
-        Dicts, lists and texts that members create under the same new key merge. The exception is a record (a dict that
-        directly contains a scalar) assigned below the top level, or in an assignment of over 100 records: one wins, and
-        :meth:`conflicts` has the others.
+        Dicts, lists and texts that members create under the same new key merge. The exceptions are a value in `Whole`,
+        and a record (a dict that directly contains a scalar) assigned below the top level, or in an assignment of over
+        100 records: one wins, and :meth:`conflicts` has the others.
+
+        Args:
+            at: The :attr:`version` that a person saw. The block edits that state, and the result merges with all later
+                edits, like that of a member who was offline. If there are any, reads of the document show this edit
+                only once it is stored. The default is the current state.
 
         Yields:
             The document as a mutable dict, whose dicts, lists and texts are edited in place. Assigning copies a value.
             Deleting, replacing or reinserting a value or list item leaves concurrent edits to it in :meth:`conflicts`.
 
         Raises:
-            TypeError: A value is not a dict with str keys, list, `Text`, str, bytes, int, float, bool or None.
+            TypeError: A value is not a dict with str keys, list, `Text`, `Whole`, str, bytes, int, float, bool or None.
             ValueError: The edit exceeds 4 MiB or two million operations, or nests values more than 64 levels deep.
-            RuntimeError: This task is already editing the document.
+            VersionError: `at` is malformed, unknown on this node, or revoked.
+            RuntimeError: The edit would deadlock, because it is nested in an edit for which it has to wait.
         """
-        if self._editor is self._calls.current_task():
-            raise RuntimeError(f"this task is already editing {self._name!r}; use the root of that edit")
-        async with self._lock:
+        async with self._lock.hold():
             self._calls.require_open()
             while self._merging is not None:
                 await self._catch_up()
-            try:
-                with self._transact() as transaction:
-                    yield MapDraft(transaction, ROOT)
-                if changes := self._history.pending:
-                    bodies = encode_edit(self._name, changes)
-                    self._merge()
-                    await self._catch_up()
-                    self._history.check_pending()
-                    await self._calls.run(self._merger.append, bodies, changes)
-            finally:
-                self._updates.append(History.end_edit)
-                self._merge()
-                with suppress(trio.ClosedResourceError):
-                    await self._catch_up(shield=True)
+            editing = self._edit_current() if at is None or at == self.version else self._edit_version(at)
+            async with editing as transaction:
+                yield MapDraft(transaction, ROOT)
 
-    @contextmanager
-    def _transact(self) -> Iterator[Transaction]:
-        self._editor = self._calls.current_task()
-        transaction = self._transaction = Transaction(self._history)
+    @asynccontextmanager
+    async def _edit_current(self) -> AsyncIterator[Transaction]:
         try:
+            with closing(Transaction(self._history)) as transaction:
+                self._transaction = transaction
+                try:
+                    yield transaction
+                    transaction.commit()
+                finally:
+                    self._transaction = None
+            if changes := self._history.pending:
+                bodies = encode_edit(self._name, changes)
+                self._merge()
+                await self._catch_up()
+                self._history.check_pending()
+                await self._calls.run(self._merger.append, bodies, changes)
+        finally:
+            self._updates.append(History.end_edit)
+            self._merge()
+            with suppress(trio.ClosedResourceError):
+                await self._catch_up(shield=True)
+
+    @asynccontextmanager
+    async def _edit_version(self, version: str) -> AsyncIterator[Transaction]:
+        """Edit a separate history. This document then receives the entries as it would another member's."""
+        past = await self._replay(resolve_version(self._name, version, self._history))
+        for actor, last_change in self._spare_actors.items():
+            if last_change in past.graph.applied:
+                past.automerge.set_actor(actor)
+                break
+        with closing(Transaction(past)) as transaction:
             yield transaction
             transaction.commit()
+        if not past.pending:
+            return
+        bodies = encode_edit(self._name, past.pending)
+        await self._calls.run(trio.to_thread.run_sync, past.merge)
+        past.check_pending()
+        await self._catch_up()
+        resolve_version(self._name, version, self._history)  # A revocation may have arrived meanwhile.
+        # Recorded first, because a cancelled call may still have stored the edit.
+        self._spare_actors.update((change.actor, change.hash) for change in past.pending if not change.is_shared)
+        try:
+            await self._calls.run(self._merger.append, bodies, past.pending)
         finally:
-            self._editor = self._transaction = None
-            transaction.close()
+            with suppress(trio.ClosedResourceError):
+                await self._catch_up(shield=True)
+
+    async def _replay(self, heads: list[bytes]) -> History:
+        return await self._calls.run(trio.to_thread.run_sync, self._history.at, heads)
 
     def changes(self) -> AsyncIterator[str]:
         """Iterate for ever over the top-level keys under which something changes, like `Map.changes`."""
-        changes = ChangedKeys(self._calls, self._wait_for_change)
-        self._subscribers.add(changes)
-        return changes
+        return self._subscribers.add(self._subscribers.wait)
+
+    def history(self) -> list[Edit]:
+        """Return the stored edits that the document consists of, oldest first, including those :meth:`to_review`.
+
+        No edit comes before one that it builds on, and members with the same edits list them in the same order.
+        """
+        version_of = partial(encode_version, self._name)
+        return [
+            Edit(entry.author, entry.time_ms, version_of(before), version_of(after), entry)
+            for entry, before, after in self._history.edits()
+        ]
 
     def conflicts(self) -> dict[tuple[str | int | None, ...], list[Any]]:
         """Return the values that a concurrent assignment or deletion has hidden, by the path of their key.
@@ -166,16 +230,22 @@ class Document(Mapping[str, Any]):
         """Return the trusted edits with a malformed or unsupported change, which every node ignores."""
         return self._history.rejected()
 
-    async def as_of(self, entry: Entry) -> dict[str, Any]:
-        """Return what an edit and its dependencies add up to, for example to recover one that is :meth:`waiting`.
+    async def as_of(self, entry: Entry | str) -> dict[str, Any]:
+        """Return the contents at a version, or what an edit and its dependencies add up to.
+
+        Args:
+            entry: A :attr:`version`, such as those in :meth:`history`, or the last entry of an edit. That edit may be
+                :meth:`waiting`, in order to recover its values.
 
         Raises:
+            VersionError: The version is malformed, unknown on this node, or revoked.
             ValueError: The edit, or one that it depends on, is missing or malformed.
         """
-        self._flush()
-        history = self._history.fork()
-        await self._calls.run(trio.to_thread.run_sync, history.rewind, entry)
-        return dict(extract(history.automerge, ObjType.Map, ROOT))
+        if isinstance(entry, Entry):
+            heads = self._history.hashes_of(entry)
+        else:
+            heads = resolve_version(self._name, entry, self._history)
+        return dict(extract((await self._replay(heads)).automerge, ObjType.Map, ROOT))
 
     def save(self) -> bytes:
         """Export the document and its history in Automerge's format, which its other implementations can load."""
@@ -188,7 +258,17 @@ class Document(Mapping[str, Any]):
 
     async def _open(self) -> None:
         await self._calls.run(self._merger.open_document, self._name, self._receive)
+        if not self._is_open:  # Only now are all revocations known, against which the snapshot must be checked.
+            if self._stored:
+                trusted = {entry_id for entry_id, is_trusted in self._stored_trust.items() if is_trusted}
+                author = self._merger.author
+                self._prepare_in_thread(partial(snapshot.restore, self._snapshot_path, author, self._stored, trusted))
+            self._is_open, self._stored, self._stored_trust = True, [], {}
         await self._catch_up()
+
+    def _save_snapshot(self) -> None:
+        if self._is_open and self._is_intact and self._transaction is None and self._merging is None:
+            snapshot.save(self._snapshot_path, self._history)
 
     async def _catch_up(self, *, shield: bool = False) -> None:
         """Wait for the merge in progress, and then for that of the updates which were queued behind it."""
@@ -197,6 +277,10 @@ class Document(Mapping[str, Any]):
                 await self._calls.run(_wait, self._merging, shield)
 
     def _receive(self, entries: list[Entry], trust: dict[bytes, bool]) -> None:
+        if not self._is_open:
+            self._stored += entries
+            self._stored_trust |= trust
+            return
         self._updates.append(lambda history: history.receive(entries, trust))
         self._queued_bytes += sum(len(entry.body) for entry in entries)
         self._merge()
@@ -205,6 +289,13 @@ class Document(Mapping[str, Any]):
         """Apply the queued updates. Long work goes to a thread, because links time out if the event loop stalls."""
         if self._transaction or self._merging is not None:
             return
+        try:
+            self._merge_queued()
+        except BaseException:
+            self._is_intact = False
+            raise
+
+    def _merge_queued(self) -> None:
         updates = self._updates
         self._updates = []
         while updates and self._queued_bytes <= _QUICK_BYTES_MAX:
@@ -212,19 +303,21 @@ class Document(Mapping[str, Any]):
         self._queued_bytes = 0
         if updates or not self._history.can_merge_quickly():
             with suppress(trio.ClosedResourceError):  # A closed node has no links.
-                merged = trio.Event()
-                self._calls.run_sync(self._merger.start_task, partial(self._merge_in_thread, updates, merged))
-                self._merging = merged
+                self._prepare_in_thread(partial(_merge_copy, updates, self._history))
                 return
         _apply(updates, self._history)
         self._publish()
 
+    def _prepare_in_thread(self, prepare: Callable[[], History]) -> None:
+        merged = trio.Event()
+        self._calls.run_sync(self._merger.start_task, partial(self._run_preparation, prepare, merged))
+        self._merging = merged
+
     @trio.lowlevel.enable_ki_protection
-    async def _merge_in_thread(self, updates: list[_Update], merged: trio.Event) -> None:
+    async def _run_preparation(self, prepare: Callable[[], History], merged: trio.Event) -> None:
         try:
             with trio.CancelScope(shield=True):
-                history = await trio.to_thread.run_sync(self._history.fork)
-                await trio.to_thread.run_sync(_apply, updates, history)
+                history = await trio.to_thread.run_sync(prepare)
             self._calls.notify(partial(self._adopt, history))
         finally:
             merged.set()
@@ -242,19 +335,16 @@ class Document(Mapping[str, Any]):
                 self._calls.run_sync(self._merger.report, self._name, *state)
         if self._history.pending:  # Subscribers hear of an edit once it has ended.
             return
-        keys = dict.fromkeys(sorted(self._history.changed_keys))
-        self._history.changed_keys.clear()
-        for subscriber in self._subscribers:
-            subscriber.pending.update(keys)
-        if keys and self._changed is not None:
-            with suppress(trio.ClosedResourceError):
-                self._calls.run_sync(self._changed.set)
-            self._changed = None
+        if self._history.changed_keys:
+            self._subscribers.publish(self._history.changed_keys)
+            self._history.changed_keys.clear()
+            self._on_change()
 
-    async def _wait_for_change(self) -> None:
-        if self._changed is None:
-            self._changed = trio.Event()
-        await self._calls.run(self._changed.wait)
+
+def _merge_copy(updates: list[_Update], history: History) -> History:
+    forked = history.fork()
+    _apply(updates, forked)
+    return forked
 
 
 def _apply(updates: list[_Update], history: History) -> None:

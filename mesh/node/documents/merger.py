@@ -63,8 +63,13 @@ def _deliver(listener: Listener, contents: Contents) -> None:
 class DocumentMerger(MapMerger):
     """Also follows the untrusted entries, because trusted changes may depend on them."""
 
-    def __init__(self, host: IndexHost, fetch_refused: Callable[[int], Awaitable[None]]) -> None:
+    def __init__(
+        self, host: IndexHost, fetch_refused: Callable[[int], Awaitable[None]], on_change: Callable[[list[str]], None]
+    ) -> None:
+        """`on_change` gets the names of the documents whose entries change, before their listeners get the entries."""
         super().__init__(host)
+        self.directory = host.identity.directory
+        self._on_change = on_change
         self._fetch_refused = fetch_refused
         self._durable_changes: set[bytes] = set()
         self._lacks_dependencies: dict[str, bool] = {}
@@ -76,7 +81,7 @@ class DocumentMerger(MapMerger):
         self._reading_untrusted = trio.Lock()
 
     def _create_store(self) -> MapStore:
-        return MapStore(self._host.identity.directory / "documents.db", _to_write)
+        return MapStore(self.directory / "documents.db", _to_write)
 
     async def open_document(self, name: str, listener: Listener) -> None:
         if name not in self._documents:
@@ -145,6 +150,11 @@ class DocumentMerger(MapMerger):
         with suppress(trio.ClosedResourceError), self._host.calls.track():
             await self._fetch_refused(serial)
 
+    def _announce(self, changed: dict[str, Contents]) -> None:
+        if changed:
+            self._host.calls.notify(partial(self._on_change, list(changed)))
+        super()._announce(changed)
+
     def _is_up_to_date(self) -> bool:
         return super()._is_up_to_date() and self._untrusted_version == self._index_version
 
@@ -152,5 +162,6 @@ class DocumentMerger(MapMerger):
         for name, group in groupby(entries, _document_of):
             if name is not None and (unseen := set(group) - self._untrusted[name]):
                 self._untrusted[name] |= unseen
+                self._host.calls.notify(partial(self._on_change, [name]))  # A trusted edit may be waiting for them.
                 if name in self._documents:
                     self._host.calls.notify(partial(self._documents[name], list(unseen), {}))

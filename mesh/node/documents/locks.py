@@ -1,0 +1,96 @@
+"""The lock that serialises a document's edits. It raises an error where nested edits would deadlock.
+
+A task that waits for a lock delays the edits that it has open. If the lock's holder waits for one of those, directly or
+through others, that is a cycle, and the task that would close it is refused.
+
+A task also inherits the open edits of the task that started it, which may be awaiting it, as with `gather` or a
+nursery. It may equally have left it running in the background. So a cycle through an inherited edit is refused only
+once it has lasted for `INHERITED_CYCLE_S`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import Final
+
+from mesh.node.calls import Calls
+
+INHERITED_CYCLE_S: Final = 10.0
+
+
+@dataclass(slots=True, eq=False)
+class _OpenEdit:
+    lock: EditLock
+    task: object
+    waits: dict[object, EditLock] = field(default_factory=dict)
+    """The locks that its task, and the tasks that have inherited it, are waiting for, by task."""
+
+
+_OPEN_EDITS: Final = ContextVar[tuple[_OpenEdit, ...]]("open_edits", default=())
+"""It is never reset, because tasks keep copies. An edit has ended once its lock has another holder, or none."""
+
+
+class EditLock:
+    """Use it in the application's thread."""
+
+    def __init__(self, name: str, calls: Calls) -> None:
+        self.name = name
+        self.holder: _OpenEdit | None = None
+        self._calls = calls
+        self._lock = calls.create_lock()
+
+    @asynccontextmanager
+    async def hold(self) -> AsyncIterator[None]:
+        """Wait for the lock and keep it during the block, or raise RuntimeError if that wait would never end."""
+        task = self._calls.current_task()
+        enclosing = [edit for edit in _OPEN_EDITS.get() if edit.lock.holder is edit]
+        for edit in enclosing:
+            edit.waits[task] = self
+        try:
+            await self._acquire(task)
+        finally:
+            for edit in enclosing:
+                del edit.waits[task]
+        try:
+            self.holder = _OpenEdit(self, task)
+            _OPEN_EDITS.set((*enclosing, self.holder))
+            yield
+        finally:
+            self.holder = None
+            self._lock.release()
+
+    async def _acquire(self, task: object) -> None:
+        if blocked := self._find_cycle(task, with_inherited=False):
+            if blocked.lock is self:
+                raise RuntimeError(f"this task is already editing {self.name!r}; use the root of that edit")
+            raise RuntimeError(
+                f"deadlock: this task is already editing {blocked.lock.name!r}, and the open edit of {self.name!r} is "
+                "waiting for that; edit one document after the other, or always nest them in the same order"
+            )
+        while blocked := self._find_cycle(task, with_inherited=True):
+            if await self._calls.acquire_within(self._lock, INHERITED_CYCLE_S):
+                return
+            if self._find_cycle(task, with_inherited=True) is blocked:
+                raise RuntimeError(
+                    f"deadlock: this task, or one that started it, is already editing {blocked.lock.name!r}, and that "
+                    f"has blocked this edit of {self.name!r} for {INHERITED_CYCLE_S:g} s; end that edit first"
+                )
+        await self._lock.acquire()
+
+    def _find_cycle(self, task: object, *, with_inherited: bool) -> _OpenEdit | None:
+        """Return an edit that waits for `task`, and that must end before this lock is released."""
+        locks = [self]
+        for lock in locks:
+            if (edit := lock.holder) is None:
+                continue
+            for waiter, wanted in edit.waits.items():
+                if waiter is not edit.task and not with_inherited:
+                    continue
+                if waiter is task:
+                    return edit
+                if wanted not in locks:
+                    locks.append(wanted)
+        return None

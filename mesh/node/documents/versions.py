@@ -1,0 +1,88 @@
+"""Names the states of a document. No I/O.
+
+A version is a checksum followed by the sorted hashes of a state's newest changes, its heads, in hexadecimal. The
+checksum covers the document's name too, so that a truncated version, or another document's, never names a wrong state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from hashlib import sha256
+from typing import Final, Literal, TypeAlias
+
+from mesh.node.documents.changes import HASH_BYTES
+from mesh.node.documents.history import ChangeStatus, History
+from mesh.node.events import Entry
+
+_Reason: TypeAlias = Literal["malformed", "unknown", "revoked"]
+_CHECKSUM_BYTES: Final = 4
+_MESSAGES: Final = {
+    "malformed": "this is not a version of the document {!r}; pass its `version` unchanged",
+    "unknown": (
+        "this node does not have that version of the document {!r}: its edits have not arrived, or were undone, "
+        "rejected or revoked; sync and try again, or start from the current version"
+    ),
+    "revoked": "that version of the document {!r} has edits that were revoked; start from the current version",
+}
+
+
+class VersionError(ValueError):
+    """A document's version cannot be used. Nothing was changed.
+
+    Attributes:
+        reason: ``"malformed"`` if the text is not a version of this document, ``"revoked"`` if it has edits that are no
+            longer trusted, and ``"unknown"`` if this node lacks some of its edits, which a sync may bring.
+    """
+
+    def __init__(self, reason: _Reason, document: str) -> None:
+        super().__init__(reason, document)
+        self.reason: _Reason = reason
+
+    def __str__(self) -> str:
+        return _MESSAGES[self.reason].format(self.args[1])
+
+
+@dataclass(frozen=True, slots=True)
+class Edit:
+    """One edit in `Document.history`.
+
+    Attributes:
+        author: The name of the member that made it.
+        time_ms: The author's clock, in Unix milliseconds. Nothing checks it.
+        before: The version on which it builds. That is what its author saw, unless the edit only created empty
+            containers: such an edit depends on nothing but the creation of their parents.
+        after: That version with this edit, and without any concurrent one.
+        entry: Its last entry, as `Document.to_review` lists it.
+    """
+
+    author: str
+    time_ms: int
+    before: str
+    after: str
+    entry: Entry
+
+
+def encode_version(document: str, heads: Iterable[bytes]) -> str:
+    joined = b"".join(sorted(set(heads)))
+    checksum = sha256(sha256(document.encode()).digest() + joined).digest()[:_CHECKSUM_BYTES]
+    return (checksum + joined).hex()
+
+
+def resolve_version(document: str, version: object, history: History) -> list[bytes]:
+    """Return the sorted heads of a version, or raise VersionError unless `history` has applied them all."""
+    if not isinstance(version, str):
+        raise TypeError(f"a version must be a str, not {type(version).__name__}")
+    try:
+        joined = bytes.fromhex(version)[_CHECKSUM_BYTES:]
+    except ValueError:
+        raise VersionError("malformed", document) from None
+    heads = [joined[start : start + HASH_BYTES] for start in range(0, len(joined), HASH_BYTES)]
+    if encode_version(document, heads) != version:
+        raise VersionError("malformed", document)
+    statuses = set(map(history.status_of, heads))
+    if ChangeStatus.REVOKED in statuses:  # An edit that depended on those changes would bring them back everywhere.
+        raise VersionError("revoked", document)
+    if statuses - {ChangeStatus.APPLIED}:
+        raise VersionError("unknown", document)
+    return heads
