@@ -15,7 +15,8 @@ from random import Random
 import pytest
 
 from mesh.errors import LocalError
-from mesh.node import Entry, Text, accept_approval, folder, forwarding, request_join
+from mesh.node import Entry, Text, VersionError, accept_approval, folder, forwarding, request_join
+from mesh.node.documents import snapshot
 from tests.support.deadline import DEADLINE_S
 from tests.support.library import HOST
 from tests.support.library_mesh import Mesh
@@ -23,8 +24,8 @@ from tests.support.tiers import seed_sweep
 
 HONEST, STOLEN, FORWARDER, KEYS = "ab", "c", "a", "xy"
 VISITOR = "d"  # It joins, and later retires.
-STEPS, RECEIVER_EVENTS_MAX, REFUSALS_MAX = 45, 3, 20
-DERIVED_FILES = ("maps.db*", "documents.db*", "forward-*")
+STEPS, RECEIVER_EVENTS_MAX, REFUSALS_MAX = 55, 3, 20
+DERIVED_FILES = ("maps.db*", "documents.db*", snapshot.DIRECTORY, "forward-*")
 RENAMINGS = ("{directory}/{name}", "{directory} (1)/{name}", "old/{directory}/Copy of {name}")
 
 
@@ -47,6 +48,14 @@ class Edit:
     seen: set
     finished: int | None
     entries: set = field(default_factory=set)
+
+
+@dataclass
+class Form:
+    """A version of the document that somebody saw, with its contents."""
+
+    version: str
+    contents: dict
 
 
 def numbers_in(document):
@@ -99,7 +108,7 @@ class World:
     def __init__(self, directory, random):
         self.mesh, self.directory, self.random, self.model = Mesh(directory), directory, random, Model()
         self.stacks = {name: AsyncExitStack() for name in HONEST + STOLEN + VISITOR}
-        self.documents = {}
+        self.documents, self.forms, self.old_caches = {}, [], []
         self.nodes, self.maps, self.backups, self.received, self.numbers = {}, {}, {}, set(), count()
 
     async def open(self, name):
@@ -137,16 +146,18 @@ class World:
             self.model.writes[entry] = calls.pop(json.loads(entry.body)["value"])
         assert not calls, "an acknowledged write is in no log"
 
-    async def edit(self, name=None):
-        """Make one edit, which overlaps one that is abandoned."""
+    async def edit(self, name=None, form=None):
+        """Make one edit, which overlaps one that is abandoned. With a form, both start from its version."""
         name = name or self.random.choice([*self.nodes, STOLEN])
         document = self.documents[name]
         number = next(self.numbers)
-        edit = Edit(set(numbers_in(document)), self.random.choice([None, *sorted(document.get("tasks", []))]))
+        at, seen = (form.version, form.contents) if form else (None, dict(document))
+        edit = Edit(set(numbers_in(seen)), self.random.choice([None, *sorted(seen.get("tasks", []))]))
         day = self.random.choice(KEYS)
 
         async def commit():
-            async with document.edit() as root:
+            async with document.edit(at=at) as root:
+                assert root == seen
                 root.setdefault("days", {}).setdefault(day, []).append(number)
                 await asyncio.sleep(0)
                 root.setdefault("text", Text()).insert(0, f"{number} ")
@@ -156,7 +167,7 @@ class World:
 
         async def abandon():
             with suppress(InterruptedError):
-                async with document.edit() as root:
+                async with document.edit(at=at) as root:
                     root.setdefault("days", {}).setdefault(day, []).append(-1)
                     raise InterruptedError
 
@@ -164,10 +175,29 @@ class World:
             with pytest.raises(LocalError, match="retired"):
                 await commit()
             return
+        self.show_form(document)
         await asyncio.gather(*self.random.sample([commit(), abandon()], k=2))
         edit.entries.update(await self.record_new_entries(name))
         assert edit.entries, "an acknowledged edit is in no log"
         self.model.edits[number] = edit
+        self.show_form(document)
+
+    def show_form(self, document):
+        if not document.waiting():  # Otherwise it can have a part of an edit, which the model does not know.
+            self.forms.append(Form(document.version, dict(document)))
+
+    async def edit_old_version(self):
+        """Save a form that any member has shown, which succeeds exactly if this one shows all of its edits."""
+        if not self.forms:
+            await self.edit(FORWARDER)
+        name, form = self.random.choice(list(self.nodes)), self.random.choice(self.forms[-8:])
+        if set(numbers_in(form.contents)) <= set(numbers_in(self.documents[name])):
+            await self.edit(name, form)
+            return
+        with pytest.raises(VersionError) as refusal:
+            async with self.documents[name].edit(at=form.version):
+                pytest.fail("a missing or revoked version was edited")
+        assert refusal.value.reason == "unknown" or self.model.members[name].revocation
 
     async def carry(self, source=None, target=None, share=0.6):
         """Copy a share of the files with entries, some under other names. Revocations always arrive."""
@@ -217,7 +247,7 @@ class World:
         shutil.copytree(backup, live)
         for pattern in DERIVED_FILES:
             for path in lost.glob(pattern):
-                shutil.copy(path, live)
+                (shutil.copytree if path.is_dir() else shutil.copy)(path, live / path.name)
         shutil.rmtree(self.directory / f"from-{name}", ignore_errors=True)
         self.model.members[name] = deepcopy(knowledge)
         await self.open(name)
@@ -260,12 +290,35 @@ class World:
             self.model.members[VISITOR] = Knowledge(revocation=len(self.model.cutoffs) - 1)
             await self.back_up(VISITOR)
 
-    async def restart(self):
+    async def restart(self, alter_cache=lambda path: None):
         name = self.random.choice(list(self.nodes))
-        before = dict(self.documents[name])
+        before = self.documents[name]
         await self.stacks[name].aclose()
+        if (cache := snapshot.path_of(self.directory / name, "notes")).exists():
+            self.old_caches.append(cache.read_bytes())
+            alter_cache(cache)
+        else:
+            assert not before, "closing saved no cache"
         await self.open(name)
-        assert dict(self.documents[name]) == before
+        after = self.documents[name]
+        assert (dict(after), after.version, after.history()) == (dict(before), before.version, before.history())
+
+    async def restart_with_bad_cache(self):
+        def lose(path):
+            shutil.rmtree(path.parent)
+
+        def truncate(path):
+            path.write_bytes(path.read_bytes()[: self.random.randrange(path.stat().st_size)])
+
+        def flip_a_bit(path):
+            data = bytearray(path.read_bytes())
+            data[self.random.randrange(len(data))] ^= 1
+            path.write_bytes(data)
+
+        def use_an_old_or_foreign_one(path):
+            path.write_bytes(self.random.choice(self.old_caches))
+
+        await self.restart(self.random.choice([lose, truncate, flip_a_bit, use_an_old_or_foreign_one]))
 
     async def forward(self):
         refusals = 0
@@ -311,6 +364,8 @@ class World:
         assert sorted(document.get("tasks", [])) == sorted(shown - {edits[number].finished for number in shown})
         assert len(document.to_review()) == len(shown - trusted)
         assert len(document.waiting()) == len(trusted - shown)
+        listed = {edit.entry for edit in document.history()}
+        assert all(edits[number].entries <= listed for number in shown)
         assert not document.rejected() and not document.conflicts()
 
     async def converge(self):
@@ -341,6 +396,8 @@ class World:
         weights = {
             self.write: 10,
             self.edit: 10,
+            self.edit_old_version: 6,
+            self.restart_with_bad_cache: 4,
             self.carry: 14,
             self.join_or_retire: 2,
             self.accept: 2,
@@ -367,6 +424,7 @@ class World:
 @pytest.mark.parametrize("seed", seed_sweep(range(200), quick=0, in_ci=4))
 def test_maps_gaps_and_the_receiver_match_the_model(seed, tmp_path, monkeypatch):
     monkeypatch.setattr(folder, "_SMALL_FILE_BYTES", 0)  # Each export adds a file, which a copy can omit.
+    monkeypatch.setattr(snapshot, "_UNCACHED_CHANGES_MAX", 0)
     monkeypatch.setattr(forwarding, "_RETRY_S", 0)
 
     async def play():

@@ -8,8 +8,10 @@ import sys
 
 import pytest
 
-from mesh.node import Text
+from mesh.node import Text, Whole
+from mesh.node.documents import snapshot
 from tests.support.deadline import DEADLINE_S
+from tests.support.documents import add_line, exchange, notes, put
 from tests.support.library import HOST, run_script, save_programs
 from tests.support.library_mesh import Mesh, carry
 from tests.support.paths import TREE
@@ -41,6 +43,22 @@ async def main():
         await edit(node, create)
         await edit(node, lambda transaction: transaction.splice_text(transaction.get(ROOT, "text")[1], 4, 496, "!"))
         await node.exchange("second stick")
+
+trio.run(main)
+"""
+MEMBER_WITH_DOCUMENTS = """
+import sys, trio
+from mesh.node import Document, open_node
+
+async def main():
+    assert not hasattr(Document, "version")
+    async with open_node(sys.argv[1], host="127.0.0.1") as node:
+        await node.exchange("stick")
+        notes = await node.document("notes")
+        async with notes.edit() as root:
+            root["body"] += sys.argv[2]
+        await node.exchange("stick")
+        print((dict(notes), notes.conflicts(), notes.waiting() + notes.rejected()))
 
 trio.run(main)
 """
@@ -84,6 +102,44 @@ async def test_release_relays_documents_and_its_recipe_stays_readable(tmp_path):
         assert await c.document("document.py") == {"lines": ["old", "new"], "text": "rain!"}
 
 
+async def test_release_with_documents_reaches_the_same_ones(tmp_path):
+    release = unpack("f3c1a74c", tmp_path / "release")
+    mesh = Mesh(tmp_path, "ab")
+
+    def append_with_release(member, line):
+        command = sys.executable, "-c", MEMBER_WITH_DOCUMENTS, member, line
+        return ast.literal_eval(run(*command, cwd=tmp_path, env=os.environ | {"PYTHONPATH": str(release)}, text=True))
+
+    async with mesh.open("a") as a:
+        await put(a, body=Text("The gate is open.\n"))
+        version = (await notes(a)).version
+        await exchange(mesh, a)
+        append_with_release("b", "A bull is in field 3.\n")
+        await exchange(mesh, a)
+        for position in ([47.1, 8.5], [47.2, 8.6]):
+            async with (await notes(a)).edit(at=version) as root:
+                root["position"] = Whole(position)
+                root.setdefault("visits", []).append(position[0])
+        async with (await notes(a)).edit(at=version) as root:
+            root["body"] = "The gate is shut.\n"
+        async with (await notes(a)).edit() as root:
+            for day in range(snapshot._UNCACHED_CHANGES_MAX):
+                root[f"day {day}"] = []
+        await exchange(mesh, a)
+    assert snapshot.path_of(tmp_path / "a", "notes").exists()
+    append_with_release("a", "Downgraded.\n")  # The release leaves the cache behind the logs.
+    async with mesh.open("a") as a:
+        await add_line(a, "Upgraded again.")
+        await exchange(mesh, a)
+        released = append_with_release("b", "Goodbye.\n")
+        await exchange(mesh, a)
+        document = await notes(a)
+        assert released == (dict(document), document.conflicts(), [])
+        assert document["body"] == "The gate is shut.\nA bull is in field 3.\nDowngraded.\nGoodbye.\n"
+        assert sorted(document["visits"]) == [47.1, 47.2]
+        assert list(document.conflicts()) == [("position",)]
+
+
 def test_manuals_notes_merge_on_two_machines(tmp_path, stack):
     def start(machine, *arguments):
         (tmp_path / machine).mkdir(exist_ok=True)
@@ -109,6 +165,8 @@ def test_manuals_notes_merge_on_two_machines(tmp_path, stack):
     finish(hut)
     office = start("office")
     office.type("rain")
-    office.expect("{'today': ['rain']}")
+    office.expect("{'last': ['office', 'rain'], 'today': ['rain']}")
     for script in (office, start("hut")):
-        assert ["rain", "snow"] in (sorted(ast.literal_eval(line)["today"]) for line in script.process.stdout)
+        shown = map(ast.literal_eval, script.process.stdout)
+        merged = next(notes for notes in shown if sorted(notes["today"]) == ["rain", "snow"])
+        assert merged["last"] in (["office", "rain"], ["hut", "snow"])

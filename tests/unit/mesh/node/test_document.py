@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from mesh.errors import LocalError
-from mesh.node import Document, Text, feed
+from mesh.node import Document, Text, Whole, feed
 from mesh.node.documents.changes import decode_change
 from mesh.node.documents.entries import encode_edit, new_actor
 from mesh.node.documents.graph import ChangeGraph
@@ -18,39 +18,10 @@ from mesh.node.documents.history import History
 from mesh.node.member import host_of
 from tests.support.deadline import DEADLINE_S
 from tests.support.document_fuzz import edit, rewrite
+from tests.support.documents import add_line, merge, mesh, notes, put, under_both_loops
 from tests.support.library_mesh import Mesh, carry
 
-
-@pytest.fixture
-def mesh(tmp_path):
-    return Mesh(tmp_path)
-
-
-async def notes(node):
-    return await node.document("notes")
-
-
-async def put(node, **values):
-    async with (await notes(node)).edit() as root:
-        root.update(values)
-
-
-async def add_line(node, line):
-    async with (await notes(node)).edit() as root:
-        root.setdefault("days", {}).setdefault("monday", []).append(line)
-
-
-async def merge(*nodes):
-    """Return the document, once all nodes have all entries and agree on it."""
-    hub, *others = nodes
-    for node in others:
-        await carry(node, hub)
-    merged = await notes(hub)
-    for node in others:
-        await carry(hub, node)
-        assert await notes(node) == merged
-        assert (await notes(node)).conflicts() == merged.conflicts()
-    return merged
+__all__ = ["mesh"]
 
 
 async def test_values_survive_a_restart_and_the_loss_of_the_cache(mesh):
@@ -377,7 +348,7 @@ async def test_dependencies_beyond_the_untrusted_budget_are_fetched(mesh, is_lin
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("run", [trio.run, lambda main: asyncio.run(main())], ids=["trio", "asyncio"])
+@under_both_loops
 def test_long_merges_stay_off_the_event_loop(mesh, monkeypatch, run):
     paste = "x" * 21_000
     threads = []
@@ -517,3 +488,51 @@ async def test_dict_idioms_work_or_point_to_edit(mesh):
             document["tent"] = 1
         with pytest.raises(TypeError, match=r"edit\(\)"):
             del document["tent"]
+
+
+@pytest.mark.parametrize(
+    "values",
+    [([47.1, 8.5], [47.2, 8.6]), ({"north": [47.1]}, {"east": [8.6]}), (Text("dry"), Text("wet"))],
+    ids=["list", "dict", "text"],
+)
+async def test_whole_values_assigned_apart_are_rivals(mesh, values):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        for node, value in zip((a, b), values, strict=True):
+            async with (await notes(node)).edit() as root:
+                root["position"] = Whole(value)
+                root["well"] = {"position": Whole(value), "visitors": [node.name]}
+                assert root.setdefault("default", Whole(value)) == value
+        merged = await merge(a, b)
+        shown = {("position",): merged["position"], ("default",): merged["default"]}
+        shown["well", "position"] = merged["well"]["position"]
+        assert merged.conflicts() == {path: [values[1 - values.index(value)]] for path, value in shown.items()}
+        assert {type(value) for value in shown.values()} == {type(values[0])}
+        assert sorted(merged["well"]["visitors"]) == ["a", "b"]
+
+
+async def test_whole_replaces_a_text_and_later_edits_within_it_merge(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await put(a, title=Text("old title"), route=[Whole([1]), Whole(Whole(2))])
+        await merge(a, b)
+        for node, title in ((a, "new title"), (b, "old name")):
+            async with (await notes(node)).edit() as root:
+                root["title"] = Whole(title)
+                root["route"][0].append(3)
+        merged = await merge(a, b)
+        assert sorted([merged["title"], *merged.conflicts()["title",]]) == ["new title", "old name"]
+        assert merged["route"] == [[1, 3, 3], 2]
+        with pytest.raises(TypeError, match="not set"):
+            await put(a, bad=Whole([{1}]))
+
+
+async def test_equal_corrections_double_and_an_assignment_outlives_clearing(mesh):
+    async with mesh.open("a") as a, mesh.open("b") as b:
+        await put(a, stock=Text("4 boxes"), owner="a")
+        await merge(a, b)
+        for node in (a, b):
+            await put(node, stock="5 boxes")
+        assert (await merge(a, b))["stock"] == "55 boxes"
+        async with (await notes(a)).edit() as root:
+            root.clear()
+        await put(b, owner="b")
+        assert await merge(a, b) == {"owner": "b"}

@@ -1,0 +1,139 @@
+"""Nested edits end, under both event loops."""
+
+import asyncio
+from functools import partial
+
+import pytest
+import trio
+
+from mesh.node.documents import locks
+from tests.support.deadline import DEADLINE_S
+from tests.support.documents import mesh, notes, put, under_both_loops
+
+__all__ = ["mesh"]
+
+
+async def gather(*functions):
+    """Run functions in child tasks, and return the messages of their RuntimeErrors."""
+    errors = []
+
+    async def call(function):
+        try:
+            await function()
+        except RuntimeError as error:
+            errors.append(str(error))
+
+    if trio.lowlevel.in_trio_task():
+        with trio.fail_after(DEADLINE_S):
+            async with trio.open_nursery() as nursery:
+                for function in functions:
+                    nursery.start_soon(call, function)
+    else:
+        await asyncio.wait_for(asyncio.gather(*map(call, functions)), DEADLINE_S)
+    return errors
+
+
+def new_event():
+    return trio.Event() if trio.lowlevel.in_trio_task() else asyncio.Event()
+
+
+async def move(source, target):
+    async with source.edit() as taken, target.edit() as given:
+        taken["tents"] = taken.get("tents", 10) - 1
+        given["tents"] = given.get("tents", 10) + 1
+
+
+@under_both_loops
+def test_moves_in_both_directions_end_and_lose_nothing(mesh, run):
+    async def main():
+        async with mesh.open("a") as a:
+            left, right = await a.document("left"), await a.document("right")
+            errors = await gather(*[partial(move, left, right), partial(move, right, left)] * 2)
+            assert all(error.startswith("deadlock") for error in errors)
+            assert left.get("tents", 10) + right.get("tents", 10) == 20
+            assert len(left.history()) == len(right.history()) == 4 - len(errors) > 0
+
+    run(main)
+
+
+@under_both_loops
+def test_edits_nested_in_one_order_all_succeed(mesh, run):
+    async def main():
+        async with mesh.open("a") as a:
+            left, right = await a.document("left"), await a.document("right")
+            assert await gather(*[partial(move, left, right)] * 4) == []
+            await move(right, left)
+            assert (left["tents"], right["tents"]) == (7, 13)
+
+    run(main)
+
+
+@under_both_loops
+def test_cycle_through_three_tasks_and_two_nodes_refuses_one_edit(mesh, run):
+    async def main():
+        async with mesh.open("a") as a, mesh.open("b") as b:
+            documents = [await a.document("x"), await a.document("y"), await b.document("x")]
+            entered = [new_event() for _ in documents]
+
+            async def edit_with_previous(index):
+                async with documents[index].edit() as root:
+                    root["outer"] = True
+                    entered[index].set()
+                    for event in entered:
+                        await event.wait()
+                    async with documents[index - 1].edit() as previous:
+                        previous["inner"] = True
+
+            (error,) = await gather(*(partial(edit_with_previous, index) for index in range(3)))
+            assert "in the same order" in error
+            assert sorted(key for document in documents for key in document) == ["inner", "inner", "outer", "outer"]
+
+    run(main)
+
+
+@under_both_loops
+def test_awaited_child_task_cannot_edit_its_parents_document(mesh, run, monkeypatch):
+    async def main():
+        async with mesh.open("a") as a:
+            document, other = await notes(a), await a.document("other")
+            async with document.edit() as root:
+                (error,) = await gather(partial(put, a, child=1))
+                assert "or one that started it, is already editing 'notes'" in error
+                assert await gather(partial(move, other, await a.document("third"))) == []
+                root["parent"] = 1
+            assert await gather(partial(put, a, later=1)) == []
+            assert document == {"parent": 1, "later": 1}
+
+    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", 0.01)
+    run(main)
+
+
+def test_background_task_started_in_an_edit_waits_for_it(mesh, monkeypatch):
+    async def main():
+        async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a:
+            document = await notes(a)
+
+            async def increment():
+                async with document.edit() as root:
+                    root["count"] += 1
+
+            async with document.edit() as root:
+                cancelled, background = asyncio.create_task(increment()), asyncio.create_task(increment())
+                await asyncio.sleep(0)
+                cancelled.cancel()
+                root["count"] = 1
+            await background
+            assert document == {"count": 2}
+
+    monkeypatch.setattr(locks, "INHERITED_CYCLE_S", DEADLINE_S)
+    asyncio.run(main())
+
+
+async def test_edit_of_an_old_version_cannot_be_nested_in_its_document(mesh):
+    async with mesh.open("a") as a:
+        document = await notes(a)
+        empty = document.version
+        await put(a, title="new")
+        async with document.edit(at=empty):
+            with pytest.raises(RuntimeError, match="this task is already editing 'notes'"):
+                await put(a)
