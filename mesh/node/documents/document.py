@@ -193,7 +193,7 @@ class Document(Mapping[str, Any]):
                 await self._catch_up(shield=True)
 
     async def _replay(self, heads: list[bytes]) -> History:
-        return await self._calls.run(trio.to_thread.run_sync, self._history.at, heads)
+        return await self._calls.run(trio.to_thread.run_sync, partial(self._history.at, heads))
 
     def changes(self) -> AsyncIterator[str]:
         """Iterate for ever over the top-level keys under which something changes, like `Map.changes`."""

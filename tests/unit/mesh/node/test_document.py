@@ -11,6 +11,7 @@ import trio
 
 from mesh.errors import LocalError
 from mesh.node import Document, Text, Whole, feed
+from mesh.node.documents import snapshot
 from mesh.node.documents.changes import decode_change
 from mesh.node.documents.entries import encode_edit, new_actor
 from mesh.node.documents.graph import ChangeGraph
@@ -369,6 +370,7 @@ def test_long_merges_stay_off_the_event_loop(mesh, monkeypatch, run):
                 await put(b, undone=[], bad={1})
             assert document == {"text": paste}
             await put(b, after=1)
+        shutil.rmtree(mesh.directory / "b" / snapshot.DIRECTORY)
         async with mesh.open("b") as b:
             assert await notes(b) == {"text": paste, "after": 1}
 

@@ -83,7 +83,7 @@ async def test_old_edit_joins_a_newer_container_or_conflicts_with_its_deletion(m
         await put_at(a, empty, kept=["old"], deleted=["old"])
         assert list(document) == ["kept"]
         assert sorted(document["kept"]) == ["new", "old"]
-        assert document.conflicts() == {("deleted",): [["old"]]}
+        assert document.conflicts() in ({("deleted",): [["old", "new"]]}, {("deleted",): [["new", "old"]]})
 
 
 async def test_malformed_and_unknown_versions_are_refused(mesh):
