@@ -9,8 +9,8 @@ from typing import Any, Final, TypeAlias
 
 from automerge.core import ROOT, ObjType, ScalarType
 
+from mesh.core.binary_reader import Reader
 from mesh.node.documents.changes import ORIGIN, OperationId
-from mesh.node.documents.columns import Reader
 from mesh.node.documents.graph import ChangeGraph
 
 Path: TypeAlias = tuple[str | int | None, ...]
