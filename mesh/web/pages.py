@@ -35,6 +35,7 @@ CONTENT_TYPES: Final = {
     ".html": "text/html; charset=utf-8",
     ".js": "text/javascript; charset=utf-8",
     ".png": "image/png",
+    ".svg": "image/svg+xml",
 }
 
 SHARED_FILES: Final = {"/look.css": "look.css", "/container_units.js": "container_units.js"}

@@ -24,7 +24,8 @@ USER_PAGES = listed(INDEX.partition("\n## Reference\n")[0])
 
 
 def test_index_lists_every_page_once():
-    pages = [page for folder in (".", "operating", "library", "reference") for page in (DOCS / folder).glob("*.md")]
+    folders = (".", "guide", "operating", "library", "reference")
+    pages = [page for folder in folders for page in (DOCS / folder).glob("*.md")]
     assert sorted(page for page in listed(INDEX) if page.name != "README.md" and DOCS in page.parents) == sorted(
         page for page in pages if page.name != "README.md"
     )

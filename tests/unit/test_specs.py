@@ -14,6 +14,7 @@ from mesh.payments.entries.table import DEFINITIONS
 from mesh.payments.formats import offline_limits, online_check
 from mesh.payments.views.config import automerge_document, bars
 from mesh.replication import fetch_scheduler, frontier, messages, overlay, overlay_state
+from tests.support.manual_figures import table_rows
 
 SPECS: Final = Path(__file__).resolve().parents[2] / "docs" / "spec"
 
@@ -127,12 +128,6 @@ def test_every_message_type_has_its_line_in_the_wire_specification(kind: message
     assert f"= [{kind:d}, " in (SPECS / "wire.md").read_text(encoding="utf-8")
 
 
-def table_rows(name, heading):
-    """Return the cells of all tables under a heading, without their headers."""
-    section = (SPECS / name).read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].split("\n#")[0]
-    return [row.split(" | ") for row in re.findall(r"^\| (.+) \|$(?!\n\|-)", section, re.MULTILINE)]
-
-
 def test_table_of_kinds_has_each_kind_once_with_its_name_and_lane():
     lanes = {kind: definition.lane.name for kind, definition in DEFINITIONS.items() if definition.lane is not None}
     expected = [(kind.value, kind.name, lanes.get(kind, "ANY")) for kind in kinds.Kind]
@@ -144,7 +139,7 @@ def test_table_of_kinds_has_each_kind_once_with_its_name_and_lane():
     expected += [(kinds.RETIREMENT_KIND, "RETIREMENT", "CONTROL")]
     listed = [
         (int(number), re.sub("[ -]", "_", name.partition(" (")[0]).upper(), lane.upper())
-        for name, number, lane, _ in table_rows("entry.md", "Kinds")
+        for name, number, lane, _ in table_rows("spec/entry.md", "Kinds")
     ]
     assert sorted(listed) == sorted(expected)
 
@@ -152,5 +147,5 @@ def test_table_of_kinds_has_each_kind_once_with_its_name_and_lane():
 def test_configuration_page_has_each_key_once():
     prefixes = (automerge_document._COURIER_PREFIX, automerge_document._DEVICE_ZONE_PREFIX, *bars.KEY_PREFIXES)
     expected = [*automerge_document._FIELDS, "zones", *(f"{prefix}NAME" for prefix in prefixes)]
-    listed = [key.strip("`") for keys, _ in table_rows("configuration.md", "Keys") for key in keys.split(", ")]
+    listed = [key.strip("`") for keys, _ in table_rows("spec/configuration.md", "Keys") for key in keys.split(", ")]
     assert sorted(listed) == sorted(expected)

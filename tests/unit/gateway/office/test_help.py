@@ -8,6 +8,7 @@ from gateway.office.pages import ROUTES
 from mesh.office.settings import new_event_fields
 from mesh.office.venue import create_venue
 from tests.support.office import running_office
+from tests.support.paths import TREE
 
 
 @pytest.fixture
@@ -43,6 +44,15 @@ def test_there_is_no_link_without_a_site(site, venue):
     with running_office(venue) as office:
         assert office.get("/lists").help is None
         assert office.get("/help/docs/operating/prices.html").status == 404
+
+
+def test_every_kind_of_picture_is_served_as_an_image(site):
+    names = {f"picture{picture.suffix}" for picture in (TREE / "docs/pictures").iterdir()}
+    for name in names:
+        (site / name).touch()
+    served = manual.Manual([site])
+    assert "picture.svg" in names
+    assert [name for name in names if not served.response(manual.PREFIX + name).content_type.startswith("image/")] == []
 
 
 def test_only_the_files_of_the_site_are_served(site):

@@ -8,6 +8,7 @@ from mesh.courier.chunk_source import ChunkSource
 from mesh.courier.exchange import DeviceState, Inventory
 from mesh.courier.load import STANDINGS_SHARE
 from mesh.courier.priorities import DETACHED_MAX, NEWEST_ENTRIES, STANDINGS_CELL_ENTRIES
+from mesh.courier.snapshot import Tier
 from mesh.courier.summaries import SUMMARY_BYTES_MAX, Summary
 from mesh.payments.courier.policy import PaymentPolicy
 from mesh.payments.formats.offline_limits import Limit
@@ -15,6 +16,7 @@ from mesh.payments.formats.online_check import CheckRequest, CheckResponse, Chec
 from tests.support.couriers.site import Office, Phone
 from tests.support.couriers.zones import BUDGET, Site, has_entry, store
 from tests.support.factory import NOON_MS, Venue
+from tests.support.manual_figures import drawing_labels, table_rows
 
 by_any_phone = pytest.mark.parametrize("is_remote", [False, True], ids=["walking", "relaying"])
 with_or_without_ledger = pytest.mark.parametrize("settled", [True, False], ids=["settled", "no ledger"])
@@ -31,13 +33,17 @@ def source_of(place):
     return ChunkSource(place.device, PaymentPolicy(place.device.views, keys=None))
 
 
-async def plan(site, *, budget=BUDGET, is_remote=False, is_informed=True):
-    """Return the names that `near` offers to an empty phone for `far`."""
+async def plan_visit(site, *, budget=BUDGET, is_remote=False, is_informed=True):
+    """Return the plan that `near` makes for an empty phone that has come from `far`."""
     near, far = source_of(site.near), source_of(site.far)
     text = await far.summary(await far.snapshot(), SUMMARY_BYTES_MAX) if is_informed else None
     state = DeviceState(await near.snapshot(), "near", can_encrypt=True, has_rotated=False)
-    visit = await near.plan(state, Inventory((), [Summary("far", text)], budget, is_remote))
-    return [offer.chunk for offer in visit.take]
+    return await near.plan(state, Inventory((), [Summary("far", text)], budget, is_remote))
+
+
+async def plan(site, **options):
+    """Return the chunks that `near` offers to such a phone."""
+    return [offer.chunk for offer in (await plan_visit(site, **options)).take]
 
 
 async def deliver(site, logs, **options):
@@ -216,3 +222,28 @@ async def test_walks_bring_the_newest_unsettled_sales_and_finally_a_gapless_log(
     for _ in range(20):
         await phone.visit(site.near, site.far)
     assert site.far.has((log.log_id, log.head_seq))
+
+
+async def test_worked_example_of_the_specification_has_the_planned_chunks(site):
+    main_bar, kiosk = site.log("Main Bar", 1000, settled=False), site.log("Kiosk", 20, settled=False)
+    site.settled[main_bar.log_id] = 700
+    store(site.far, main_bar.fork(201))
+    gateway = control_log(site, "Gateway", 0)
+    append(site, gateway, Kind.DOUBLE_SPEND, b"proof")
+
+    visit = await plan_visit(site, budget=120_000)
+
+    names = {log.log_id: log.device.certificate.name for log in (main_bar, kiosk, gateway)}
+    payment_tiers = [tier for tier in Tier if tier is not Tier.BACKLOG]  # That one is the library's.
+    rows, kilobytes = [], {}
+    for offer in visit.take:
+        name = offer.chunk.name
+        if name.log_id in names:
+            entries = f"{name.first_seq}\N{EN DASH}{name.last_seq}"
+            rows.append([str(payment_tiers.index(offer.tier) + 1), names[name.log_id], entries])
+            kilobytes[name.first_seq] = round(offer.chunk.size_bytes / 1000)
+        else:
+            assert offer.tier is Tier.CONFIGURATION
+    assert rows == [row[:3] for row in table_rows("spec/bundle.md", "Example: a load that does not fit")]
+    assert kilobytes[768] == 24 and not visit.leaves_unsettled
+    assert {entries for _, log, entries in rows if log == "Main Bar"} <= set(drawing_labels("courier-load.svg"))
