@@ -94,7 +94,7 @@ def test_chosen_language_keeps_the_search_and_outlasts_an_english_page(event, de
     for address in ("/sales", "/overview", "/sync?lang=en"):
         page = desk.get(address)
         assert language_of(page) == "en"
-        assert "Wristbands Cases" in page.text
+        assert "Overview Wristbands" in page.text
     assert language_of(desk.get("/cases")) == "fr"
     assert language_of(desk.get("/cases?lang=../nl")) == "de"
 

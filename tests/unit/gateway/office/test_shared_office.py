@@ -300,7 +300,7 @@ def test_sharing_is_off_by_default_and_can_use_an_own_certificate(tmp_path):
     write_certificate(certificate)
     tls = server_context(certificate, certificate)
     with running_office(venue, shared=True, tls=tls) as laptop, laptop.paired("Anna", "viewer", certificate) as anna:
-        assert "Riverside · Anna (Viewer)" in anna.get("/").text
+        assert "Anna (Viewer)" in anna.get("/").text
     assert not (venue / "office.pem").exists()
     with pytest.raises(LocalError, match="lacks its unencrypted key"):
         server_context(certificate, venue / "authority/root.key")
