@@ -149,14 +149,15 @@ def test_upload_without_the_role_is_refused_unread(team):
 @pytest.mark.parametrize("role", ALLOWED)
 def test_pages_offer_only_the_roles_routes_and_show_no_command_or_secret(event, team, role):
     addresses = ["/"] if role == "viewer" else ["/", f"/wristbands?number={event.number}"]
-    hidden = [HOLDER, IBAN, *([event.number, event.cloned_number] if role == "viewer" else [])]
+    wristbands = [event.number, event.cloned_number, event.lost_number, event.replacement_number, event.band.card.hex()]
+    hidden = [HOLDER, IBAN, *(wristbands if role == "viewer" else [])]
     for address, page in team[role].walk(*addresses):
         links = {link.partition("#")[0] for link in page.links} - {"", "/help/bar-staff.html"}  # It is public.
         offered = {("POST" if "_token" in fields else "GET", action) for action, fields in page.forms}
         assert page.status == 200 and offered | {("GET", urlsplit(link).path) for link in links} <= ALLOWED[role], (
             address
         )
-        assert not re.search("tapmesh [a-z]", page.text) and not [one for one in hidden if one in page.text], address
+        assert not re.search("tapmesh [a-z]", page.text) and not [one for one in hidden if one in page.html], address
         addresses.append(address)
     assert {"/sales/z-report", "/devices/show", "/lists"} <= {urlsplit(address).path for address in addresses}
 
