@@ -33,6 +33,7 @@ STATES: Final = {
     "retired": "Retired",
     "revoked": "Revoked",
 }
+_TONES: Final = {"active": "good", "waiting": "warning", "no_contact": "warning", "silent": "alarm", "revoked": "bad"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,11 +43,21 @@ class DeviceRow:
     zone: str
     state: str
     """A key of `STATES`."""
-    description: str
+    details: str = ""
+    """What there is to add to the state's label."""
     fingerprint: str = ""
     """Empty until it has joined."""
     version: str = ""
     presence: Presence | None = None
+
+    @property
+    def label(self) -> str:
+        return STATES[self.state]
+
+    @property
+    def tone(self) -> str:
+        """The colour of the state's badge."""
+        return _TONES.get(self.state, "")
 
     @property
     def is_former(self) -> bool:
@@ -76,23 +87,19 @@ def device_rows(authority: Authority, replica: Replica) -> list[DeviceRow]:
     states |= {one.serial: "revoked" for one in authority.revocations()} | {replica.holdings.certificate.serial: "own"}
     zones = locate_devices(views, {})
     listed_zones = {record.place.name: record.place.zone for record in read_code_records(authority)}
-    rows = [
-        DeviceRow(one.name, one.roles, one.zone or "", "waiting", STATES["waiting"]) for one in unused_codes(authority)
-    ]
+    rows = [DeviceRow(one.name, one.roles, one.zone or "", "waiting") for one in unused_codes(authority)]
     for one in authority.issued():
         state, bar = states.get(one.serial, "enrolled"), bars.get(one.serial)
         parts = [device_state(report, bar)] if bar else []
         presence = bar.presence if bar else presences.get(one.serial)
-        is_described = bar is not None and bar.shown_state == state
         if state == "silent" and presence is not None and presence.heard_ms is None:
             state = "no_contact"
-        if not is_described:
-            parts.insert(0, STATES[state])
         if state == "revoked" and views.returns.is_back(one.serial):
             parts.append("Found")
         zone = zones.get(one.serial) or listed_zones.get(one.name) or ""
         version = _version(views.rules.known(one.serial)) if one.roles & RULES_WRITERS else ""
-        rows.append(DeviceRow(one.name, one.roles, zone, state, " · ".join(parts), one.fingerprint, version, presence))
+        details = " · ".join(part for part in parts if part != STATES[state])
+        rows.append(DeviceRow(one.name, one.roles, zone, state, details, one.fingerprint, version, presence))
     return sorted(rows, key=lambda row: (row.state != "waiting", row.is_former, natural_order(row.name)))
 
 

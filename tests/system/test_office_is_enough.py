@@ -85,7 +85,7 @@ class Laptop:
 def reach_first_sale(laptop):
     laptop.start_office()
     user = laptop.user
-    user.see("While this laptop is closed")
+    user.see("this computer keeps the ledger")
     user.fill("/create", name="Riverside")
     user.tab.picture(laptop.directory / "create.png")
     user.submit("/create")

@@ -67,7 +67,7 @@ def devices(visit: Visit) -> Page:
         "role": {"": "All roles"} | {role.value: role.value.capitalize() for role in Role},
         "state": {"": "All states"} | STATES,
     }
-    listing = {"rows": [row for row in rows if row.matches(visit.query)], "total": len(rows), "filters": filters}
+    listing = {"rows": [row for row in rows if row.matches(visit.query)], "all_rows": rows, "filters": filters}
     choices = {"kinds": DEVICE_KINDS, "roles": ROLES, "zones": zones}
     return Page("devices.html", **listing, **choices, query=visit.query, joining=visit.office.joining)
 

@@ -1,4 +1,4 @@
-"""Lists: prices, staff and stock."""
+"""Prices and lists: products, staff and stock."""
 
 from __future__ import annotations
 

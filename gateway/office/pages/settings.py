@@ -14,7 +14,7 @@ from gateway.office.handlers import Done, Download, Page, Routes, Submission, Vi
 from gateway.office.ledger_check import check_ledger_address
 from gateway.office.text.keys import describe_setting, describe_waiting, key_warnings
 from gateway.office.text.office_warnings import chip_limit_lines
-from gateway.office.text.settings import describe_value, format_input
+from gateway.office.text.settings import describe_default, describe_value, format_input
 from mesh.errors import LocalError
 from mesh.limits import VELOCITY_WINDOW_S_MAX
 from mesh.office import key_rollout
@@ -35,7 +35,7 @@ from mesh.payments.views.config.settings import settings_in
 from mesh.payments.views.membership.chip_keys import KeySettings
 
 _RATE_PARTS: Final = ("velocity_taps", "velocity_minutes")
-_SENDING: Final = "The Lists page shows which registers have the new settings."
+_SENDING: Final = "The Prices and lists page shows which registers have the new settings."
 
 routes = Routes()
 
@@ -51,10 +51,12 @@ def settings(visit: Visit) -> Page:
     return Page(
         "settings.html",
         config=config,
-        fields=lambda form: {name: one for name, one in _fields(form).items() if has_periods or name != "periods"},
+        fields=lambda form: [one for name, one in _fields(form).items() if has_periods or name != "periods"],
+        chosen=_chosen(config),
         has_periods=has_periods,
         inputs=partial(_inputs, config),
         describe=describe_value,
+        describe_default=describe_default,
         exposure=venue_exposure(visit.venue, config, tickets),
         warning=" ".join(chip_limit_lines(config)),
         rules=rules,
@@ -66,6 +68,12 @@ def settings(visit: Visit) -> Page:
 
 def _fields(form_name: str) -> dict[str, Setting]:
     return {one.form_field or one.key: one for one in (*settings_in(), *LIMITS) if one.form == form_name}
+
+
+def _chosen(config: VenueConfig) -> list[Setting]:
+    """Return the settings that the organiser has given a value."""
+    settings = [setting for setting in settings_in() if setting.value(config) != setting.type.unset]
+    return settings + [limit for limit in LIMITS if getattr(config.stated, limit.key) is not None]
 
 
 def _inputs(config: VenueConfig, form_name: str) -> dict[str, str]:

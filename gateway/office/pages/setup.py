@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 import trio
 
@@ -18,9 +19,21 @@ from mesh.office.hosted import keeps_ledger
 from mesh.office.location import is_venue, last_venue
 from mesh.office.settings import create_event
 from mesh.office.state import load_office
+from mesh.payments.formats.currencies import known_currency
 from mesh.payments.views.config.settings import PER_TAP_CAP
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, ROOT_FILE
 from mesh.shell.system.browser import find_page
+
+_DEFAULT_ZONE: Final = "main"
+_DEFAULT_CAPS: Final = {
+    **dict.fromkeys("AUD CAD CHF EUR GBP NZD SGD USD".split(), 50),
+    **dict.fromkeys("BRL ILS MYR PLN RON".split(), 250),
+    **dict.fromkeys("CNY DKK HKD NOK SEK".split(), 500),
+    **dict.fromkeys("CZK MXN ZAR".split(), 1000),
+    **dict.fromkeys("ISK JPY".split(), 8000),
+    "HUF": 20000,
+}
+"""The per-tap cap in whole units, enough for a round of drinks. One figure for all would decline every sale in yen."""
 
 routes = Routes()
 
@@ -32,6 +45,8 @@ def create_page(visit: Visit) -> Page:
     return Page(
         "create.html",
         directory=visit.venue.absolute(),
+        default_zone=_DEFAULT_ZONE,
+        default_caps=_DEFAULT_CAPS,
         last_directory=last,
         last_name=last_name,
         running_address=find_page(last / MANAGER_DIRECTORY) if last else None,
@@ -64,8 +79,9 @@ def create(form: Submission) -> Done:
         if form.flag("be_register"):
             host_register(venue)
 
-    zones = [zone.strip() for zone in form.text("zones").split(",") if zone.strip()]
-    event = form.text("name"), form.text("currency").upper(), zones, {PER_TAP_CAP.key: form.text("cap")}
+    currency = known_currency(form.text("currency")).code
+    zones = [zone.strip() for zone in form.text("zones").split(",") if zone.strip()] or [_DEFAULT_ZONE]
+    event = form.text("name"), currency, zones, {PER_TAP_CAP.key: form.text("cap") or _default_cap(currency)}
     with suppress(OSError):
         form.venue.rmdir()  # Only if it is empty.
     marker = backup_status.BACKUP_PENDING_FILE
@@ -74,11 +90,18 @@ def create(form: Submission) -> Done:
     return Done("The event was created.", to="/")
 
 
+def _default_cap(currency: str) -> str:
+    if currency not in _DEFAULT_CAPS:
+        raise LocalError(f"enter the maximum amount per tap, which has no default in {currency}. Nothing was created")
+    return str(_DEFAULT_CAPS[currency])
+
+
 @routes.page("/backup")
 def backup_page(visit: Visit) -> Page:
     return Page(
         "backup.html",
         overdue=backup_status.overdue_reason(visit.venue),
+        is_backed_up=backup_status.is_backed_up(visit.venue),
         has_ledger=find_default_ledger(visit.venue) is not None,
         is_ledger_hosted=keeps_ledger(visit.venue),
     )

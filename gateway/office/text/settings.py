@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from gateway.office.text.keys import describe_setting
 from gateway.office.text.office_warnings import chip_limit_lines
 from mesh.core.text import format_count
+from mesh.messages import capitalise
 from mesh.office.limits import LIMITS, RATE
 from mesh.office.planning.plan import format_length
 from mesh.office.seller import vat_number_warning
@@ -17,6 +18,7 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import missing_seller_warning, seller_lines
 from mesh.payments.views.config.setting_types import Setting
 from mesh.payments.views.config.settings import settings_in
+from mesh.payments.views.giveaways.rules import Limit, nightly_limits
 from mesh.payments.views.membership.chip_keys import KeySettings
 
 
@@ -24,11 +26,24 @@ def format_value(setting: Setting, config: VenueConfig) -> str:
     return setting.type.format(config.currency, setting.value(config))
 
 
+def describe_default(setting: Setting, config: VenueConfig) -> str:
+    """Return what applies while the setting has no value. An amount is the one that the devices work out."""
+    limits = nightly_limits(config)
+    derived_minor = {
+        "confirm_top_up_minor": config.large_top_up_minor,
+        "giveaway_limit_minor": limits[Limit.GIVEAWAYS],
+        "deposit_limit_minor": limits[Limit.DEPOSITS],
+    }
+    if setting.key in derived_minor:
+        return config.currency.format(derived_minor[setting.key])
+    return capitalise(setting.default)
+
+
 def describe_value(setting: Setting, config: VenueConfig) -> str:
     """Return the current value in words, with its unit."""
     value = setting.value(config)
     if value in (None, ""):
-        return f"Default: {setting.default}" if setting.default else "Not set"
+        return f"{describe_default(setting, config)} (default)" if setting.default else "Not set"
     if setting.type is RATE:
         seconds = value.velocity_window_s
         window = format_count(seconds, "second") if seconds % 60 else format_count(seconds // 60, "minute")

@@ -140,7 +140,7 @@ def test_staff_edits_keep_the_other_pins_and_ask_for_a_supervisor(venue):
         browser.confirm(edit(browser, PERSON, "Carl", remove="on"))
         assert b"supervisor" not in browser.get("/lists/staff.csv").body
         page = browser.confirm(edit(browser, PERSON, "Anna", supervisor="yes")).text
-        assert "Name Supervisor Anna Yes Edit Ben No" in page and "Name a supervisor" not in page
+        assert "Name Role Anna Supervisor Edit Ben Cashier" in page and "Name a supervisor" not in page
         assert "is unchanged" in upload_download(browser, "staff").text
     staff = trio.run(load_office, venue).views.staff.current()
     assert [one.hash for one in staff.cashiers] == [hash_pin(digits, staff.salt) for digits in ("1234", pin)]

@@ -1,5 +1,7 @@
 """The Settings page: values in words, stale tabs, and errors that name its own controls."""
 
+import re
+
 import pytest
 import trio
 from click.testing import CliRunner
@@ -57,6 +59,21 @@ def test_tap_rate_has_words_and_two_fields(browser):
 def test_declared_amount_is_listed_and_saved(browser):
     saved = browser.submit(browser.get("/settings"), "/settings/venue", giveaway_limit_minor="0")
     assert "Giveaways without a supervisor EUR 0.00" in saved.text
+
+
+def test_defaults_are_amounts_that_follow_what_they_depend_on(browser):
+    def amounts(page):
+        labels = "Confirm top-ups above", "Giveaways without a supervisor", "Deposit returns without a supervisor"
+        return [re.search(rf"{label} EUR (\d\S+( \(default\))?)", page.text)[1] for label in labels]
+
+    page = browser.get("/settings")
+    assert amounts(page) == ["100.00 (default)", "50.00 (default)", "250.00 (default)"]
+    assert 'placeholder="Default: EUR 250.00"' in page.html and "five times" not in page.html
+    page = browser.submit(page, "/settings/venue", seller_name="Saves no default")
+    page = browser.confirm(browser.submit(page, "/settings/limits", cap="30"))
+    assert amounts(page) == ["60.00 (default)", "30.00 (default)", "150.00 (default)"]
+    page = browser.submit(page, "/settings/venue", giveaway_limit_minor="8")
+    assert amounts(page) == ["60.00 (default)", "8.00", "40.00 (default)"]
 
 
 def test_stale_tab_keeps_newer_settings_even_after_an_error(browser):
