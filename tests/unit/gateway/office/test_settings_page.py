@@ -68,7 +68,7 @@ def test_defaults_are_amounts_that_follow_what_they_depend_on(browser):
 
     page = browser.get("/settings")
     assert amounts(page) == ["100.00 (default)", "50.00 (default)", "250.00 (default)"]
-    assert 'placeholder="Default: EUR 250.00"' in page.html and "five times" not in page.html
+    assert 'placeholder="Default: 250.00"' in page.html and "five times" not in page.html
     page = browser.submit(page, "/settings/venue", seller_name="Saves no default")
     page = browser.confirm(browser.submit(page, "/settings/limits", cap="30"))
     assert amounts(page) == ["60.00 (default)", "30.00 (default)", "150.00 (default)"]
