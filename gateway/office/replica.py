@@ -17,6 +17,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
+from gateway.office.latest_payments import Payment, read_latest_payments
 from gateway.office.progress import Progress, describe_failure
 from gateway.office.sales_reader import Sales, SalesReader
 from gateway.office.sync import BackgroundSync
@@ -34,6 +35,7 @@ from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.faults import StoredHoldings
 from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.reports.top_up_search import TopUpIndex
+from mesh.progress import use_display
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from mesh.shell.storage.store import OWN_FILE, REPLICA_FILE
@@ -62,6 +64,8 @@ class Replica:
     """The last sync before the snapshot."""
     prices: Catalogue | None
     staff: StaffList | None
+    payments: tuple[Payment, ...]
+    """The latest, newest first."""
 
     @cached_property
     def journal(self) -> EventJournal:
@@ -121,6 +125,8 @@ class Loader:
         """Without borrowing it, use only its immutable parts."""
         self._changed, self._in_use = threading.Condition(), threading.RLock()
         self._resources = ExitStack()
+        self._progress = Progress(_LOADING)
+        """That of the load in progress, which waiting pages show."""
         self._version: object = None
         self._error: str | None = None
         self._attempted_at = -math.inf
@@ -150,12 +156,12 @@ class Loader:
                 if self._attempted_at < not_before or self._due_at + self._load_cpu_s < now + WAIT_S:
                     self._changed.wait_for(lambda: self._attempted_at >= now, WAIT_S)
             if self._attempted_at < not_before:
-                raise StillLoading(Progress(_LOADING))
+                raise StillLoading(self._progress)
             if self._error is not None:
                 raise LocalError(self._error)
         with self._in_use if with_stores else nullcontext():
             if self.latest is None or (with_stores and self._is_released):
-                raise StillLoading(Progress(_LOADING))
+                raise StillLoading(self._progress)
             yield self.latest
 
     def _is_awaited(self) -> bool:
@@ -169,7 +175,8 @@ class Loader:
         while self._wait_until_due():
             started, cpu_s, error = time.monotonic(), time.thread_time(), None
             try:
-                self.load()
+                with use_display(self._progress.show_step):
+                    self.load()
             except Exception as failure:  # noqa: BLE001  # Visitors must learn of every failure, including a bug.
                 error = describe_failure(failure)
             with self._changed:
@@ -204,16 +211,21 @@ class Loader:
             if (config := holdings.views.venue.document()) is None:
                 raise NoDocument(f"{self._venue} has no readable venue configuration: {holdings.views.venue.problem()}")
             sales = self._sales.read(holdings, reporter.money.unposted)
+            report = reporter.report()
+            payments = read_latest_payments(
+                holdings, reporter.money.unposted, reporter.clock_offsets_ms, report.unix_ms
+            )
             replica = Replica(
                 holdings,
                 reporter,
-                reporter.report(),
+                report,
                 config,
                 sales,
                 self._sales.top_ups,
                 synced_at,
                 prices=holdings.views.catalogue.current(),
                 staff=holdings.views.staff.current(),
+                payments=payments,
             )
             self._on_report(replica.report)
             if holdings.views.closes.last_night() is not None:

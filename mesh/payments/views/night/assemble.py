@@ -89,6 +89,11 @@ class NightReporter:
         self._backlogs, self._backlog_problems = backlogs_section(holdings, self._presence.devices)
         self._stops = tuple(stops_section(views, self._presence.network))
 
+    @property
+    def clock_offsets_ms(self) -> Mapping[int, int]:
+        """How far each device's clock is ahead of the observer's, by serial."""
+        return self._presence.clock_offsets_ms
+
     def report(
         self, night: NightChoice | None = None, *, night_only: bool = False, closing: bool = False
     ) -> NightReport:
