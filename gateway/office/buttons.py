@@ -25,6 +25,11 @@ class Button(NamedTuple):
     """The form's route, if more roles may open the page than submit it."""
 
 
+class Link(NamedTuple):
+    label: str
+    address: str
+
+
 BUTTONS: Final[Mapping[type[remedies.Remedy], Button]] = {
     remedies.Publish: Button("Sync with all devices", "/lists#bars", form="/publish"),
     remedies.ShowDevices: Button("Open the devices", "/devices"),
@@ -86,12 +91,24 @@ def page_text(message: str, user: User, language: str = "en") -> str:
     return " ".join([*kept, translate(language, _("This needs the organiser."))])
 
 
+def first_link(message: str, user: User) -> Link | None:
+    """Return the button of the first remedy in a message that the user may carry out."""
+    links = (_find_link(remedy, user) for remedy in remedies.remedies_in(message))
+    return next(filter(None, links), None)
+
+
 def _render_button(remedy: remedies.Remedy, user: User, language: str) -> Markup:
+    if (link := _find_link(remedy, user)) is None:
+        return tag("small", translate(language, _("(Ask the organiser.)")))
+    return tag("a.button.remedy-button", translate(language, link.label), href=link.address)
+
+
+def _find_link(remedy: remedies.Remedy, user: User) -> Link | None:
     label, address, subject_page, form = BUTTONS[type(remedy)]
     if not (user.may("POST", form) if form else user.may("GET", address)):
-        return tag("small", translate(language, _("(Ask the organiser.)")))
+        return None
     if subject_page and len(remedy.subjects) == 1:
         address = subject_page + quote_plus(remedy.subjects[0])
     if remedy.night is not None:
         address += f"{'&' if '?' in address else '?'}night={remedy.night}"
-    return tag("a.button.remedy-button", translate(language, label), href=address)
+    return Link(label, address)

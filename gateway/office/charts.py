@@ -8,18 +8,20 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
+from gateway.office.sales_reader import Sales
+from mesh.payments.formats.currency import Currency
 from mesh.payments.formatting.labels import format_local_minute
+from mesh.payments.views.night.report import DeviceState, NightReport
 
 _MINUTE_MS: Final = 60_000
 _HOUR_MS: Final = 60 * _MINUTE_MS
 _GAP_COLUMNS_MAX: Final = 3
 """Longer breaks are shortened, so that the days between nights or a wrong clock do not squeeze the columns."""
-_COLUMNS_MIN: Final = 12
-_HOUR_LABELS_MAX: Final = 36
-_MINUTE_LABELS_MAX: Final = 15
-_DAY_LABELS_MAX: Final = 12
-_GRID_LINES_MAX: Final = 5
-_PHONE_CHARACTER_PERCENT: Final = 4
+_COLUMNS_MIN: Final = 10
+_TIME_LABELS_MAX: Final = 12
+_DAY_LABELS_MAX: Final = 6
+_GRID_LINES_MAX: Final = 4
+_PHONE_CHARACTER_PERCENT: Final = 2.75
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,14 +35,25 @@ class Column:
     amount_minor: int
     time_label: str
     day_label: str
+    is_incomplete: bool
+    """True if more of its sales may arrive."""
 
 
 @dataclass(frozen=True, slots=True)
 class ColumnChart:
+    unit: str
+    """The length of a column: "hour" or "minute"."""
     columns: Sequence[Column]
     column_width: float
     grid: Sequence[tuple[float, int]]
     """The position and amount of each horizontal line."""
+
+    def grid_labels(self, currency: Currency) -> list[tuple[float, str]]:
+        """Return each line's position and amount, without decimals unless some line needs them."""
+        unit = 10**currency.exponent
+        if any(amount_minor % unit for _, amount_minor in self.grid):
+            return [(y, currency.format_plain(amount_minor)) for y, amount_minor in self.grid]
+        return [(y, f"{minor // unit:,}".replace(",", "\N{NARROW NO-BREAK SPACE}")) for y, minor in self.grid]
 
     def labelled_on_phones(self, label: str) -> list[Column]:
         """Return the columns whose `label`, which names a field, has room in a narrow plot."""
@@ -53,16 +66,37 @@ class ColumnChart:
         return kept
 
 
-def chart_by_hour(amounts: Sequence[tuple[int, int]]) -> ColumnChart:
+def chart_sales(sales: Sales, night: str, report: NightReport) -> ColumnChart | None:
+    """Chart a night, or the event for "". Managers' adjustments have no time, so the columns lack them."""
+    period, takings = sales.select(night)
+    complete_until_ms = _complete_until_ms(report) if period.scope.night in {None, report.night} else math.inf
+    if minutes := sales.index.by_minute(period.scope.night):
+        return chart_by_minute(minutes, complete_until_ms)
+    hours = [(start_ms, hour.turnover_minor) for start_ms, hour in takings.by_hour()]
+    return chart_by_hour(hours, complete_until_ms) if hours else None
+
+
+def _complete_until_ms(report: NightReport) -> float:
+    """Return the time before which all of the current night's sales have arrived."""
+    times_ms = [math.inf if report.is_complete else report.unix_ms]
+    for device in report.devices:
+        if device.has_unknown_payments:
+            # Entries that are known to be missing may be of any age.
+            has_gaps = bool(device.missing_entries) or device.state is DeviceState.CLOSED
+            times_ms.append(0 if has_gaps else device.presence.heard_ms or 0)
+    return min(times_ms)
+
+
+def chart_by_hour(amounts: Sequence[tuple[int, int]], complete_until_ms: float = math.inf) -> ColumnChart:
     """Lay out (start of the hour in Unix milliseconds, amount) pairs, which must be in order and not empty."""
-    return _chart(amounts, _HOUR_MS, _HOUR_LABELS_MAX)
+    return _chart(amounts, "hour", _HOUR_MS, complete_until_ms)
 
 
-def chart_by_minute(amounts: Sequence[tuple[int, int]]) -> ColumnChart:
-    return _chart(amounts, _MINUTE_MS, _MINUTE_LABELS_MAX)
+def chart_by_minute(amounts: Sequence[tuple[int, int]], complete_until_ms: float = math.inf) -> ColumnChart:
+    return _chart(amounts, "minute", _MINUTE_MS, complete_until_ms)
 
 
-def _chart(amounts: Sequence[tuple[int, int]], column_ms: int, labels_max: int) -> ColumnChart:
+def _chart(amounts: Sequence[tuple[int, int]], unit: str, column_ms: int, complete_until_ms: float) -> ColumnChart:
     slots = [0]
     for (earlier_ms, _), (start_ms, _) in pairwise(amounts):
         slots.append(slots[-1] + max(1, min(_GAP_COLUMNS_MAX + 1, (start_ms - earlier_ms) // column_ms)))
@@ -78,10 +112,10 @@ def _chart(amounts: Sequence[tuple[int, int]], column_ms: int, labels_max: int) 
         if has_day_label := day != labelled_day and slot >= next_day_slot:
             labelled_day, next_day_slot = day, slot + count / _DAY_LABELS_MAX
         top, bottom = sorted((y_of(0), y_of(amount_minor)))
-        time = time[:2] if column_ms == _HOUR_MS else time
-        labels = "" if slot % math.ceil(count / labels_max) else time, day if has_day_label else ""
-        columns.append(Column(round(100 * slot / count, 2), top, round(bottom - top, 2), title, amount_minor, *labels))
-    return ColumnChart(columns, round(100 / count, 2), [(y_of(tick), tick) for tick in ticks])
+        labels = "" if slot % math.ceil(count / _TIME_LABELS_MAX) else time, day if has_day_label else ""
+        place = round(100 * slot / count, 2), top, round(bottom - top, 2)
+        columns.append(Column(*place, title, amount_minor, *labels, start_ms + column_ms > complete_until_ms))
+    return ColumnChart(unit, columns, round(100 / count, 2), [(y_of(tick), tick) for tick in ticks])
 
 
 def _ticks(amounts: Sequence[int]) -> range:

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from mesh.dashboard import sections
 from mesh.payments.formats.currency import Currency
-from mesh.payments.remedies import RetryBackend
 from mesh.payments.views.night.backend_status import BackendState, BackendStatus
 from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.night.wording import Wording
-from mesh.web.markup import Content, Markup, tag
+from mesh.web.markup import Markup, tag
 
 
-def render_backends(report: NightReport, remedy: Callable[[str], Content]) -> Markup | None:
+def render_backends(report: NightReport) -> Markup | None:
     if not report.backends:
         return None
     wording = Wording(Currency(report.currency, report.exponent), report.unix_ms)
     rows = (_render_row(backend, wording) for backend in report.backends)
-    return sections.section("backends", "Backends", rows, remedy(RetryBackend().offer("")))
+    return sections.section("backends", "Backends", rows)
 
 
 def _render_row(backend: BackendStatus, wording: Wording) -> Markup:

@@ -1,15 +1,16 @@
 """The dashboard's content: the verdict, tonight's sales and the problems, followed by the other sections.
 
-Elements that a viewer can open have an `id`, by which the browser keeps them open across updates.
+Elements that a viewer can open have an `id`, by which the browser keeps them open across updates. The office's
+Overview has its own layout, and shares the public functions.
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from mesh.core.text import format_count
 from mesh.dashboard import sections
@@ -23,9 +24,6 @@ from mesh.payments.views.night.faults import FAULT_CODES
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES, STALE_CODES
 from mesh.payments.views.night.report import DeviceState, NightReport, Problem, Severity
 from mesh.web.markup import Content, Markup, render, tag
-
-Remedy: TypeAlias = Callable[[str], Content]
-ProblemView: TypeAlias = Callable[[Problem], Content]
 
 PROBLEM_ROWS_MAX: Final = 8
 """About one screen. Beyond that, problems of one kind are folded under the worst of them."""
@@ -41,46 +39,34 @@ _SIGNS: Final = {
 }
 
 
-def render_page(
-    report: NightReport,
-    remedy: Remedy = str,
-    acknowledged: Container[Problem] = (),
-    control: ProblemView = lambda problem: None,
-) -> str:
-    """`remedy` renders a remedy's text, and `control` what follows a problem. The office adds its buttons there."""
+def render_page(report: NightReport) -> str:
     report = without_repeated_faults(report)
-
-    def show(problem: Problem) -> Content:
-        return _problem(report, problem, remedy), control(problem)
-
-    zones = group_by_zone(report)
-    amounts = PartialAmounts(report, partial(amount, report))
-    pending = [problem for problem in report.problems if problem not in acknowledged and problem.code != _BARS_OFF]
-    problems = _problems(pending, [problem for problem in report.problems if problem in acknowledged], show)
-    urgent = _tonight(report, amounts), problems, sections.cases(report), sections.stops(report)
-    devices = sections.devices(report, amounts, zones, remedy)
-    first = urgent, devices, sections.losses(report), sections.drawers(report, amounts)
-    main = tag(
-        "main",
-        tag("div.column", first),
-        tag("div.column", _money(report, amounts), render_backends(report, remedy), _diagnostics(report, zones)),
-    )
-    return render([_verdict(report, pending), main])
+    zones, amounts = group_by_zone(report), PartialAmounts(report, partial(amount, report))
+    pending = pending_problems(report)
+    urgent = _tonight(report, amounts), _problems(report, pending), sections.cases(report), sections.stops(report)
+    first = urgent, sections.devices(report, amounts, zones), sections.losses(report), sections.drawers(report, amounts)
+    # Folded away, because whatever needs action is among the problems.
+    folded = tag("details", tag("summary", "Diagnostics"), diagnostics(report, zones), id="diagnostics")
+    second = money(report, amounts), render_backends(report), folded
+    return render([_verdict(report, pending), tag("main", tag("div.column", first), tag("div.column", second))])
 
 
-def _diagnostics(report: NightReport, zones: Sequence[Zone]) -> Markup:
-    """Folded away, because whatever needs action is among the problems."""
+def pending_problems(report: NightReport) -> list[Problem]:
+    """Return the problems to list. :func:`summarise` states the other one."""
+    return [problem for problem in report.problems if problem.code != _BARS_OFF]
+
+
+def diagnostics(report: NightReport, zones: Sequence[Zone]) -> Content:
     network = render_map(report, zones), sections.latency(report), sections.gateways(report), sections.couriers(report)
     source = f"These figures are from the device “{report.observer.name}”."
-    check = sections.section("reconciliation", "Reconciliation", map(sections.note, (_sources(report), source)))
-    return tag("details", tag("summary", "Diagnostics"), network, check, id="diagnostics")
+    return network, sections.section("reconciliation", "Reconciliation", map(sections.note, (_sources(report), source)))
 
 
 def headline(report: NightReport) -> str:
     return f"Last known: {report.verdict}" if report.observer.is_stale else report.verdict
 
 
-def _light(report: NightReport, pending: Sequence[Problem]) -> str:
+def choose_light(report: NightReport, pending: Sequence[Problem]) -> str:
     """Green means that tonight is complete, and that the devices may be switched off."""
     if any(problem.severity is Severity.BLOCKING or problem.code in _NEVER_GREEN for problem in pending):
         return "amber"
@@ -96,7 +82,7 @@ def _last_close_ms(report: NightReport) -> int | None:
 
 def _verdict(report: NightReport, pending: Sequence[Problem]) -> Markup:
     """An amber banner is never headed by good news, such as that all bars are open."""
-    light, title, facts = _light(report, pending), headline(report), list(_summary(report))
+    light, title, facts = choose_light(report, pending), headline(report), list(summarise(report))
     has_silent_bars = any(device.shown_state == DeviceState.SILENT for device in report.devices)
     if light == "amber" and report.devices and not (has_silent_bars or report.observer.is_stale):
         title, facts = f"{format_count(len(pending), 'problem needs', 'problems need')} action", [f"{title}.", *facts]
@@ -110,7 +96,7 @@ def _verdict(report: NightReport, pending: Sequence[Problem]) -> Markup:
     return tag("header.band", sign, tag("h1", title), summary, id="verdict", data_light=light)
 
 
-def _summary(report: NightReport) -> Iterator[str]:
+def summarise(report: NightReport) -> Iterator[str]:
     if report.devices:
         yield f"{count_states(report.devices)}."
     if report.is_complete and (closed_ms := _last_close_ms(report)) is not None:
@@ -132,7 +118,7 @@ def _tonight(report: NightReport, amounts: PartialAmounts) -> Markup | None:
     return sections.section("tonight", f"Night {report.night}, {report.currency}", tag("ul", items, note))
 
 
-def _money(report: NightReport, amounts: PartialAmounts) -> Markup:
+def money(report: NightReport, amounts: PartialAmounts) -> sections.Section:
     pending = report.sales_places()
     in_ledger_minor = pending.pop("in the ledger")
     is_blocked = any(problem.severity is Severity.BLOCKING for problem in report.problems)
@@ -165,17 +151,15 @@ def _sources(report: NightReport) -> str:
     return f"{text}. Managers posted {adjusted}." if adjusted else text
 
 
-def _problems(pending: Sequence[Problem], acknowledged: Sequence[Problem], show: ProblemView) -> Markup:
-    items = [tag(f"li.{first.severity}", show(first), _folded(rest, show)) for first, *rest in _group_problems(pending)]
-    summary = format_count(len(acknowledged), "acknowledged warning")
-    folded = _details("acknowledged", summary, acknowledged, show) if acknowledged else None
-    if not items:
-        return sections.section("problems", "Problems", sections.note("Nothing needs action."), folded)
-    title = f"{format_count(len(pending), 'problem')}, most urgent first"
-    return sections.section("problems", title, tag("ol", items), folded)
+def _problems(report: NightReport, pending: Sequence[Problem]) -> Markup:
+    if not pending:
+        return sections.section("problems", "Problems", sections.note("Nothing needs action."))
+    groups = group_problems(pending)
+    items = (tag(f"li.{first.severity}", _problem(report, first), _folded(report, rest)) for first, *rest in groups)
+    return sections.section("problems", f"{format_count(len(pending), 'problem')}, most urgent first", tag("ol", items))
 
 
-def _group_problems(problems: Sequence[Problem]) -> list[list[Problem]]:
+def group_problems(problems: Sequence[Problem]) -> list[list[Problem]]:
     """Return one list for each row, folding the most frequent kinds until the rows fit."""
     rows, folded = len(problems), set()
     for kind, number in Counter((problem.severity, problem.code) for problem in problems).most_common():
@@ -189,23 +173,21 @@ def _group_problems(problems: Sequence[Problem]) -> list[list[Problem]]:
     return list(groups.values())
 
 
-def _problem(report: NightReport, problem: Problem, remedy: Remedy) -> Content:
+def _problem(report: NightReport, problem: Problem) -> Content:
     value = tag("data", amount(report, problem.amount_minor)) if problem.amount_minor else None
-    return tag("p.cause", _emphasise(problem.subject, problem.text)), tag("p.remedy", remedy(problem.remedy)), value
+    return tag("p.cause", emphasise(problem.subject, problem.text)), tag("p.remedy", problem.remedy), value
 
 
-def _emphasise(subject: str, text: str) -> Content:
+def emphasise(subject: str, text: str) -> Content:
+    """Return a problem's text with its subject in bold."""
     found = re.search(rf"(?<!\w){re.escape(subject)}(?!\w)", text, re.IGNORECASE)
     return text if found is None else (text[: found.start()], tag("b", found[0]), text[found.end() :])
 
 
-def _folded(problems: Sequence[Problem], show: ProblemView) -> Markup | None:
+def _folded(report: NightReport, problems: Sequence[Problem]) -> Markup | None:
     if not problems:
         return None
-    summary = f"{len(problems):,} more like this: {name_list([problem.subject for problem in problems])}"
-    return _details(f"more-{problems[0].severity}-{problems[0].code}", summary, problems, show)
-
-
-def _details(identifier: str, summary: str, problems: Sequence[Problem], show: ProblemView) -> Markup:
-    items = (tag("li", show(problem)) for problem in problems[: sections.ROWS_MAX])
-    return tag("details", tag("summary", summary), tag("ol", items), sections.omitted(problems), id=identifier)
+    summary = tag("summary", f"{len(problems):,} more like this: {name_list([one.subject for one in problems])}")
+    items = (tag("li", _problem(report, problem)) for problem in problems[: sections.ROWS_MAX])
+    identifier = f"more-{problems[0].severity}-{problems[0].code}"
+    return tag("details", summary, tag("ol", items), sections.omitted(problems), id=identifier)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence, Sized
+from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from mesh.core.text import format_count
@@ -27,7 +28,7 @@ from mesh.payments.views.night.report import (
 )
 from mesh.payments.views.night.stops import Reason
 from mesh.payments.views.reports.labels import loss_label
-from mesh.web.markup import Content, Markup, tag
+from mesh.web.markup import Content, Markup, render, tag
 
 ROWS_MAX: Final = 300
 """The length of any one list. `tapmesh night --json` has no limit."""
@@ -36,8 +37,18 @@ _UNFOLDED_DEVICES_MAX: Final = 12
 _Item = TypeVar("_Item")
 
 
-def section(identifier: str, title: str, *content: Content) -> Markup:
-    return tag("section", tag("h2", title), content, id=identifier)
+@dataclass(frozen=True, slots=True)
+class Section(Markup):
+    """A section that also has its parts, so that the office can fold it under its title."""
+
+    identifier: str
+    title: str
+    body: Markup
+
+
+def section(identifier: str, title: str, *content: Content) -> Section:
+    body = Markup(render(content))
+    return Section(tag("section", tag("h2", title), body, id=identifier).source, identifier, title, body)
 
 
 def note(text: str) -> Markup:
@@ -76,7 +87,7 @@ def _operation(tap: CaseTap) -> str:
     return "top-up void" if tap.is_top_up_void else tap.operation.replace("_", "-")
 
 
-def cases(report: NightReport) -> Markup:
+def cases(report: NightReport) -> Section:
     def card(case: Case) -> Markup:
         state = tag("mark", "open") if case.resolution is None else tag("span", case.resolution.replace("_", " "))
         at_risk = tag("data", case.risk.describe(lambda minor: f"{report.currency} {amount(report, minor)}"))
@@ -109,7 +120,7 @@ def _block_status(report: NightReport, case: Case) -> Markup | None:
     return tag("p.block", tag("mark", "Block not confirmed at"), " ", name_list(list(dict.fromkeys(places))))
 
 
-def stops(report: NightReport) -> Markup | None:
+def stops(report: NightReport) -> Section | None:
     def row(stop: CourierStop) -> Sequence[Content]:
         place, *details = stop_cells(stop, wording_of(report))
         return tag("span" if stop.reason == Reason.WAITING else "mark", place), *details
@@ -119,8 +130,9 @@ def stops(report: NightReport) -> Markup | None:
 
 
 def devices(
-    report: NightReport, amounts: PartialAmounts, zones: Sequence[Zone], remedy: Callable[[str], Content]
-) -> Markup:
+    report: NightReport, amounts: PartialAmounts, zones: Sequence[Zone], remedy: Callable[[str], Content] = str
+) -> Section:
+    """`remedy` renders a register's next step. The office adds its buttons there."""
     lags = lag_by_serial(report)
     is_open = "" if len(report.devices) <= _UNFOLDED_DEVICES_MAX else None
 
@@ -221,7 +233,7 @@ def couriers(report: NightReport) -> Markup | None:
     return section("couriers", "Couriers", table) if ordered else None
 
 
-def drawers(report: NightReport, amounts: PartialAmounts) -> Markup | None:
+def drawers(report: NightReport, amounts: PartialAmounts) -> Section | None:
     labels = {device.serial: device.label for device in report.devices}
 
     def row(drawer: Drawer) -> Sequence[Content]:
@@ -244,7 +256,7 @@ def drawers(report: NightReport, amounts: PartialAmounts) -> Markup | None:
     return section("drawers", f"Cash drawers, {report.currency}", table) if ordered else None
 
 
-def losses(report: NightReport) -> Markup | None:
+def losses(report: NightReport) -> Section | None:
     def row(loss: Loss) -> Sequence[Content]:
         return loss_label(loss.account, loss.reason), loss.text, amount(report, loss.amount_minor)
 

@@ -179,6 +179,8 @@ def check_figures(event):
     money = night(event.directory / "Ledger")["money"]
     assert money["on_wristbands_minor"] == 1300
     user.open("/overview")
+    user.see("On wristbands 13.00")
+    user.activate("#money > summary")
     assert f"13.00 {Figure.ON_WRISTBANDS}" in user.see(f"{money['in_ledger_minor'] / 100:.2f} {Figure.IN_LEDGER}")
     user.open("/sales")
     user.see(f"{Figure.SALES} EUR 31.00")

@@ -22,7 +22,7 @@ from tests.support.processes.deployment import (
     start_settlement,
 )
 from tests.support.processes.programs import Program, eventually, run_ok
-from tests.support.wording import NightVerdict
+from tests.support.wording import Figure, NightVerdict
 
 ZONES = {"Main Bar": "north", "Truck": "north", "Forest Bar": "forest"}
 PHONES = f"--phones={HOST}:0"
@@ -79,9 +79,9 @@ def test_overview_suggests_no_remedy_in_two_ordinary_nights(tmp_path, require_pr
             for bar in event.bars:
                 bar.request("sign in 4711", "signed_in")
                 sell(bar, price)
-            event.expect(f"Night {night}, EUR {2 * price}.00 sales")
+            event.expect(f"Night {night},", f"{Figure.SALES} {2 * price}.00 + unknown")
             all_open = NightVerdict.OPEN.format(count=3, total=3)
-            event.expect(f"Night {night}, EUR {3 * price}.00 sales", all_open, by_courier=True)
+            event.expect(f"Night {night},", f"{Figure.SALES} {3 * price}.00", all_open, by_courier=True)
             count_and_close(truck, 100 + price)
             event.expect(NightVerdict.OPEN.format(count=2, total=3))
             for bar in (main, forest):

@@ -30,6 +30,7 @@ from gateway.office.text.charges import charge_lines, replacement_rows, with_lat
 from gateway.office.text.claims import claim_documents
 from gateway.office.wristband_search import search_wristband
 from mesh.core.kinds import Role
+from mesh.dashboard.text import wording_of
 from mesh.errors import LocalError, TapmeshError
 from mesh.messages import _, capitalise, message_of
 from mesh.office.adjustments.refunds import refundable_amounts
@@ -86,7 +87,8 @@ def wristbands(visit: Visit) -> Page:
         with suppress(TapmeshError):  # The page then says that the claims are unreadable.
             found["claims"] = _read_claims(visit, bytes.fromhex(found["history"]["card"]))
     context = {"query": query, "tills": tills, "within_minutes": WITHIN_MINUTES}
-    return Page("wristbands.html", **context, **found, **_WORDING)
+    latest = {"payments": replica.payments, "wording": wording_of(replica.report)}
+    return Page("wristbands.html", **context, **latest, **found, **_WORDING)
 
 
 def _history_rows(history: Fields) -> list[Fields]:

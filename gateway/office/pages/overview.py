@@ -1,29 +1,41 @@
-"""Overview: the dashboard, with a button in place of each command that the office can carry out."""
+"""Overview: how much has been sold tonight, what needs action, and whether every zone reaches the ledger."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import replace
+from collections.abc import Sequence
 from functools import partial
+from typing import Final
 
 from gateway.office.acknowledged import warning_keys
 from gateway.office.backup_status import awaits_first_backup, is_backed_up
-from gateway.office.buttons import page_text, with_buttons
+from gateway.office.buttons import with_buttons
+from gateway.office.charts import chart_sales
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.hosting import Hosting
 from gateway.office.payout_steps import Status, Step
+from gateway.office.problem_rows import ProblemRows, count_unfolded
 from gateway.office.progress import Progress
+from gateway.office.replica import Replica
+from gateway.office.roles import User
 from gateway.office.setup_steps import setup_steps
-from mesh.dashboard.page import render_page
+from gateway.office.zone_rows import ZoneRow, describe_reach, is_ledger_reached, name_unheard, zone_rows
+from mesh.core.text import format_count
+from mesh.dashboard import page as dashboard
+from mesh.dashboard import sections
+from mesh.dashboard.text import amount, wording_of
+from mesh.dashboard.zones import group_by_zone
 from mesh.errors import LocalError
 from mesh.messages import sentences
 from mesh.office.hosted import REGISTER_NAME, HostedState
 from mesh.office.join_server import unused_codes
+from mesh.payments.formatting.partial_amounts import PartialAmounts
 from mesh.payments.remedies import BackUp
+from mesh.payments.views.night.backend_problems import without_repeated_faults
 from mesh.payments.views.night.report import NightReport, Problem, Severity
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.keys import read_device_certificates
-from mesh.web.markup import Markup
+
+PAYMENTS_SHOWN: Final = 5
 
 routes = Routes()
 
@@ -32,38 +44,95 @@ routes = Routes()
 @routes.page("/overview")
 def overview(visit: Visit) -> Page:
     with visit.replica(with_stores=False) as replica:
-        report = replica.report
-    problems = tuple(replace(problem, text=page_text(problem.text, visit.user)) for problem in report.problems)
-    report = replace(report, problems=problems, observer=replace(report.observer, is_running=True))
-    keys = warning_keys(report)
-    acknowledged = {problem for problem, key in keys.items() if key in visit.office.acknowledged.keys}
-    if reason := visit.office.overdue_backup:  # It has no key, because only a backup may clear it.
-        remedy = BackUp().offer("Download one, and copy it to another disk.")
-        overdue = Problem("backup_overdue", Severity.WARNING, "backup", reason, remedy)
-        report = replace(report, problems=(*report.problems, overdue))
-
-    def dashboard(form: Callable[[str, bool], str]) -> str:
-        controls = {problem: Markup(form(key, problem in acknowledged)) for problem, key in keys.items()}
-        return render_page(report, partial(with_buttons, user=visit.user), acknowledged, controls.get)
-
+        report = without_repeated_faults(replica.report)
+    sales = _describe_sales(replica)
     steps = _find_setup_steps(visit)
-    has_only_copy = _has_only_copy(visit.office.hosting, report)
-    if not steps:
-        return Page("overview.html", dashboard=dashboard, steps=None, has_only_copy=has_only_copy)
     # The office's own register takes a moment to start, which is no cause for an alarm.
     has_registers = any(
         device.name != REGISTER_NAME or device.presence.heard_ms is not None for device in report.devices
     )
-    is_unsold = steps["sale"].status not in {Status.DONE, Status.CHECK}
     return Page(
         "overview.html",
-        dashboard=dashboard if has_registers else None,
+        report=report,
+        has_report=has_registers or not steps,
+        wording=wording_of(report),
+        plain=partial(amount, report),
+        **sales,
+        **_describe_problems(visit, report, zone_rows(report)),
+        payments=replica.payments[:PAYMENTS_SHOWN],
+        details=_find_details(report, visit.user),
+        has_only_copy=_has_only_copy(visit.office.hosting, report),
         steps=steps,
-        has_only_copy=has_only_copy,
-        is_checklist_open=is_unsold or awaits_first_backup(visit.venue),
-        offers_cash_sale=is_unsold and _lacks_reader(visit.office.hosting),
-        has_top_ups=report.money.top_ups_minor != 0,
+        **(_describe_checklist(visit, report, steps) if steps else {}),
     )
+
+
+def _describe_sales(replica: Replica) -> dict[str, object]:
+    """The night's totals are always there. Its chart and the zones' sales wait for the index of sales."""
+    report, sales, number = replica.report, replica.sales, str(replica.report.night)
+    chart, by_serial = None, None
+    if not isinstance(sales, Progress) and number in sales.periods:
+        _, takings = sales.select(number)
+        chart = chart_sales(sales, number, report)
+        # A device's own figure in the report covers the whole event, and deducts its credits.
+        by_serial = {str(device.serial): sold.turnover_minor for device, sold in takings.by_device()}
+    zones = zone_rows(report, by_serial)
+    return {
+        "night": next((night for night in report.nights if night.night == report.night), None),
+        "unsettled_minor": sum(zone.unsettled_minor for zone in zones),
+        "unheard": name_unheard(zones),
+        "is_reading_sales": by_serial is None,
+        "chart": chart,
+        "zones": zones,
+        "reach": describe_reach(report, zones),
+        "is_ledger_reached": is_ledger_reached(report),
+    }
+
+
+def _describe_problems(visit: Visit, report: NightReport, zones: Sequence[ZoneRow]) -> dict[str, object]:
+    keys = warning_keys(report)
+    acknowledged = [problem for problem, key in keys.items() if key in visit.office.acknowledged.keys]
+    pending = [one for one in dashboard.pending_problems(report) if keys.get(one) not in visit.office.acknowledged.keys]
+    if reason := visit.office.overdue_backup:  # It has no key, because only a backup may clear it.
+        remedy = BackUp().offer("Download one, and copy it to another disk.")
+        pending.append(Problem("backup_overdue", Severity.WARNING, "backup", reason, remedy))
+    rows = ProblemRows(report, zones, visit.user)
+    problems = rows.arrange(pending)
+    return {
+        "problems": problems,
+        "unfolded_rows": count_unfolded(problems),
+        "counted": format_count,
+        "acknowledged": [rows.describe(problem) for problem in acknowledged],
+        "warning_keys": keys,
+        "rows_max": sections.ROWS_MAX,
+        "light": dashboard.choose_light(report, pending),
+        "verdict": dashboard.headline(report),
+        "facts": list(dashboard.summarise(report)),
+    }
+
+
+def _find_details(report: NightReport, user: User) -> list[sections.Section]:
+    """Return the dashboard's sections that the page folds away, without the empty ones."""
+    zones, amounts = group_by_zone(report), PartialAmounts(report, partial(amount, report))
+    details = (
+        sections.stops(report),
+        sections.cases(report) if report.cases else None,
+        sections.devices(report, amounts, zones, partial(with_buttons, user=user)) if report.devices else None,
+        sections.losses(report),
+        sections.drawers(report, amounts),
+        dashboard.money(report, amounts),
+        sections.section("diagnostics", "Diagnostics", dashboard.diagnostics(report, zones)),
+    )
+    return [section for section in details if section is not None]
+
+
+def _describe_checklist(visit: Visit, report: NightReport, steps: dict[str, Step]) -> dict[str, object]:
+    is_unsold = steps["sale"].status not in {Status.DONE, Status.CHECK}
+    return {
+        "is_checklist_open": is_unsold or awaits_first_backup(visit.venue),
+        "offers_cash_sale": is_unsold and _lacks_reader(visit.office.hosting),
+        "has_top_ups": report.money.top_ups_minor != 0,
+    }
 
 
 def _has_only_copy(hosting: Hosting, report: NightReport) -> bool:

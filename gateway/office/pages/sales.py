@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from functools import partial
 
-from gateway.office.charts import chart_by_hour, chart_by_minute
+from gateway.office.charts import chart_sales
 from gateway.office.handlers import Download, Page, Routes, Submission, Visit
 from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
 from gateway.office.sales_reader import Sales
+from gateway.office.zone_rows import name_unheard, zone_rows
 from gateway.settlement.reports import sellers, takings_report
 from gateway.settlement.reports.replacement_payouts import sum_replacement_payouts
 from mesh.core.device_name import matches_search
@@ -26,6 +28,7 @@ from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.giveaways import giveaways_section, unrecorded_registers
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.provisional import find_finality
+from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.night.scope import find_scope, select_night
 from mesh.payments.views.register.day import CashierTotal
 from mesh.payments.views.register.z_report import z_report_lines, z_report_title
@@ -40,24 +43,28 @@ routes = Routes()
 
 
 def _read_sales(visit: Visit) -> Sales:
+    sales, _ = _read_sales_and_report(visit)
+    return sales
+
+
+def _read_sales_and_report(visit: Visit) -> tuple[Sales, NightReport]:
     with visit.replica(with_stores=False) as replica:
         if isinstance(replica.sales, Progress):
             raise StillLoading(replica.sales)
-        return replica.sales
+        return replica.sales, replica.report
 
 
 @routes.page("/sales")
 def sales_page(visit: Visit) -> Page:
     night = visit.query.get("night", "")
-    sales = _read_sales(visit)
+    sales, tonight = _read_sales_and_report(visit)
     period, report = sales.select(night)
+    includes_tonight = period.scope.night in {None, tonight.night}
+    names = {device.name for device in tonight.devices if includes_tonight and device.has_unknown_payments}
     hours, bars = list(report.by_hour()), takings_report.takings_by_label(report)
     by_name = sorted(report.products.sales_by_name().items())
     products = [(product_title(name), total) for name, total in by_name]
     items = {key: sold for key, sold in sales.sellers.sales(report).items() if key.item != sellers.CREDITS_ITEM}
-    minutes = sales.index.by_minute(period.scope.night)
-    amounts = minutes or [(start_ms, takings.turnover_minor) for start_ms, takings in hours]
-    draw = chart_by_minute if minutes else chart_by_hour
     total, by_seller = report.total(), sellers.seller_tables(items)
     methods = {PaymentMethod.WRISTBAND: total.wristband_turnover_minor, **total.by_method}
     return Page(
@@ -70,8 +77,9 @@ def sales_page(visit: Visit) -> Page:
         sellers=[[(name, sum_totals(sold for _, sold in rows)), *rows] for name, rows in by_seller.items()],
         all_sellers=[("Total", sum_totals(items.values()))],
         adjusted=sum_takings(report.adjusted.values()) if report.adjusted else None,
-        chart=draw(amounts) if amounts else None,
-        chart_unit="minute" if minutes else "hour",
+        chart=chart_sales(sales, night, tonight),
+        unheard=name_unheard(zone_rows(tonight)) if includes_tonight else "",
+        unheard_bars=names | {sales.bars.group_of(name) for name in names},
         hours=hours,
         bars=sorted(bars, key=lambda row: -row[1].turnover_minor),
         products=sorted(products, key=lambda row: -row[1].gross_minor),
@@ -157,6 +165,8 @@ def z_report_page(visit: Visit) -> Page:
         drawers = NO_DRAWERS if isinstance(replica.sales, Progress) else replica.sales.drawers
         source = JournalSource.of_holdings("the office", replica.holdings, validated)
         logs = build_journals(source, register.name, hour_of=lambda time_ms: "")
+    # A wristband's number can move its balance, so a viewer gets none.
+    describe = partial(drawers.z_report_notes, with_numbers=visit.user.may("GET", "/wristbands"))
     for journal in logs.journals:
         days = [daily for daily in journal.days if str(daily.signed.z if daily.signed else 0) == z]
         if days and journal.register.serial == register.serial:
@@ -164,7 +174,7 @@ def z_report_page(visit: Visit) -> Page:
             reports = [
                 (
                     daily.ties_out,
-                    drawers.z_report_notes(ShiftKey.of_day(register.serial, daily.day), logs.currency.format),
+                    describe(ShiftKey.of_day(register.serial, daily.day), logs.currency.format),
                     list(z_report_lines(daily.day, heading, logs.currency)),
                 )
                 for daily in days

@@ -25,10 +25,14 @@ def write_office(venue: Venue, directory: Path, *devices: EnrolledDevice) -> Enr
         )
     )
     _write_pem(authority / "root.pem", venue.root.der)
-    for device in (manager, *devices):
-        certificate = device.certificate
-        _write_pem(authority / "issued" / f"{certificate.serial:040x}.pem", certificate.der)
+    add_to_registry(directory, manager, *devices)
     return manager
+
+
+def add_to_registry(directory: Path, *devices: EnrolledDevice) -> None:
+    for device in devices:
+        certificate = device.certificate
+        _write_pem(directory / "authority" / "issued" / f"{certificate.serial:040x}.pem", certificate.der)
 
 
 def _write_pem(path: Path, der: bytes) -> None:

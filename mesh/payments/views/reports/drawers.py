@@ -69,11 +69,11 @@ class Drawers:
         """Return the expected cash of a shift that its Z report leaves out."""
         return sum(kept.amount_minor for kept in self.kept.get(key, ())) + self.adjusted_minor.get(key, 0)
 
-    def explain(self, key: ShiftKey, money: Callable[[int], str]) -> Iterator[str]:
-        """Yield a clause for each part of :meth:`added_minor`."""
+    def explain(self, key: ShiftKey, money: Callable[[int], str], *, with_numbers: bool = True) -> Iterator[str]:
+        """Yield a clause for each part of :meth:`added_minor`. It names wristbands only `with_numbers`."""
         for cashier, wristband, amount_minor in self.kept.get(key, ()):
             cash = f"{money(abs(amount_minor))} that {cashier or 'staff'} reported as kept"
-            top_up = f"an interrupted top-up of wristband {wristband}"
+            top_up = f"an interrupted top-up of wristband {wristband}" if with_numbers else "an interrupted top-up"
             if amount_minor > 0:
                 yield f"the expected cash includes {cash} for {top_up}."
             else:
@@ -81,9 +81,9 @@ class Drawers:
         if adjusted_minor := self.adjusted_minor.get(key):
             yield f"managers' adjustments change the expected cash by {money(adjusted_minor)}."
 
-    def z_report_notes(self, key: ShiftKey, money: Callable[[int], str]) -> list[str]:
+    def z_report_notes(self, key: ShiftKey, money: Callable[[int], str], *, with_numbers: bool = True) -> list[str]:
         """Return the sentences that correct a shift's Z report, if it needs any."""
-        reasons = list(self.explain(key, money))
+        reasons = list(self.explain(key, money, with_numbers=with_numbers))
         drawer = self.by_key().get(key)
         if drawer is None or not reasons:
             return []

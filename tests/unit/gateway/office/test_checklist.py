@@ -6,7 +6,7 @@ from tests.support.guest_page import create_office
 from tests.support.office import running_office
 from tests.support.team_event import TeamEvent
 
-UNFOLDED = 'id="setup" class="page" open'
+UNFOLDED = 'id="setup" class="panel" open'
 
 
 def test_new_event_has_no_alarm_and_ticks_its_steps(tmp_path):

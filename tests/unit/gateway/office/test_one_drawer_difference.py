@@ -87,7 +87,7 @@ def event(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def browser(event):
-    with running_office(event.home) as browser:
+    with running_office(event.home, shared=True) as browser:
         browser.wait_for("/sales", Figure.SALES)
         yield browser
 
@@ -143,6 +143,15 @@ def test_z_report_stays_as_signed_and_is_explained(event, browser):
     assert "expected cash" not in first
     assert CORRECTED in short and "EUR 45.00 that <b>Cat reported as kept" in short
     assert "Expected 100.00 Counted 100.00 DIFFERENCE 0.00" in short
+
+
+def test_viewer_learns_of_kept_cash_but_not_of_its_wristband(event, browser):
+    with browser.paired("Anna", "viewer") as viewer:
+        pages = dict(viewer.walk("/sales"))
+    assert "<b>Cat Till Z 3 45.00 -45.00" in pages["/sales/cashiers?night="].text
+    assert "kept for an interrupted top-up." in pages[f"/sales/z-report?register={event.till.serial}&z=3"].text
+    names = wristband_number(event.guest.card), event.guest.card.hex()
+    assert [address for address, page in pages.items() for name in names if name.encode() in page.body] == []
 
 
 def test_summary_has_a_kept_top_up_that_no_close_lists(event):

@@ -138,7 +138,8 @@ def table(text, title):
 @each_period
 def test_pages_and_chart(browser, period):
     page = browser.get(f"/sales?night={period.night}")
-    assert f"{Figure.SALES} EUR {period.sales} Credits and allowances EUR {period.credits}" in page.text
+    assert f"{Figure.SALES} EUR {period.sales} " in page.text
+    assert f"Credits and allowances EUR {period.credits} " in page.text
     assert page.text.count(f"Total {period.sales}") == 2, "by payment method, and by seller and VAT rate"
     columns = re.findall(r"<title>[^<]*: (EUR \S+)</title></rect>", page.html)
     adjustments = re.findall(r"Adjustments (-?\d+\.\d\d)", page.text)  # They have no time.
@@ -148,8 +149,10 @@ def test_pages_and_chart(browser, period):
 
 def test_overview_and_closing(browser):
     overview, closing = browser.get("/").text, browser.get("/closing").text
-    assert f"{SECOND.sales} sales, deposits and tips" in overview
-    assert f"{SECOND.credits} credits and allowances" in overview
+    assert f"{Figure.SALES} {SECOND.sales}" in overview
+    assert f"Credits and allowances {SECOND.credits}" in overview
+    assert f"On wristbands {OWED_TO_GUESTS}" in overview
+    assert f"Total Ledger {SECOND.sales}" in overview and "In no zone" not in overview
     assert (
         added(re.findall(r"(\S+\d) (?:at bars only|on phones|at the gateway|in the ledger)", overview)) == EVENT.sales
     )

@@ -217,7 +217,7 @@ def test_history_has_the_products_of_a_refund(tmp_path):
 
 def test_phones_leave_out_times_that_would_overlap():
     chart = chart_by_minute([(minute * 60_000, 500) for minute in range(5)])
-    assert [column.x for column in chart.labelled_on_phones("time_label")] == [0, 25]
+    assert [column.x for column in chart.labelled_on_phones("time_label")] == [0, 20, 40]
 
 
 def test_credits_stand_beside_sales(tmp_path):
@@ -228,7 +228,7 @@ def test_credits_stand_beside_sales(tmp_path):
     (event.home / "manager" / REPLICA_FILE).unlink()
     store_logs(event.home / "manager", *event.logs)
     with running_office(event.home) as browser:
-        browser.wait_for("/sales", f"{Figure.SALES} EUR 44.00 Credits and allowances EUR 30.00")
-        assert "14.00" not in browser.get("/sales").text
+        text = browser.wait_for("/sales", f"{Figure.SALES} EUR 44.00").text
+        assert "Credits and allowances EUR 30.00" in text and "14.00" not in text
         nights = browser.get("/closing").text
         assert "44.00 200.00 30.00" in nights and "-30.00" not in nights

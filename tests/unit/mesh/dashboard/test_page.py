@@ -7,7 +7,7 @@ from math import dist
 
 import pytest
 
-from mesh.dashboard.page import render_page
+from mesh.dashboard.page import choose_light
 from mesh.dashboard.sections import ROWS_MAX
 from mesh.dashboard.text import amount
 from mesh.payments.views.night.report import DeviceState, Drawer, EventTotals, MoneyPlaces, Observer, Problem, Severity
@@ -78,7 +78,7 @@ def test_banner_colour_agrees_with_its_words(code, severity, light, title):
 
 def test_acknowledged_fault_is_neither_amber_nor_green():
     problems = (Problem("dead_letters", Severity.WARNING, "Gate", "Text.", "Remedy."),)
-    assert 'data-light="plain"' in render_page(replace(complete_night(), problems=problems), acknowledged=problems)
+    assert choose_light(replace(complete_night(), problems=problems), pending=()) == "plain"
 
 
 def test_yesterday_is_neither_green_nor_shown_as_current():

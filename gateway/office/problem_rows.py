@@ -1,0 +1,126 @@
+"""The problems on the Overview, each with one button. The silent registers of a zone that is cut off share a row."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+from urllib.parse import urlencode
+
+from gateway.office.buttons import Link, first_link, page_text
+from gateway.office.roles import User
+from gateway.office.zone_rows import Route, ZoneRow
+from mesh.dashboard.page import emphasise, group_problems
+from mesh.dashboard.text import clock, name_list
+from mesh.payments.remedies import remedies_in
+from mesh.payments.views.night.report import NightReport, Problem, Severity
+from mesh.web.markup import Markup, render, tag
+
+_CUT_OFF: Final = "zone_cut_off"
+_OPEN_CASE: Final = "open_case"
+_UNFOLDED_ROWS: Final = 3
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemRow:
+    problem: Problem
+    title: Markup
+    advice: str
+    link: Link | None
+    needs_organiser: bool
+    """True if the remedy has a button that this user's role lacks."""
+    folded: Sequence[ProblemRow] = ()
+    """A zone's silent registers, or more problems of the same kind."""
+
+    @property
+    def count(self) -> int:
+        """The number of problems that it stands for. A zone that is cut off is one."""
+        return 1 if self.is_zone else 1 + len(self.folded)
+
+    @property
+    def folded_subjects(self) -> str:
+        return name_list([row.problem.subject for row in self.folded])
+
+    @property
+    def is_blocking(self) -> bool:
+        return self.problem.severity is Severity.BLOCKING
+
+    @property
+    def is_zone(self) -> bool:
+        return self.problem.code == _CUT_OFF
+
+    @property
+    def is_case(self) -> bool:
+        return self.problem.code == _OPEN_CASE
+
+
+def count_unfolded(rows: Sequence[ProblemRow]) -> int:
+    """Return how many rows the page shows at first. Further warnings would push the zones out of sight."""
+    if len(rows) <= _UNFOLDED_ROWS + 1:
+        return len(rows)
+    return max([_UNFOLDED_ROWS, *(position for position, row in enumerate(rows, 1) if row.is_blocking)])
+
+
+class ProblemRows:
+    """Presents the problems of one report to one user."""
+
+    def __init__(self, report: NightReport, zones: Sequence[ZoneRow], user: User) -> None:
+        self._report, self._zones, self._user = report, zones, user
+        self._device_names = {one.name for one in report.devices} | {one.name for one in report.gateways}
+
+    def arrange(self, problems: Sequence[Problem]) -> list[ProblemRow]:
+        """Return the rows in the order of `problems`. If there are many, those of one kind share a row."""
+        by_zone = self._group_by_cut_off_zone(problems)
+        zone_of = {problem: summary for summary, silent in by_zone.items() for problem in silent}
+        merged = list(dict.fromkeys(zone_of.get(problem, problem) for problem in problems))
+
+        def describe(problem: Problem) -> ProblemRow:
+            return replace(self.describe(problem), folded=[self.describe(one) for one in by_zone.get(problem, ())])
+
+        rows = []
+        for first, *rest in group_problems(merged):
+            if first in by_zone:  # A zone's fold has its registers, so zones are never folded under one another.
+                rows += map(describe, (first, *rest))
+            else:
+                rows.append(replace(self.describe(first), folded=[self.describe(one) for one in rest]))
+        return rows
+
+    def describe(self, problem: Problem) -> ProblemRow:
+        text, advice = page_text(problem.text, self._user), page_text(problem.remedy, self._user)
+        if problem.code == _OPEN_CASE:
+            title, advice = tag("b", "A balance was spent twice"), f"{text} {advice}"
+        elif problem.code == _CUT_OFF:
+            title = tag("b", text)
+        else:
+            title = Markup(render(emphasise(problem.subject, text)))
+        if not remedies_in(problem.remedy):
+            return ProblemRow(problem, title, advice, self._link_to_subject(problem), needs_organiser=False)
+        link = first_link(problem.remedy, self._user)
+        return ProblemRow(problem, title, advice, link, needs_organiser=link is None)
+
+    def _link_to_subject(self, problem: Problem) -> Link | None:
+        """A remedy that someone carries out on the site has no form, so lead to the place that it concerns."""
+        is_zone = any(zone.name == problem.subject for zone in self._zones)
+        if problem.subject in self._device_names and problem.code != _CUT_OFF:
+            return Link("Show device", f"/devices?{urlencode({'search': problem.subject})}")
+        return Link("Show zone", f"/devices?{urlencode({'zone': problem.subject})}") if is_zone else None
+
+    def _group_by_cut_off_zone(self, problems: Sequence[Problem]) -> Mapping[Problem, list[Problem]]:
+        """Return a summary for each zone, with its problems. One that offers a write-off keeps its own row."""
+        silent = {one.serial: one for one in problems if one.code == "silent" and not remedies_in(one.remedy)}
+        groups = {}
+        for row in self._zones:
+            own = [silent[device.serial] for device in row.zone.devices if device.serial in silent]
+            if own and row.route is Route.CUT_OFF and row.is_named:
+                groups[self._summarise(row)] = own
+        return groups
+
+    def _summarise(self, row: ZoneRow) -> Problem:
+        if row.heard_ms is None:
+            effect = "It has made no contact yet."
+        else:
+            effect = f"Its payments since {clock(self._report, row.heard_ms)} are unknown."
+        step = "Check its power, or send a courier."
+        if row.courier_due_ms is not None:
+            step = f"Send a courier: one was due by {clock(self._report, row.courier_due_ms)}."
+        return Problem(_CUT_OFF, Severity.BLOCKING, row.name, f"{row.name} is cut off", f"{effect} {step}")
