@@ -54,10 +54,14 @@ class MapMerger:
         async with self._merging:
             store = await self._start_once()
             if name not in self._listeners:
-                contents = await trio.to_thread.run_sync(store.load, name)
+                first_update = await trio.to_thread.run_sync(self._load, store, name, listener)
                 self._listeners[name] = listener
-                self._notify(name, partial(listener, contents))
+                self._notify(name, first_update)
         await self.catch_up()
+
+    def _load(self, store: MapStore, name: str, listener: Callable[[Contents], None]) -> Callable[[], None]:
+        """Read a map, in a worker thread. Return the call that delivers it."""
+        return partial(listener, store.load(name))
 
     async def start(self) -> MapStore:
         """Merge the stored entries, and follow later ones, without opening a map."""

@@ -147,6 +147,12 @@ class MapStore:
         with self._transaction():
             return self._select(_WHOLE_MAP, [(name,)])
 
+    def list_versions(self, name: str) -> list[Version]:
+        """Return a map's current versions, without their keys."""
+        with self._transaction():
+            rows = self._db.execute(_WHOLE_MAP, (name,))
+            return [Version(clock, time, write_id, author, value) for _, clock, time, write_id, author, value in rows]
+
     def apply(self, events: Sequence[Event]) -> dict[str, Contents]:
         """Store the events that `cursor` has passed. Return the keys that they concern, by the name of their map."""
         changed: dict[str, Contents] = {}

@@ -6,7 +6,6 @@ python -m tests.support.document_fuzz FIRST_SEED END_SEED
 import random
 import sys
 from contextlib import closing, suppress
-from dataclasses import replace
 from hashlib import sha256
 from itertools import count
 from pathlib import Path
@@ -64,7 +63,7 @@ def edit(history, make_edits):
 
 def rewrite(change, alter_columns=lambda columns: None, **fields):
     """Encode a change again with other contents, and a valid checksum."""
-    change = replace(change, **fields)
+    change = change._replace(**fields)
     reader = Reader(change.raw[change.columns_at :])
     sizes = [(Column(reader.number()), reader.number()) for _ in range(reader.number())]
     columns = {column: reader.take(size) for column, size in sizes}
@@ -243,7 +242,8 @@ def run(rng, directory):
 
 
 if __name__ == "__main__":
-    snapshot._UNCACHED_CHANGES_MAX = 0
+    patch("mesh.node.documents.snapshot._UNCACHED_CHANGES_MAX", 0).start()
+    patch("mesh.node.documents.graph._BLOCK", 8).start()
     for seed in range(int(sys.argv[1]), int(sys.argv[2])):
         print("seed", seed, flush=True)  # noqa: T201
         generator = random.Random(seed)

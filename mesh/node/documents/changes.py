@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import IntEnum
+from functools import lru_cache
 from hashlib import sha256
 from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -66,8 +66,7 @@ class Operation(NamedTuple):
     predecessors: list[OperationId]
 
 
-@dataclass(frozen=True, slots=True)
-class Change:
+class Change(NamedTuple):
     """A change's header. Its operations are decoded on demand, because they take much more memory."""
 
     raw: bytes
@@ -150,6 +149,7 @@ def decode_operations(change: Change) -> Iterator[Operation]:
     require(list(change.other_actors) == sorted(used - {change.actor}), "the actors are not those of the operations")
 
 
+@lru_cache(128)  # An edit is counted when it is encoded, merged and received.
 def count_rows(change: Change) -> int:
     """Return the length of a change's longest column, without expanding it."""
     encoded, _ = _split_columns(change)

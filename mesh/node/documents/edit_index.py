@@ -19,21 +19,21 @@ class EditIndex:
     """An edit is represented by its last entry.
 
     Attributes:
-        received: The ids of all entries.
+        received: All entries, by id.
         trusted: The ids of the trusted ones.
         incomplete: The edits that lack a part, by id.
         malformed: The edits that cannot be decoded, by id.
         changes: The changes of the other edits, by hash.
-        sources: The edits that contain a change. Only a shared change normally has several.
+        sources: The ids of the edits that contain a change. Only a shared change normally has several.
     """
 
     def __init__(self) -> None:
-        self.received: set[bytes] = set()
+        self.received: dict[bytes, Entry] = {}
         self.trusted: set[bytes] = set()
         self.incomplete: dict[bytes, Entry] = {}
         self.malformed: dict[bytes, Entry] = {}
         self.changes: dict[bytes, Change] = {}
-        self.sources: dict[bytes, set[Entry]] = {}
+        self.sources: dict[bytes, set[bytes]] = {}
         self._parts: dict[_PartId, bytes] = {}
         self._awaited = defaultdict[_PartId, set[Entry]](set)
         """The incomplete edits, by a part that they lack."""
@@ -42,7 +42,7 @@ class EditIndex:
         """Return the hashes of the changes whose edits these entries complete."""
         candidates: list[Entry] = []
         for entry in entries:
-            self.received.add(entry.id)
+            self.received[entry.id] = entry
             if (part := decode_part(entry)).earlier is None:
                 key = entry.log_id, entry.seq, sha256(part.data).digest()
                 self._parts[key] = part.data
@@ -67,15 +67,15 @@ class EditIndex:
             return []
         for change in changes:
             self.changes.setdefault(change.hash, change)
-            self.sources.setdefault(change.hash, set()).add(last)
+            self.sources.setdefault(change.hash, set()).add(last.id)
         return changes
 
     def is_trusted(self, digest: bytes) -> bool:
         """Return True if a trusted edit contains this change."""
-        return any(entry.id in self.trusted for entry in self.sources.get(digest, ()))
+        return not self.trusted.isdisjoint(self.sources.get(digest, ()))
 
     def entries_of(self, hashes: Iterable[bytes]) -> set[Entry]:
-        return {entry for digest in hashes for entry in self.sources.get(digest, ())}
+        return {self.received[entry_id] for digest in hashes for entry_id in self.sources.get(digest, ())}
 
     def trusted_among(self, entries: Iterable[Entry]) -> list[Entry]:
         return [entry for entry in entries if entry.id in self.trusted]

@@ -10,8 +10,6 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
-from functools import reduce
-from operator import and_, attrgetter
 from typing import Any, Final, NamedTuple
 
 from mesh.node.documents.changes import (
@@ -26,6 +24,7 @@ from mesh.node.documents.changes import (
 from mesh.node.documents.columns import require
 
 DEPTH_MAX: Final = 64
+_BLOCK: Final = 512
 _MAKES: Final = frozenset({Action.MAKE_MAP, Action.MAKE_LIST, Action.MAKE_TEXT})
 
 
@@ -45,19 +44,22 @@ _ROOT: Final = Slot(ORIGIN, None, Action.MAKE_MAP, 0)
 class AppliedChange:
     """A change and its place in the graph.
 
+    Its ancestors are a bit set, which unlike a vector clock does not grow with the number of actors. One set for each
+    change would take 600 MB at 100,000 changes. So changes are numbered in blocks, and those of one block share what
+    they have seen of earlier blocks, which is nearly always the same.
+
     Attributes:
         index: The number of changes that were applied before it.
-        anchor: The index at which its run begins. In a run, each change directly follows its only parent.
-        concurrent: Bit n is set if the change n places before the anchor is not an ancestor. Unlike a vector clock,
-            this does not grow with the number of actors. A run shares one instance, because it can be long.
+        older: Bit n is set if the change with index n is an ancestor from an earlier block.
+        recent: Bit n is set if change n of its own block is an ancestor, or itself.
         slots: Where each of its operations wrote.
         root_keys: The top-level keys under which they wrote.
     """
 
     change: Change
     index: int
-    anchor: int
-    concurrent: int
+    older: int
+    recent: int
     slots: list[Slot]
     root_keys: tuple[str, ...] = ()
 
@@ -65,8 +67,13 @@ class AppliedChange:
     def next_op(self) -> int:
         return self.change.start_op + len(self.slots)
 
+    @property
+    def block_start(self) -> int:
+        return self.index - self.index % _BLOCK
+
     def has_seen(self, earlier: AppliedChange) -> bool:
-        return earlier.index >= self.anchor or not self.concurrent >> (self.anchor - earlier.index) & 1
+        offset = earlier.index - self.block_start
+        return bool((self.recent >> offset if offset >= 0 else self.older >> earlier.index) & 1)
 
 
 class ChangeGraph:
@@ -76,6 +83,7 @@ class ChangeGraph:
         """By container and key or item, the values that nobody has knowingly replaced, each with its latest edits."""
         self._by_actor = defaultdict[bytes, list[AppliedChange]](list)
         self._generations = Counter[tuple[object, ...]]()
+        self._bit_sets: dict[int, int] = {}
 
     def add(self, change: Change, validated: AppliedChange | None) -> AppliedChange:
         """Record a change whose dependencies are applied, or raise ValueError and record nothing.
@@ -106,15 +114,22 @@ class ChangeGraph:
 
     def _place(self, change: Change, slots: list[Slot]) -> AppliedChange:
         index = len(self.applied)
-        if len(change.dependencies) == 1 and (parent := self.applied[change.dependencies[0]]).index == index - 1:
-            return AppliedChange(change, index, parent.anchor, parent.concurrent, slots)
-        unseen_by_parents = []
+        offset = index % _BLOCK
+        older = 0
+        recent = 1 << offset
         for digest in change.dependencies:
             parent = self.applied[digest]
-            since_parent = (1 << index - parent.index) - 2
-            unseen_by_parents.append(parent.concurrent << index - parent.anchor | since_parent)
-        concurrent = reduce(and_, unseen_by_parents) if unseen_by_parents else (2 << index) - 2
-        return AppliedChange(change, index, index, concurrent, slots)
+            if parent.index >= index - offset:
+                recent |= parent.recent
+                inherited = parent.older
+            else:
+                inherited = self._intern(parent.older | parent.recent << parent.block_start)
+            if inherited is not older:
+                older = self._intern(older | inherited) if older else inherited
+        return AppliedChange(change, index, older, recent, slots)
+
+    def _intern(self, bits: int) -> int:
+        return self._bit_sets.setdefault(bits, bits)
 
     def _insert(self, added: AppliedChange) -> None:
         change = added.change
@@ -204,23 +219,6 @@ class ChangeGraph:
             versions.setdefault(value, []).append(added)
         if not versions:
             del self.versions[slot.container][key]
-
-
-def sort_causally(changes: Iterable[Change]) -> list[Change]:
-    """Put ancestors first, and keep each branch together, so that `AppliedChange.concurrent` stays short or shared.
-
-    The longest branch goes first, and a shared change directly before the first change that needs it.
-    """
-    remaining = {change.hash: change for change in changes}
-    depth = attrgetter("start_op", "hash")
-    stack = sorted(remaining.values(), key=depth)
-    ordered = []
-    while stack:
-        if parents := [remaining[digest] for digest in stack[-1].dependencies if digest in remaining]:
-            stack += sorted(parents, key=depth)
-        elif change := remaining.pop(stack.pop().hash, None):
-            ordered.append(change)
-    return ordered
 
 
 def _suits(operation: Operation, container: Action) -> bool:

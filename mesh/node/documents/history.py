@@ -20,7 +20,7 @@ from mesh.node.documents.changes import Change, count_rows
 from mesh.node.documents.columns import encode_bytes, encode_list, require
 from mesh.node.documents.edit_index import EditIndex
 from mesh.node.documents.entries import new_actor
-from mesh.node.documents.graph import AppliedChange, ChangeGraph, sort_causally
+from mesh.node.documents.graph import AppliedChange, ChangeGraph
 from mesh.node.events import Entry
 
 _QUICK_CHANGES_MAX: Final = 128
@@ -147,15 +147,7 @@ class History:
         forked.automerge.set_actor(self.automerge.get_actor())
         return forked
 
-    def rewind(self, entry: Entry) -> None:
-        """Keep only one edit, and those that it depends on."""
-        self.index.trusted = {entry.id}
-        self.pending = []
-        self._rebuild()
-        is_complete = self.graph.applied and not self.omits_edits()
-        require(is_complete, "the edit, or one that it depends on, is missing or malformed")
-
-    def at(self, heads: Iterable[bytes], actor: bytes | None = None) -> History:
+    def at(self, heads: Iterable[bytes]) -> History:
         """Return a separate history of these changes and their ancestors, trusted or not, or raise ValueError.
 
         Another thread may change this history meanwhile. The binding's `fork(heads)` panics on concurrent changes.
@@ -167,13 +159,11 @@ class History:
         past._unmerged = past._select()
         past.merge()
         require(not past.omits_edits(), _INCOMPLETE)
-        if actor is not None:
-            past.automerge.set_actor(actor)
         return past
 
     def hashes_of(self, entry: Entry) -> list[bytes]:
         """Return the changes of the edit that ends with this entry, or raise ValueError if it has none."""
-        hashes = [digest for digest, sources in self.index.sources.items() if entry in sources]
+        hashes = [digest for digest, sources in self.index.sources.items() if entry.id in sources]
         require(hashes, _INCOMPLETE)
         return hashes
 
@@ -189,7 +179,7 @@ class History:
         contents = defaultdict[Entry, set[bytes]](set)
         times: dict[bytes, int] = {}
         for digest, applied in self.graph.applied.items():
-            stored = self.index.sources.get(digest, set())
+            stored = self.index.entries_of([digest])
             sources = self.index.trusted_among(stored) or list(stored)
             for entry in sources:
                 contents[entry].add(digest)
@@ -243,7 +233,7 @@ class History:
     def _admit(self, changes: list[Change]) -> list[Change]:
         """Empty the list. Add to the graph what is valid and has its dependencies, and return it, ancestors first."""
         admitted = []
-        changes[:] = reversed(sort_causally(changes))
+        changes.sort(key=lambda change: (change.start_op, change.hash), reverse=True)
         while changes:
             change = changes.pop()
             if change.hash in self.graph.applied or change.hash in self._rejected:
@@ -290,7 +280,7 @@ class History:
         return wanted
 
     def _rank(self, digest: bytes) -> tuple[bool, int, bytes]:
-        ranks = ((entry.id not in self.index.trusted, entry.time_ms) for entry in self.index.sources.get(digest, ()))
+        ranks = ((entry.id not in self.index.trusted, entry.time_ms) for entry in self.index.entries_of([digest]))
         return *min(ranks, default=(True, 0)), digest
 
 

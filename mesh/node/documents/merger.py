@@ -26,6 +26,7 @@ from mesh.node.map_merger import MapMerger
 from mesh.node.map_store import Contents, MapStore
 from mesh.node.map_writes import Version, Write
 from mesh.node.reading import find_untrusted, read_untrusted
+from mesh.shell.system.garbage_collector import collection_paused
 
 Listener: TypeAlias = Callable[[list[Entry], dict[bytes, bool]], None]
 """Takes the arguments of `History.receive`, in the application's thread."""
@@ -88,6 +89,12 @@ class DocumentMerger(MapMerger):
             self._documents[name] = listener
             self._host.calls.notify(partial(listener, list(self._untrusted[name]), {}))
         await self.open(name, partial(_deliver, listener))
+
+    def _load(self, store: MapStore, name: str, listener: Callable[[Contents], None]) -> Callable[[], None]:
+        """Decode the entries here, because a long document would stall the application's thread."""
+        with collection_paused():
+            entries = [_to_entry(version) for version in store.list_versions(name)]
+        return partial(self._documents[name], entries, {entry.id: True for entry in entries})
 
     async def append(self, bodies: Sequence[bytes], changes: Sequence[Change]) -> None:
         """Store an edit. Once it is durable, its document receives the entries even if this is cancelled."""

@@ -28,6 +28,7 @@ from mesh.node.documents.history import History
 from mesh.node.events import Entry
 from mesh.node.last_errors import LOGGER
 from mesh.shell.system.files import replace_file
+from mesh.shell.system.garbage_collector import collection_paused
 
 DIRECTORY: Final = "documents.cache"
 _HEADER: Final = b"tapmesh document snapshot 1\n"
@@ -78,10 +79,12 @@ def _is_due(history: History) -> bool:
 
 def _try_to_load(path: Path, author: str, entries: Mapping[bytes, Entry]) -> tuple[History, set[bytes]] | None:
     try:
-        data = path.read_bytes()
-        contents = data[len(_HEADER) + HASH_BYTES :]
-        require(data.startswith(_HEADER + sha256(contents).digest()), "it is damaged, or from another release")
-        return _decode(contents, author, entries)
+        with path.open("rb") as file:
+            header = file.read(len(_HEADER) + HASH_BYTES)
+            contents = file.read()
+        require(header == _HEADER + sha256(contents).digest(), "it is damaged, or from another release")
+        with collection_paused():
+            return _decode(contents, author, entries)
     except FileNotFoundError:
         return None
     except (KeyboardInterrupt, SystemExit):
@@ -94,14 +97,13 @@ def _try_to_load(path: Path, author: str, entries: Mapping[bytes, Entry]) -> tup
 def _encode(history: History) -> bytes:
     index = history.index
     graph = history.graph
-    entry_numbers = {entry_id: number for number, entry_id in enumerate(sorted(index.received))}
     slot_numbers: dict[Slot, int] = {}
     changes = []
     for applied in graph.applied.values():
         change = applied.change
         header = change.hash, change.dependencies, change.actor, change.seq, change.start_op, change.other_actors
         slots = [slot_numbers.setdefault(slot, len(slot_numbers)) for slot in applied.slots]
-        sources = sorted(entry_numbers[entry.id] for entry in index.sources[change.hash])
+        sources = sorted(index.sources[change.hash])
         changes.append((change.raw, *header, change.columns_at, change.is_shared, slots, applied.root_keys, sources))
     versions = [
         (container, key, value, [edit.index for edit in edits])
@@ -112,9 +114,9 @@ def _encode(history: History) -> bytes:
     settled = index.entries_of(graph.applied) - index.entries_of(index.changes.keys() - graph.applied.keys())
     return cbor2.dumps(
         {
-            "entries": list(entry_numbers),
-            "untrusted": sorted(index.received - index.trusted),
-            "unsettled": sorted(index.received - {entry.id for entry in settled}),
+            "entries": sorted(index.received),
+            "untrusted": sorted(index.received.keys() - index.trusted),
+            "unsettled": sorted(index.received.keys() - {entry.id for entry in settled}),
             "slots": [(slot.container, slot.key, slot.action.value, slot.depth) for slot in slot_numbers],
             "changes": changes,
             "versions": versions,
@@ -127,10 +129,10 @@ def _decode(contents: bytes, author: str, present: Mapping[bytes, Entry]) -> tup
     """Also return the ids of the entries that are not just applied changes, and that the history must receive again."""
     saved: Any = cbor2.loads(contents, immutable=True)
     index = EditIndex()
-    index.received = set(saved["entries"])
-    require(index.received <= present.keys(), "it was made from entries that this member lacks")
-    index.trusted = index.received.difference(saved["untrusted"])
-    entries = [present[entry_id] for entry_id in saved["entries"]]
+    known = set(saved["entries"])
+    require(known <= present.keys(), "it was made from entries that this member lacks")
+    index.received = {entry_id: entry for entry_id, entry in present.items() if entry_id in known}
+    index.trusted = known.difference(saved["untrusted"])
     slots = [Slot(container, key, Action(action), depth) for container, key, action, depth in saved["slots"]]
     graph = ChangeGraph()
     for row in saved["changes"]:
@@ -138,7 +140,7 @@ def _decode(contents: bytes, author: str, present: Mapping[bytes, Entry]) -> tup
         change = Change(raw, digest, parents, actor, seq, start_op, others, columns_at, is_shared)
         graph.restore(change, [slots[number] for number in numbers], root_keys)
         index.changes[digest] = change
-        index.sources[digest] = {entries[number] for number in sources}
+        index.sources[digest] = set(sources)
     applied = list(graph.applied.values())
     for container, key, value, edits in saved["versions"]:
         graph.versions[container].setdefault(key, {})[value] = [applied[number] for number in edits]

@@ -32,20 +32,30 @@ def collect_closed_devices() -> None:
 
 
 @contextmanager
+def collection_paused() -> Iterator[None]:
+    """Pause collection, in all threads, while the block creates many objects that are not garbage."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+@contextmanager
 def importing_without_collection() -> Iterator[None]:
     """Pause collection while the block imports modules, and exempt them from later ones, including that at exit.
 
     Modules are never garbage, and scanning them takes over a quarter of a short command's time.
     """
-    was_enabled, modules = gc.isenabled(), len(sys.modules)
-    gc.disable()
-    try:
-        yield
-    finally:
-        if len(sys.modules) > modules:
-            gc.freeze()
-        if was_enabled:
-            gc.enable()
+    modules = len(sys.modules)
+    with collection_paused():
+        try:
+            yield
+        finally:
+            if len(sys.modules) > modules:
+                gc.freeze()
 
 
 class GcPauseTimer:

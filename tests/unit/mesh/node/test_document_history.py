@@ -10,6 +10,7 @@ from automerge.core import extract
 
 from mesh.node.documents import edit_index, history
 from mesh.node.documents.columns import Column
+from mesh.node.documents.graph import ChangeGraph
 from mesh.node.documents.history import History
 from tests.support.document_fuzz import deliver, edit, entry_of, rewrite
 from tests.support.paths import TREE
@@ -80,16 +81,21 @@ def test_incomplete_edits_are_not_decoded_again(monkeypatch):
     assert member.waiting() == [incomplete]
 
 
-def test_bit_sets_stay_small_after_late_containers_and_a_long_partition():
-    """Each change with a bit for every earlier one would take 600 MB at 100,000 changes."""
-    entries = []
-    for name in "ab":
-        author = History(name)
-        entries += [put(author, key=number)[0] for number in range(200)]
-        entries += [put(author, **{name: [1]})[0], put(author, key=None)[0]]
-    graph = deliver(History("c"), *entries).graph
-    bit_sets = {id(applied.concurrent): applied.concurrent for applied in graph.applied.values()}
-    assert sum(bits.bit_length() for bits in bit_sets.values()) < 5 * len(graph.applied)
+def test_ancestors_take_little_memory_after_a_long_partition():
+    """On each side, two members always write concurrently. A bit set for each change would take 1,400 bytes here."""
+    _, template = put(History("a"), key=1)
+    graph = ChangeGraph()
+    heads = [(), ()]
+    for step in range(5000):
+        for side in (0, 1):
+            hashes = tuple(b"%d %d %d" % (step, side, member) for member in (0, 1))
+            for digest in hashes:
+                graph.restore(template._replace(hash=digest, dependencies=heads[side]), [], ())
+            heads[side] = hashes
+    changes = list(graph.applied.values())
+    assert [changes[-1].has_seen(change) for change in changes[:4] + changes[-2:-1]] == [0, 0, 1, 1, 0]
+    bit_sets = {id(bits): bits for change in changes for bits in (change.older, change.recent)}
+    assert sum(map(sys.getsizeof, bit_sets.values())) < 100 * len(changes)
 
 
 def test_batch_from_a_known_actor_is_applied_without_a_replay():
