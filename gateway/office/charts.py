@@ -70,10 +70,11 @@ def chart_sales(sales: Sales, night: str, report: NightReport) -> ColumnChart | 
     """Chart a night, or the event for "". Managers' adjustments have no time, so the columns lack them."""
     period, takings = sales.select(night)
     complete_until_ms = _complete_until_ms(report) if period.scope.night in {None, report.night} else math.inf
+    if not any(hour.sales or hour.turnover_minor for hour in takings.hours.values()):
+        return None
     if minutes := sales.index.by_minute(period.scope.night):
         return chart_by_minute(minutes, complete_until_ms)
-    hours = [(start_ms, hour.turnover_minor) for start_ms, hour in takings.by_hour()]
-    return chart_by_hour(hours, complete_until_ms) if hours else None
+    return chart_by_hour([(start_ms, hour.turnover_minor) for start_ms, hour in takings.by_hour()], complete_until_ms)
 
 
 def _complete_until_ms(report: NightReport) -> float:

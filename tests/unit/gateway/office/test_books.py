@@ -91,7 +91,7 @@ def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatc
         assert f"{MARKUP} Later payments are unknown 4.35 0.00 0.00" in page.text
         assert f"{MARKUP} Open 104.35" in page.text
         assert "<b>Bar" not in page.html and "Provisional" in page.text
-        assert "By minute" in page.text
+        assert "Sales by minute" in page.text
         assert b"'=<b>" in browser.get("/sales/csv").body
         assert "has not begun" in browser.get("/sales?night=9").text
 

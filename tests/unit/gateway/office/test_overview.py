@@ -1,6 +1,7 @@
 """The Overview's figures, zones and problems, against the sales in `tests.support.night.zoned_event`."""
 
 import re
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -10,6 +11,7 @@ from gateway.office.progress import Progress
 from gateway.office.roles import ORGANISER, OfficeRole, User
 from gateway.office.zone_rows import Route, describe_reach, name_unheard, zone_rows
 from mesh.payments.remedies import WriteOff
+from mesh.payments.views.night.backend_status import BackendState, BackendStatus
 from mesh.payments.views.night.report import DeviceState, Problem, Severity
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.wristbands.number import wristband_number
@@ -106,13 +108,27 @@ def test_viewer_gets_no_wristband_id_on_any_page(event, browser):
     assert [address for address, page in pages.items() for name in names if name.encode() in page.body] == []
 
 
+def overview_with(browser, monkeypatch, **changes):
+    """Return the page's text for a changed snapshot."""
+    changed = replace(browser.office.loader.latest, **changes)
+    monkeypatch.setattr(browser.office.loader, "read", lambda *_, **__: nullcontext(changed))
+    return browser.get("/").text
+
+
+@pytest.mark.usefixtures("overview")
 def test_totals_are_shown_while_the_sales_are_being_read(browser, monkeypatch):
-    loader = browser.office.loader
-    loading = replace(loader.latest, sales=Progress("Reading the sales"))
-    monkeypatch.setattr(loader, "load", lambda: None)
-    monkeypatch.setattr(loader, "latest", loading)
-    text = browser.get("/").text
+    text = overview_with(browser, monkeypatch, sales=Progress("Reading the sales"))
     assert f"{Figure.SALES} 43.20" in text and "Reading the sales" in text and "Just now Unknown 6.50" in text
+
+
+@pytest.mark.usefixtures("overview")
+def test_backend_says_what_it_lacks_only_if_it_lacks_something(browser, monkeypatch):
+    current = BackendStatus("1", "Accounts", BackendState.UP_TO_DATE, ("gate",))
+    failing = BackendStatus("2", "Shop", BackendState.FAILING, ("gate",), failure="HTTP 500")
+    report = replace(browser.office.loader.latest.report, backends=(current, failing))
+    text = overview_with(browser, monkeypatch, report=report)
+    assert "Accounts Delivered by gate. Up to date" in text
+    assert "Shop Lacks: nothing yet. Last failure: HTTP 500. Delivered by gate. Failing" in text
 
 
 def test_total_of_zero_is_unknown_while_a_zone_is_out_of_contact(tmp_path):
