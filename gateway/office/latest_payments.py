@@ -6,8 +6,9 @@ A payment is a receipt, or a tap without one. As in a Z report, untrusted and in
 from __future__ import annotations
 
 import heapq
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, NamedTuple
 
 from mesh.core.chain import Fields
@@ -85,10 +86,7 @@ def read_latest_payments(
     for log_id in sorted(money_logs, key=lambda log_id: recency(log_id, holdings.last_ms[log_id]), reverse=True):
         if is_too_old(log_id, holdings.last_ms[log_id]):
             break
-        for length in _TAIL_LENGTHS:
-            entries, is_whole_log = _read_tail(holdings, log_id, length, unposted.get(log_id, ()))
-            if is_whole_log or len(entries) >= PAYMENTS_MAX or (entries and is_too_old(log_id, entries[0].time_ms)):
-                break
+        entries = _read_recent(holdings, log_id, unposted.get(log_id, ()), partial(is_too_old, log_id))
         latest = heapq.nlargest(PAYMENTS_MAX, [*latest, *((log_id, entry) for entry in entries)], key=rank)
 
     return tuple(
@@ -106,17 +104,22 @@ def read_latest_payments(
     )
 
 
-def _read_tail(
-    holdings: Holdings, log_id: bytes, length: int, unposted: Collection[bytes]
-) -> tuple[list[_Entry], bool]:
-    """Return the payments in a log's last trusted entries, oldest first, and whether those are the whole log."""
+def _read_recent(
+    holdings: Holdings, log_id: bytes, unposted: Collection[bytes], is_too_old: Callable[[int], bool]
+) -> list[_Entry]:
+    """Return enough of a log's last trusted payments, oldest first. `is_too_old` takes the time of one."""
     last_seq = min(holdings.held_seq(log_id), holdings.views.trust.log_trust(log_id).counted_to or 0)
-    first_seq = max(1, last_seq - length + 1)
-    batches = holdings.batches(log_id, first_seq, last_seq)
-    entries = _find_payments(journal_entries(batches, holdings.geneses[log_id], unposted, holdings.views.root))
-    if first_seq == 1:
-        return entries, True
-    return entries[1:], False  # The first payment may have begun before the tail.
+    entries: list[_Entry] = []
+    for length in _TAIL_LENGTHS:
+        first_seq = max(1, last_seq - length + 1)
+        batches = holdings.batches(log_id, first_seq, last_seq)
+        entries = _find_payments(journal_entries(batches, holdings.geneses[log_id], unposted, holdings.views.root))
+        if first_seq == 1:
+            break
+        entries = entries[1:]  # The first payment may have begun before the tail.
+        if len(entries) >= PAYMENTS_MAX or (entries and is_too_old(entries[0].time_ms)):
+            break
+    return entries
 
 
 def _find_payments(entries: Iterable[Fields]) -> list[_Entry]:
@@ -150,10 +153,9 @@ def _receipt_operation(total_minor: int, *, is_refund: bool) -> Operation:
 
 def _describe_tap(tap: TapBody, seq: int, time_ms: int, *, voids_top_up: bool) -> _Entry:
     """Describe a tap as it is shown unless a receipt follows."""
+    label = operation_label(tap.operation, is_void=voids_top_up)
     if tap.operation is Operation.REFUND:
         label = _("crew allowance") if tap.tap_id.startswith(ALLOWANCE) else _("credit without receipt")
-    else:
-        label = operation_label(tap.operation, is_void=voids_top_up)
     is_top_up = tap.operation in CASH_IN_OPERATIONS
     amount_minor = tap.amount_minor if is_top_up or tap.operation is Operation.SALE else -tap.amount_minor
     return _Entry(seq, time_ms, label, amount_minor, decode_record(tap.written[:RECORD_BYTES]).card, is_top_up)

@@ -77,7 +77,7 @@ class ProblemRows:
         def describe(problem: Problem) -> ProblemRow:
             return replace(self.describe(problem), folded=[self.describe(one) for one in by_zone.get(problem, ())])
 
-        rows = []
+        rows: list[ProblemRow] = []
         for first, *rest in group_problems(merged):
             if first in by_zone:  # A zone's fold has its registers, so zones are never folded under one another.
                 rows += map(describe, (first, *rest))
