@@ -151,8 +151,7 @@ async def measure_edits(directory: Path) -> None:
                     async with document.edit() as root:
                         make_edit(root, kind, number)
     async with open_node(directory / "0", host=HOST) as node:
-        async with measure_stalls("opening"):
-            document = await node.document("edits")
+        document = await node.document("edits")
         async with measure_stalls("undoing an edit"):
             with suppress(InterruptedError):
                 async with document.edit() as root:
