@@ -145,6 +145,15 @@ async function refreshForever() {
   }
 }
 
+/** Advance the bar in place. Reloading every second would take the focus, and restart a screen reader. */
+async function followProgress() {
+  const { next } = element("progress").dataset;
+  const fresh = await fetchPage(next ?? location.href).catch(() => null);
+  if (!fresh?.getElementById("working")) return next ? location.replace(next) : location.reload();
+  for (const id of ["working", "progress"]) replacePart(element(id), fresh.getElementById(id));
+  setTimeout(followProgress, PROGRESS_POLL_MS);
+}
+
 async function awaitConfirmation() {
   const page = await fetch("/sync")
     .then((response) => response.text())
@@ -157,8 +166,6 @@ signIn();
 labelWideTables(document);
 if (!IS_PAIRED) watchLock();
 if (element("confirmation")) awaitConfirmation();
-// Chromium treats the refresh of an address with a fragment as a jump to that fragment, and loads nothing.
-if (element("working") && location.hash) setTimeout(() => location.reload(), PROGRESS_POLL_MS);
 addEventListener("hashchange", signIn);
 if (!element("form-error")) addEventListener("load", () => openLinkedAction(location.hash));
 addEventListener("hashchange", () => openLinkedAction(location.hash));
@@ -174,5 +181,6 @@ element("print")?.addEventListener("click", () => print());
 if (element("sync")) {
   showAge();
   setInterval(showAge, 1000);
-  refreshForever();
 }
+if (element("working")) setTimeout(followProgress, PROGRESS_POLL_MS);
+else if (element("sync")) refreshForever();

@@ -11,12 +11,13 @@ from tests.support.office import running_office
 from tests.support.processes.deployment import create_office
 
 
-def test_link_with_a_fragment_leads_on_once_the_event_is_read(tmp_path, stack, require_program, monkeypatch):
+def test_bar_advances_and_then_leads_on_to_a_fragment(tmp_path, stack, require_program, monkeypatch):
+    progress = Progress("Reading the event")
     has_loaded, payouts = threading.Event(), ROUTES.pages["/payouts"]
 
     def slow_payouts(visit):
         if not has_loaded.is_set():
-            raise StillLoading(Progress("Reading the event"))
+            raise StillLoading(progress)
         return payouts(visit)
 
     monkeypatch.setitem(ROUTES.pages, "/payouts", slow_payouts)
@@ -28,5 +29,9 @@ def test_link_with_a_fragment_leads_on_once_the_event_is_read(tmp_path, stack, r
 
     user.tab.navigate(f"{client.origin}/payouts#claims")
     user.tab.until("document.getElementById('working')")
+    assert user.tab.run("document.querySelector('progress').matches(':indeterminate')")
+    user.tab.run("window.isSamePage = true")
+    progress.update(1, 4)
+    user.tab.until("window.isSamePage && document.querySelector('progress').position === 0.25")
     has_loaded.set()
     user.see_element("#claims")
