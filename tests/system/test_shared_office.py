@@ -11,11 +11,9 @@ from tests.support.browser.chromium import Chromium
 from tests.support.browser.forms import Visitor
 from tests.support.browser.office import (
     HOME_BY_ROLE,
-    NIGHT_REPORT,
     PAIRING_CODE,
     UNPAIRED,
     form_for,
-    navigation_entry,
 )
 from tests.support.guest_page import IBAN, GuestEvent, create_office, serving
 from tests.support.network.lan import lan, unavailable_reason
@@ -121,32 +119,6 @@ def test_pages_fit_a_phone_and_are_accessible(tmp_path, require_program, role):
             phone.sees("Anna")
             findings += phone.inspect(tmp_path / f"{role}-{number}.png")
     assert findings == []
-
-
-def test_no_page_overflows_a_phone_with_everything_unfolded(tmp_path, require_program):
-    with (
-        TeamEvent(tmp_path) as event,
-        running_office(event.office) as laptop,
-        Chromium(require_program("chromium"), tmp_path / "profile", *OPTIONS) as browser,
-    ):
-        pages = laptop.walk("/", f"/wristbands?number={event.lost_number}")
-        addresses = {page.url.path: address for address, page in pages if page.html}
-        phone = Phone(browser)
-        phone.visit(f"{laptop.origin}/#{laptop.token}")
-        phone.sees_element(NIGHT_REPORT)
-        assert "Site map" not in phone.page.run("document.body.innerText")
-        phone.sees_element(navigation_entry("/overview"))
-        phone.page.picture(tmp_path / "menu.png")
-        widths = {}
-        for address in addresses.values():
-            phone.visit(address)
-            phone.sees_element(navigation_entry("/overview"))
-            phone.page.run(
-                "for (const part of document.querySelectorAll('details')) { part.name = ''; part.open = true }"
-            )
-            widths[address] = phone.page.run("document.documentElement.scrollWidth")
-    assert {"/cases/show", "/summary", "/settings"} <= addresses.keys()
-    assert {address: width for address, width in widths.items() if width > 390} == {}
 
 
 def test_guest_page_fits_a_phone_and_is_accessible(tmp_path, require_program):

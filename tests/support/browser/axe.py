@@ -1,15 +1,29 @@
 """Accessibility checks with axe-core, which `make javascript-tools` installs."""
 
+import json
+
 from tests.support.paths import TREE
 from tests.support.prerequisites import unless_system
 
 SCRIPT = TREE / "tools/javascript/node_modules/axe-core/axe.min.js"
-_RUN = """axe.run({preload: false, resultTypes: ["violations"]}).then(({violations}) => violations
-    .filter(({impact}) => ["serious", "critical"].includes(impact))
-    .flatMap(({id, nodes}) => nodes.map(({html}) => `${id}: ${html}`)))"""
+COLOUR_RULES = ("color-contrast", "link-in-text-block")
+"""The only rules whose result depends on the theme."""
+_DESCRIBE = """({violations}) => violations.flatMap(({id, impact, nodes}) =>
+    nodes.map(({html}) => [impact, `${id}: ${html}`]))"""
+
+
+def _run(page, rules=None):
+    unless_system(has=SCRIPT.exists(), lacking="axe-core is not installed (make javascript-tools)")
+    if not page.run("'axe' in window"):
+        page.run(SCRIPT.read_text("utf-8") + ";0")
+    options = {"preload": False, "resultTypes": ["violations"]} | ({"runOnly": rules} if rules else {})
+    return page.run(f"axe.run({json.dumps(options)}).then({_DESCRIBE})")
+
+
+def all_findings(page, rules=None):
+    """Return the violations of these rules, or else of axe-core's default rules, however minor."""
+    return [finding for _, finding in _run(page, rules)]
 
 
 def serious_findings(page):
-    unless_system(has=SCRIPT.exists(), lacking="axe-core is not installed (make javascript-tools)")
-    page.run(SCRIPT.read_text("utf-8") + ";0")
-    return page.run(_RUN)
+    return [finding for impact, finding in _run(page) if impact in {"serious", "critical"}]
