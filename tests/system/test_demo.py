@@ -20,6 +20,7 @@ from mesh.cli import main
 from mesh.demo.acts import CloneDemo
 from mesh.demo.play import play_demo
 from tests.support.browser.chromium import Chromium
+from tests.support.browser.office import CASE_LINK
 from tests.support.deadline import DEADLINE_S
 from tests.support.demo import check_case, check_case_in_javascript, interrupted_demo
 from tests.support.processes.programs import parse_event
@@ -123,7 +124,7 @@ def test_watch_shows_the_story_and_ctrl_c_leaves_nothing_behind(tmp_path, requir
         page.until("/south.*No connection/.test(document.querySelector('.map').textContent)")
         page.until("/Courier/.test(document.querySelector('.map').textContent)")
         page.navigate(office["address"])
-        page.until("document.querySelector('nav') && document.querySelector('#report .case')")
+        page.until(f"document.querySelector({CASE_LINK!r})")
         page.navigate(festival["address"])
         page.until("document.querySelector('#case.found') && document.querySelector('.tap').disabled")
     assert not Path(dashboard["directory"]).exists()

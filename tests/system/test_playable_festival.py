@@ -23,6 +23,7 @@ from mesh.demo.stage import Stage
 from reader.chips.image import load_image, slot_records
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.festival import Visitor
+from tests.support.browser.office import CASE_LINK
 from tests.support.deadline import DEADLINE_S
 from tests.support.demo import check_case, interrupted_demo, listening_hosts
 from tests.support.processes.commands import TAPMESH
@@ -124,7 +125,7 @@ def test_guide_is_played_by_clicks_and_the_ledger_has_what_was_spent(browser, tm
         visitor.page.navigate(guest_page)
         visitor.sees("body", "25.50")
         visitor.page.navigate(office)
-        visitor.sees("#report .case")
+        visitor.sees(CASE_LINK)
         for path, words in {"sales": "Mojito", "traders": "Sunset Drinks", "lists": "3 of 3 up to date"}.items():
             visitor.page.navigate(office.partition("#")[0] + path)
             visitor.sees("body", words)

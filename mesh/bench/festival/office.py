@@ -39,7 +39,8 @@ from mesh.demo.event import LOOPBACK
 from mesh.office.manager import open_manager
 
 _PAGES: Final = (
-    *("/", "/sales", "/sales?night=1", "/sales/csv", "/wristbands?amount=70", "/wristbands?number={case}"),
+    *("/", "/sales", "/sales?night=1", "/sales/csv"),
+    *("/wristbands", "/wristbands?amount=70", "/wristbands?number={case}"),
     *("/sales/cashiers", "/sales/giveaways", "/sales/z-reports", "/sales/z-report?register={register}&z={z}"),
     *("/cases", "/cases/show?case={case}", "/lists", "/devices", "/settings"),
     *("/lists/product", "/lists/person", "/lists/prices.csv", "/lists/staff.csv"),
@@ -178,7 +179,7 @@ class RunningOffice:
         _, result = await trio.to_thread.run_sync(run_command, "night", str(reader), "--json")
         total_minor = sum(night["sales_minor"] for night in json.loads(result.stdout)["nights"])
         with trio.move_on_after(TIMEOUT_S):
-            while f" {total_minor // 100}.{total_minor % 100:02}</dd>" not in await self.fetch("/sales"):  # noqa: ASYNC110
+            while f'<data value="{total_minor}">' not in await self.fetch("/sales"):  # noqa: ASYNC110
                 await trio.sleep(1)
             return
         raise InvalidMeasurement("the office's sales differ from those of the reader's night report")

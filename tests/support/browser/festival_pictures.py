@@ -8,6 +8,7 @@ from io import BytesIO
 from PIL import Image
 
 from tests.support.browser.festival import Visitor
+from tests.support.browser.office import CASE_LINK
 from tests.support.demo import interrupted_demo
 from tests.support.processes.programs import parse_event
 
@@ -26,6 +27,14 @@ def visit(browser):
         visitor.page.call("Emulation.setScrollbarsHidden", hidden=True)
         yield visitor
         visitor.page.navigate("about:blank")
+
+
+def open_for_picture(page, address):
+    """Load one of the office's pages, without the notice that a real event lacks."""
+    page.run("window.isLeft = true")
+    page.navigate(address)
+    page.until("!window.isLeft && document.readyState === 'complete' && !document.querySelector('#working')")
+    page.run("document.querySelector('#sample')?.remove()")
 
 
 def picture_guide(browser, output):
@@ -73,11 +82,10 @@ def picture_crowd(browser, output):
         visitor.switch("network south", True)
         visitor.switch("crowd", True)
         page.navigate(office)
-        visitor.sees("#report .case")
+        visitor.sees(CASE_LINK)
         time.sleep(60 * CROWD_MINUTES)
-        page.navigate(office.partition("#")[0] + "sales")
-        page.until("document.querySelector('.chart') && document.readyState === 'complete'")
-        page.run("document.querySelector('#sample').remove()")  # A real event has no such notice.
+        open_for_picture(page, office.partition("#")[0] + "overview")
+        visitor.sees(".chart")
         page.picture(output / "office.png")
         page.navigate(festival)
         visitor.wait_until_ready()

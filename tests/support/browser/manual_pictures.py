@@ -5,13 +5,18 @@ from io import BytesIO
 
 from PIL import Image
 
-from tests.support.browser.festival_pictures import visit
+from tests.support.browser.festival_pictures import open_for_picture, visit
+from tests.support.browser.office import CASE_LINK
 from tests.support.office import running_office
 from tests.support.wording import Courier
 
 BYTES_MAX = 60_000
-OFFICE_SIZE = 1024, 640
-OFFICE_PAGES = "adjustments closing devices lists lists/person payouts settings summary tickets traders".split()
+OFFICE_SIZE = 1120, 700
+"""Just wide enough for the sidebar."""
+OFFICE_PAGES = (
+    *("adjustments", "closing", "devices", "lists", "lists/person", "overview", "payouts", "sales", "settings"),
+    *("summary", "tickets", "traders"),
+)
 LINKED_PAGES = {
     "case": ("cases", "/cases/show"),
     "wristband": (None, "/wristbands?"),
@@ -38,7 +43,8 @@ def picture_checklist(browser, directory, output):
             office.submit(office.get("/lists"), "/lists/prices", list=b"product,price\nLager,5.50\nCola,4\n")
         )
         office.wait_for("/", "The ledger is running")
-        page = browser.open(f"{office.origin}/#{office.token}", 1280, 600)
+        page = browser.open(f"{office.origin}/#{office.token}", *OFFICE_SIZE)
+        page.call("Emulation.setScrollbarsHidden", hidden=True)
         page.until("document.querySelector('#setup') && document.querySelector('#sync[data-age]')")
         save(page.call("Page.captureScreenshot")["data"], output / "office-checklist.png")
 
@@ -49,29 +55,25 @@ def picture_tasks(browser, output):
             visitor.phone.reads(Courier.GO_TO)
             picture_element(page, ":has(> iframe[title*=courier])", 520, output / "courier.png")
 
-    def picture_office(name):
-        page.until("document.querySelector('h1') && !document.querySelector('#working')")
-        page.until("document.readyState === 'complete'")
-        page.run("document.querySelector('#sample').remove()")  # A real event has no such notice.
-        bottom = page.run("document.querySelector('main > :last-child').getBoundingClientRect().bottom")
-        clip = {"x": 0, "y": 0, "width": OFFICE_SIZE[0], "height": min(bottom + 20, OFFICE_SIZE[1]), "scale": 1}
-        save(page.call("Page.captureScreenshot", clip=clip)["data"], output / f"office-{name}.png")
-
     with visit(browser) as visitor:
         page, office = visitor.page, visitor.links()[0]
         picture_element(page, "iframe[title=Till]", 800, output / "register-top-up.png")
         visitor.look = picture_phone
         assert "Settlement" in visitor.play_guide()
         page.navigate(office)
-        visitor.sees("#report .case")
-        page.resize(*OFFICE_SIZE)
-        origin = office.partition("#")[0]
-        for path in OFFICE_PAGES:
-            page.navigate(origin + path)
-            picture_office(path.rpartition("/")[2])
-        for name, (path, link) in LINKED_PAGES.items():
-            if path:
-                page.navigate(origin + path)
-            visitor.sees(selector := f"main a[href*='{link}']")
-            page.navigate(page.run(f"document.querySelector({selector!r}).href"))
-            picture_office(name)
+        visitor.sees(CASE_LINK)
+        picture_office_pages(page, office.partition("#")[0], output)
+
+
+def picture_office_pages(page, origin, output):
+    """`page` is signed in to an office that has a case."""
+    page.resize(*OFFICE_SIZE)
+    for path in OFFICE_PAGES:
+        open_for_picture(page, origin + path)
+        save(page.screenshot(), output / f"office-{path.rpartition('/')[2]}.png")
+    for name, (path, link) in LINKED_PAGES.items():
+        if path:
+            open_for_picture(page, origin + path)
+        selector = f"main a[href*='{link}']"
+        open_for_picture(page, page.run(f"document.querySelector({selector!r}).href"))
+        save(page.screenshot(), output / f"office-{name}.png")

@@ -14,6 +14,7 @@ ENTRY_ROUTES = {tab.route: entry.route for entry in ENTRIES for tab in entry.tab
 
 LOCKED = "#locked"
 NIGHT_REPORT = "#report #verdict"
+CASE_LINK = '#problems a[href^="/cases/show"]'
 NO_PROBLEMS = "#problems:not(:has(> ol))"
 NIGHT_IS_COMPLETE = "#night-state .complete"
 CHECKLIST = "#setup"
