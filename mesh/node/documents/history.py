@@ -27,6 +27,9 @@ _QUICK_CHANGES_MAX: Final = 128
 _QUICK_ACTORS_MAX: Final = 32
 """The binding holds the GIL, and rewrites a document for each new actor."""
 _QUICK_ROWS_MAX: Final = 20_000
+_BATCH_CHANGES_MIN: Final = 1000
+_BATCHES: Final = 10
+"""Each batch also costs time in proportion to the whole document."""
 _INCOMPLETE: Final = "the edit, or one that it depends on, is missing or malformed"
 
 
@@ -306,14 +309,23 @@ def _sort(entries: Iterable[Entry]) -> list[Entry]:
 
 def _try_to_apply(automerge: core.Document, changes: Sequence[Change]) -> bool:
     """Return False if the binding failed, which leaves its document unusable. It takes changes only as a message."""
-    message = b"\x42\0\0\0" + encode_list([encode_bytes(b"".join(change.raw for change in changes))])
     try:
-        automerge.receive_sync_message(core.SyncState(), core.Message.decode(message))
+        for batch in _split_into_batches(changes):
+            message = b"\x42\0\0\0" + encode_list([encode_bytes(b"".join(change.raw for change in batch))])
+            automerge.receive_sync_message(core.SyncState(), core.Message.decode(message))
     except (KeyboardInterrupt, SystemExit):
         raise
     except BaseException:  # noqa: BLE001  A panic is not an Exception, and its class cannot be imported.
         return False
     return True
+
+
+def _split_into_batches(changes: Sequence[Change]) -> list[Sequence[Change]]:
+    """Let the event loop run between batches, unless new actors would make the binding rewrite the document often."""
+    if _has_many_new_actors(changes):
+        return [changes]
+    size = max(_BATCH_CHANGES_MIN, len(changes) // _BATCHES)
+    return [changes[start : start + size] for start in range(0, len(changes), size)]
 
 
 def _find_unreadable(changes: Sequence[Change]) -> Change:

@@ -159,3 +159,13 @@ def test_edits_follow_their_dependencies_despite_a_slow_clock():
     expected = [(first, [], [one.hash]), (second, [one.hash], [two.hash]), (concurrent, [], [three.hash])]
     for order in permutations([first, second, concurrent]):
         assert deliver(History("c"), *order).edits() == expected
+
+
+def test_old_version_is_applied_in_batches(monkeypatch):
+    writer, reader = History("a"), History("b")
+    for number in range(25):
+        deliver(reader, put(writer, **{str(number): number})[0])
+    monkeypatch.setattr(history, "_BATCH_CHANGES_MIN", 10)
+    changes = [applied.change for applied in reader.graph.applied.values()]
+    assert list(map(len, history._split_into_batches(changes))) == [10, 10, 5]
+    assert extract(reader.at([changes[-2].hash]).automerge) == {str(number): number for number in range(24)}
