@@ -152,7 +152,7 @@ async def measure_edits(directory: Path) -> None:
                         make_edit(root, kind, number)
     async with open_node(directory / "0", host=HOST) as node:
         document = await node.document("edits")
-        async with measure_stalls("undoing an edit"):
+        async with measure_stalls("rolling back a failed edit"):
             with suppress(InterruptedError):
                 async with document.edit() as root:
                     root["undone"] = []
@@ -189,6 +189,24 @@ def measure_trace(directory: Path, path: Path) -> None:
     print(f"All have the trace's {len(texts[0]):,} characters.")
 
 
+async def measure_old_versions(directory: Path) -> None:
+    async with open_node(directory / "0", host=HOST) as node:
+        document = await node.document("report")
+        for number in range(10_000):
+            async with document.edit() as root:
+                if number % 10:
+                    root[f"field {number % 50}"] = number
+                else:
+                    root.setdefault("body", Text()).append(f"line {number} of the report\n")
+        version = document.history()[-1].before
+        for _ in range(3):
+            async with measure_stalls("saving an old version"), document.edit(at=version) as root:
+                root["body"] += "mine\n"
+        entries = [edit.entry for edit in document.history()[-210:]]
+        async with measure_stalls("undoing 210 edits"):
+            await document.undo(entries)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("trace", type=Path, nargs="?", help="a concurrent editing trace with two authors")
@@ -203,6 +221,7 @@ def main() -> None:
         else:
             trio.run(measure_edits, directory)
             trio.run(measure_records, directory)
+            trio.run(measure_old_versions, directory)
 
 
 if __name__ == "__main__":

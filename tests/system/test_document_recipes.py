@@ -62,17 +62,31 @@ def test_form_keeps_a_colleagues_edit_and_is_saved_once(tmp_path, stack):
     assert client.post("/", data={"body": ""}).status_code == HTTPStatus.BAD_REQUEST
     saved = load_form(client)
     assert (saved["body"], saved["tags"]) == ("The <gate> is shut.\r\nA bull is in field 3.\r\n", "urgent")
+    for _ in range(105):
+        form = load_form(client)
+        form["body"] += "x"
+        for _ in range(2):
+            assert client.post("/", data=form).status_code == HTTPStatus.SEE_OTHER
+    assert load_form(client)["body"] == saved["body"] + "x" * 105
     server.process.terminate()
     server.expect("INFO:     Application shutdown complete.")
+
+    async def count_tokens():
+        async with mesh.open("office") as office:
+            return len((await office.document("report"))["saved"])
+
+    assert asyncio.run(count_tokens()) == 101
 
 
 async def test_thiefs_wipe_is_undone_and_later_edits_stay(tmp_path):
     save_programs("docs/library/history.md", tmp_path)
     mesh = Mesh(tmp_path, ["office", "hut", "stolen"])
     records = {str(number): {"body": Text(f"Note {number}"), "tags": ["old"]} for number in range(20)}
-    async with mesh.open("office") as office, mesh.open("stolen") as stolen:
+    async with mesh.open("office") as office, mesh.open("hut") as hut, mesh.open("stolen") as stolen:
         await put(office, notes=records, title="Notes", price=1, owner="office", lines=["a", "b"])
-        await merge(office, stolen)
+        await merge(office, hut, stolen)
+        async with (await notes(hut)).edit() as root:
+            root["notes"]["0"]["tags"].append("late")
         await put(stolen, price=2, spam=True)
         async with (await notes(stolen)).edit() as root:
             root["notes"].clear()
@@ -82,20 +96,27 @@ async def test_thiefs_wipe_is_undone_and_later_edits_stay(tmp_path):
         await merge(office, stolen)
         async with (await notes(office)).edit() as root:
             root["notes"]["new"] = {"body": "Honest"}
-            root["owner"] = "hut"
+            root["lines"].append("c")
+            root.update(owner="hut", title=Text("Where?"))
         await mesh.authority.revoke("stolen", office, keep=[])
         assert list((await notes(office))["notes"]) == ["new"]
-    command = sys.executable, "undo.py", "office"
-    with trio.fail_after(DEADLINE_S):
-        done = await trio.run_process(command, cwd=tmp_path, capture_stdout=True)
-    assert done.stdout.decode().splitlines() == ["owner has changed since. It was 'office'"]
+
+    async def run_recipe():
+        with trio.fail_after(DEADLINE_S):
+            done = await trio.run_process([sys.executable, "undo.py", "office"], cwd=tmp_path, capture_stdout=True)
+        return done.stdout.decode().splitlines()
+
+    assert await run_recipe() == ["notes ('title',): not restored, because the key has another value: ['Notes']"]
+    async with mesh.open("office") as office, mesh.open("hut") as hut:
+        await exchange(mesh, hut, office)
+    assert await run_recipe() == ["notes ('notes', '0'): a value is hidden; see conflicts()"]
     async with mesh.open("office") as office, mesh.open("hut") as hut:
         await exchange(mesh, office, hut)
         document = await notes(hut)
-        restored = {"title": "Notes", "price": 1, "lines": ["a", "b"]}
+        restored = {"title": "Where?", "price": 1, "lines": ["c", "a", "b"]}
         assert document == restored | {"notes": records | {"new": {"body": "Honest"}}, "owner": "hut"}
         assert isinstance(document["notes"]["0"]["body"], Text)
-        assert document.conflicts() == {}
+        assert document.conflicts() == {("notes", "0"): [{"body": "Note 0", "tags": ["old", "late"]}]}
 
 
 def test_recipes_pass_a_strict_type_check(tmp_path):

@@ -122,6 +122,8 @@ async def test_release_with_documents_reaches_the_same_ones(tmp_path):
                 root.setdefault("visits", []).append(position[0])
         async with (await notes(a)).edit(at=version) as root:
             root["body"] = "The gate is shut.\n"
+        await put(a, body="")
+        await (await notes(a)).undo([(await notes(a)).history()[-1].entry])
         async with (await notes(a)).edit() as root:
             for day in range(snapshot._UNCACHED_CHANGES_MAX):
                 root[f"day {day}"] = []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterator
 from enum import IntEnum
 from functools import lru_cache
@@ -189,6 +190,47 @@ def _check_value(value_type: int, value: bytes) -> None:
             require(number in valid and not reader.remaining(), "a number or date is out of range")
         case _:
             require(value_type == ValueType.BYTES, "counters and unknown types are not supported")
+
+
+def decode_values(change: Change) -> Iterator[Any]:
+    """Yield the scalar of each operation of a valid change, or None. Another program's timestamp becomes an int."""
+    encoded, values = _split_columns(change)
+    for value_type in decode_column(Column.VALUE_TYPE, encoded[Column.VALUE_TYPE]):
+        value = values.take(value_type >> 4)
+        match kind := value_type & 15:
+            case ValueType.STRING:
+                yield value.decode()
+            case ValueType.FALSE | ValueType.TRUE:
+                yield kind == ValueType.TRUE
+            case ValueType.FLOAT:
+                yield struct.unpack("<d", value)[0]
+            case ValueType.UNSIGNED | ValueType.INTEGER | ValueType.TIMESTAMP:
+                yield Reader(value).number(signed=kind != ValueType.UNSIGNED)
+            case _:
+                yield value if kind == ValueType.BYTES else None
+
+
+def decode_message(change: Change) -> str:
+    """Return the commit message."""
+    return _split_at_message(change)[1].decode()
+
+
+def with_message(change: Change, message: str) -> Change:
+    """Return the change with this commit message, and therefore another hash. The binding cannot write one."""
+    before, _, after = _split_at_message(change)
+    return decode_change(_wrap(before + encode_bytes(message.encode()) + after))
+
+
+def _split_at_message(change: Change) -> tuple[bytes, bytes, bytes]:
+    contents = Reader(change.raw, 9).sized()
+    reader = Reader(contents)
+    reader.take(HASH_BYTES * reader.number())  # The dependencies.
+    reader.sized()  # The actor.
+    reader.number()  # The sequence number.
+    reader.number()  # The first counter.
+    reader.number(signed=True)  # The time.
+    before = contents[: reader.offset]
+    return before, reader.sized(), reader.take(reader.remaining())
 
 
 def encode_creation(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, ItemsView, Iterator, Mapping, MutableMapping, ValuesView
+from collections.abc import AsyncIterator, Callable, ItemsView, Iterable, Iterator, Mapping, MutableMapping, ValuesView
 from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from typing import Any, Final, NoReturn, TypeAlias
@@ -14,13 +14,15 @@ from automerge.core import ROOT, ObjType
 from mesh.core.kinds import DOCUMENT_KIND
 from mesh.node.calls import Calls
 from mesh.node.documents import snapshot
+from mesh.node.documents.changes import Change
 from mesh.node.documents.drafts import MapDraft, Transaction
 from mesh.node.documents.entries import encode_edit
 from mesh.node.documents.history import History
 from mesh.node.documents.locks import EditLock
 from mesh.node.documents.merger import DocumentMerger
 from mesh.node.documents.subscribers import Subscribers
-from mesh.node.documents.values import extract, find_conflicts
+from mesh.node.documents.undo import Undo, mark_as_undo, select_changes, select_edits
+from mesh.node.documents.values import Path, extract, find_conflicts
 from mesh.node.documents.versions import Edit, encode_version, resolve_version
 from mesh.node.events import Entry
 
@@ -108,7 +110,7 @@ class Document(Mapping[str, Any]):
         Read it together with the values, with no `await` in between. It stays valid after a restart, and on every
         member that has the same edits.
         """
-        return encode_version(self._name, self._flush().get_heads())
+        return encode_version(self._name, self._flush().get_heads(), self._history)
 
     @asynccontextmanager
     async def edit(self, *, at: str | None = None) -> AsyncIterator[MutableMapping[str, Any]]:
@@ -136,13 +138,48 @@ class Document(Mapping[str, Any]):
             VersionError: `at` is malformed, unknown on this node, or revoked.
             RuntimeError: The edit would deadlock, because it is nested in an edit for which it has to wait.
         """
+        async with self._exclusively():
+            editing = self._edit_current() if at is None or at == self.version else self._edit_version(at)
+            async with editing as transaction:
+                try:
+                    yield MapDraft(transaction, ROOT)
+                finally:
+                    self._lock.end_block()
+
+    async def undo(self, entries: Iterable[Entry]) -> dict[tuple[str | int | None, ...], list[Any]]:
+        """Add an edit that undoes the given ones, and keeps all others, whether earlier, concurrent or later.
+
+        Edits that are already undone are skipped. Undo related edits in one call, and on one member: two members that
+        do so while apart each restore the deleted characters and list items.
+
+        Args:
+            entries: The last entries of the edits, from :meth:`to_review` or :meth:`history`.
+
+        Returns:
+            The values that could not be restored because their key has another one, by path as in :meth:`conflicts`.
+
+        Raises:
+            ValueError: An entry is not in :meth:`history`, or the new edit exceeds the limits of :meth:`edit`.
+            VersionError: A revocation removed some of the document's edits meanwhile. Nothing was changed.
+        """
+        async with self._exclusively():
+            if not (edits := select_edits(self._history, entries)):
+                return {}
+            version, undone = self.version, select_changes(self._history, edits)
+            past = await self._replay(self._history.automerge.get_heads())
+            displaced = await self._calls.run(trio.to_thread.run_sync, _write_undo, past, undone)
+            if past.pending:
+                (change,) = past.pending  # An undo creates no shared container.
+                await self._store(version, past, [mark_as_undo(change, edits)])
+            return displaced
+
+    @asynccontextmanager
+    async def _exclusively(self) -> AsyncIterator[None]:
         async with self._lock.hold():
             self._calls.require_open()
             while self._merging is not None:
                 await self._catch_up()
-            editing = self._edit_current() if at is None or at == self.version else self._edit_version(at)
-            async with editing as transaction:
-                yield MapDraft(transaction, ROOT)
+            yield
 
     @asynccontextmanager
     async def _edit_current(self) -> AsyncIterator[Transaction]:
@@ -179,15 +216,19 @@ class Document(Mapping[str, Any]):
             transaction.commit()
         if not past.pending:
             return
-        bodies = encode_edit(self._name, past.pending)
+        await self._store(version, past, past.pending)
+
+    async def _store(self, version: str, past: History, changes: list[Change]) -> None:
+        """Check the edit that a separate history has added to a version, and append it as these changes."""
+        bodies = encode_edit(self._name, changes)
         await self._calls.run(trio.to_thread.run_sync, past.merge)
         past.check_pending()
         await self._catch_up()
         resolve_version(self._name, version, self._history)  # A revocation may have arrived meanwhile.
         # Recorded first, because a cancelled call may still have stored the edit.
-        self._spare_actors.update((change.actor, change.hash) for change in past.pending if not change.is_shared)
+        self._spare_actors.update((change.actor, change.hash) for change in changes if not change.is_shared)
         try:
-            await self._calls.run(self._merger.append, bodies, past.pending)
+            await self._calls.run(self._merger.append, bodies, changes)
         finally:
             with suppress(trio.ClosedResourceError):
                 await self._catch_up(shield=True)
@@ -204,7 +245,7 @@ class Document(Mapping[str, Any]):
 
         No edit comes before one that it builds on, and members with the same edits list them in the same order.
         """
-        version_of = partial(encode_version, self._name)
+        version_of = partial(encode_version, self._name, history=self._history)
         return [
             Edit(entry.author, entry.time_ms, version_of(before), version_of(after), entry)
             for entry, before, after in self._history.edits()
@@ -339,6 +380,14 @@ class Document(Mapping[str, Any]):
             self._subscribers.publish(self._history.changed_keys)
             self._history.changed_keys.clear()
             self._on_change()
+
+
+def _write_undo(history: History, undone: set[bytes]) -> dict[Path, list[Any]]:
+    undo = Undo(history.graph, undone)
+    with closing(Transaction(history)) as transaction:
+        undo.write(MapDraft(transaction, ROOT))
+        transaction.commit()
+    return undo.displaced
 
 
 def _merge_copy(updates: list[_Update], history: History) -> History:

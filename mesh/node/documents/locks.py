@@ -30,7 +30,7 @@ class _OpenEdit:
 
 
 _OPEN_EDITS: Final = ContextVar[tuple[_OpenEdit, ...]]("open_edits", default=())
-"""It is never reset, because tasks keep copies. An edit has ended once its lock has another holder, or none."""
+"""It is never reset, because tasks keep copies. A block has ended once its lock has another holder, or none."""
 
 
 class EditLock:
@@ -61,6 +61,10 @@ class EditLock:
         finally:
             self.holder = None
             self._lock.release()
+
+    def end_block(self) -> None:
+        """Note that the holder only has to store its edit. It awaits no task any more, so it is in no cycle."""
+        self.holder = None
 
     async def _acquire(self, task: object) -> None:
         if blocked := self._find_cycle(task, with_inherited=False):

@@ -2,10 +2,14 @@
 
 A version is a checksum followed by the sorted hashes of a state's newest changes, its heads, in hexadecimal. The
 checksum covers the document's name too, so that a truncated version, or another document's, never names a wrong state.
+
+A shared container that is still empty is a head, and one edit can create a thousand. If there are many heads, the id of
+an edit's entry therefore stands for all its changes.
 """
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
 from hashlib import sha256
@@ -17,6 +21,8 @@ from mesh.node.events import Entry
 
 _Reason: TypeAlias = Literal["malformed", "unknown", "revoked"]
 _CHECKSUM_BYTES: Final = 4
+_PLAIN_HEADS_MAX: Final = 8
+"""Looking up an edit's changes takes a pass over the history, which a short version does not justify."""
 _MESSAGES: Final = {
     "malformed": "this is not a version of the document {!r}; pass its `version` unchanged",
     "unknown": (
@@ -63,23 +69,60 @@ class Edit:
     entry: Entry
 
 
-def encode_version(document: str, heads: Iterable[bytes]) -> str:
-    joined = b"".join(sorted(set(heads)))
+def encode_version(document: str, heads: list[bytes], history: History) -> str:
+    return _encode(document, heads if len(heads) <= _PLAIN_HEADS_MAX else _abbreviate(set(heads), history))
+
+
+def _abbreviate(heads: set[bytes], history: History) -> set[bytes]:
+    """Replace heads with the ids of trusted edits that have several of them, and nothing beyond their state."""
+    index = history.index
+    applied = history.graph.applied
+    counts = Counter(entry_id for head in heads for entry_id in index.sources.get(head, ()))
+    edits = _find_changes({entry_id for entry_id, count in counts.items() if count > 1} & index.trusted, history)
+
+    def is_ancestor(digest: bytes) -> bool:
+        earlier = applied.get(digest)
+        return earlier is not None and any(
+            applied[head].index > earlier.index and applied[head].has_seen(earlier) for head in heads
+        )
+
+    names = heads.copy()
+    for entry_id in sorted(edits, key=lambda entry_id: (-counts[entry_id], entry_id)):
+        changes = edits[entry_id]
+        if len(changes & names) > 1 and all(map(is_ancestor, changes - heads)):
+            names = names - changes | {entry_id}
+    return names
+
+
+def _find_changes(entry_ids: set[bytes], history: History) -> dict[bytes, set[bytes]]:
+    """Return the hashes in each of these edits that is stored."""
+    found = defaultdict[bytes, set[bytes]](set)
+    if entry_ids:
+        for digest, sources in history.index.sources.items():
+            for entry_id in sources & entry_ids:
+                found[entry_id].add(digest)
+    return found
+
+
+def _encode(document: str, names: Iterable[bytes]) -> str:
+    joined = b"".join(sorted(set(names)))
     checksum = sha256(sha256(document.encode()).digest() + joined).digest()[:_CHECKSUM_BYTES]
     return (checksum + joined).hex()
 
 
 def resolve_version(document: str, version: object, history: History) -> list[bytes]:
-    """Return the sorted heads of a version, or raise VersionError unless `history` has applied them all."""
+    """Return a version's heads, perhaps with ancestors, or raise VersionError unless `history` has applied them."""
     if not isinstance(version, str):
         raise TypeError(f"a version must be a str, not {type(version).__name__}")
     try:
         joined = bytes.fromhex(version)[_CHECKSUM_BYTES:]
     except ValueError:
         raise VersionError("malformed", document) from None
-    heads = [joined[start : start + HASH_BYTES] for start in range(0, len(joined), HASH_BYTES)]
-    if encode_version(document, heads) != version:
+    names = {joined[start : start + HASH_BYTES] for start in range(0, len(joined), HASH_BYTES)}
+    if _encode(document, names) != version:
         raise VersionError("malformed", document)
+    edits = _find_changes(names & history.index.received.keys(), history)
+    heads = sorted(names.difference(edits).union(*edits.values()))
     statuses = set(map(history.status_of, heads))
     if ChangeStatus.REVOKED in statuses:  # An edit that depended on those changes would bring them back everywhere.
         raise VersionError("revoked", document)

@@ -137,3 +137,30 @@ async def test_edit_of_an_old_version_cannot_be_nested_in_its_document(mesh):
         async with document.edit(at=empty):
             with pytest.raises(RuntimeError, match="this task is already editing 'notes'"):
                 await put(a)
+
+
+def test_background_task_is_not_refused_while_the_edit_is_only_being_stored(mesh, monkeypatch):
+    async def main():
+        async with asyncio.timeout(DEADLINE_S), mesh.open("a") as a:
+            document = await notes(a)
+            is_stored = asyncio.Event()
+
+            async def time_out_while_storing(lock, seconds):
+                await is_stored.wait()
+                return False
+
+            def append_after_the_timeout(*arguments):
+                loop.call_soon_threadsafe(is_stored.set)
+                return append(*arguments)
+
+            loop, append = asyncio.get_running_loop(), document._merger.append
+            monkeypatch.setattr(type(document._calls), "acquire_within", staticmethod(time_out_while_storing))
+            monkeypatch.setattr(document._merger, "append", append_after_the_timeout)
+            async with document.edit() as root:
+                background = asyncio.create_task(put(a, background=1))
+                await asyncio.sleep(0)
+                root["parent"] = 1
+            await background
+            assert document == {"parent": 1, "background": 1}
+
+    asyncio.run(main())

@@ -206,3 +206,26 @@ async def test_history_gives_each_edits_author_time_and_versions(mesh):
         async with document.edit() as root:
             root["unstored"] = [1]
             assert document.history() == history
+
+
+async def test_version_stays_short_with_many_empty_containers(mesh):
+    rooms = {f"room{number}": [] for number in range(150)}
+    async with mesh.open("a") as a, mesh.open("b") as b, mesh.open("c") as c:
+        document = await notes(a)
+        await put(a, title="Rooms", rooms=rooms)
+        version = document.version
+        assert len(version) == 72
+        assert document.history()[-1].after == version
+        assert await refusal_of(b, version) == "unknown"
+        await put(c, rooms=rooms | {"attic": []})
+        await merge(a, b, c)
+        both = document.version
+        assert (await notes(b)).version == both
+        assert len(both) == 136
+        assert await (await notes(b)).as_of(version) == {"title": "Rooms", "rooms": rooms}
+        async with (await notes(b)).edit(at=version) as root:
+            root["rooms"]["room7"].append("Ann")
+        assert (await merge(a, b))["rooms"] == rooms | {"attic": [], "room7": ["Ann"]}
+        assert document.history()[-1].before == version
+        await mesh.authority.revoke("c", a, keep=[])
+        assert await refusal_of(a, both) == "revoked"

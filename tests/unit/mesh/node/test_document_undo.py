@@ -1,0 +1,274 @@
+"""Undoing a thief's edits keeps the honest ones that came before, beside and after them, on real nodes."""
+
+from contextlib import asynccontextmanager
+from random import Random
+
+import pytest
+
+from mesh.node import Text, Whole
+from mesh.node.documents import document as document_module
+from mesh.node.documents.undo import mark_as_undo
+from tests.support.documents import exchange, merge, mesh, notes, put, under_both_loops
+from tests.support.library_mesh import carry
+
+__all__ = ["mesh"]
+
+BODY = "Gate opens at 9\nKeys are in the hut\nCall Ann\n"
+
+
+async def edit(node, change, at=None):
+    async with (await notes(node)).edit(at=at) as root:
+        change(root)
+
+
+@asynccontextmanager
+async def members(mesh, **contents):
+    """Yield two honest members and a thief, who all have these contents."""
+    async with mesh.open("a") as a, mesh.open("b") as b, mesh.open("c") as thief:
+        await put(a, **contents)
+        await merge(a, b, thief)
+        yield a, b, thief
+
+
+async def undo_thief(node):
+    document = await notes(node)
+    return await document.undo(edit.entry for edit in document.history() if edit.author == "c")
+
+
+def type_into_form(root):
+    root.setdefault("body", Text())
+    root["body"] += "Where?\n"
+    root.setdefault("tasks", []).append("tape")
+
+
+def add_offline(root):
+    root["body"].insert(len(BODY), "Offline\n")
+    root["tasks"].append("offline")
+
+
+def blank(root):
+    root["body"] = ""
+    root["tasks"].clear()
+
+
+def clear(root):
+    root.clear()
+
+
+def replace(root):
+    root.update(body=Text("spam"), tasks=["spam"])
+
+
+def add_spam(root):
+    root["body"].insert(5, "spam")
+    root["tasks"].insert(1, {"spam": [1]})
+
+
+@pytest.mark.parametrize("thief_wins", [True, False])
+async def test_concurrent_honest_value_stays(mesh, thief_wins):
+    async with members(mesh, phone="old") as (a, b, thief):
+        await put(thief if thief_wins else b, raises_the_counter=1)
+        await put(b, phone="honest")
+        await put(thief, phone="thief")
+        document = await merge(a, b, thief)
+        assert document["phone"] == ("thief" if thief_wins else "honest")
+        assert await undo_thief(a) == {}
+        assert (await merge(a, b))["phone"] == "honest"
+
+
+@pytest.mark.parametrize("theft", [blank, clear, replace, add_spam])
+async def test_texts_and_lists_are_restored_with_concurrent_and_later_edits(mesh, theft):
+    async with members(mesh, body=Text(BODY), tasks=["pegs", "rope"]) as (a, b, thief):
+        await edit(b, add_offline)
+        await edit(thief, theft)
+        await carry(thief, a)
+        await edit(a, type_into_form)
+        await carry(b, a)
+        await mesh.authority.revoke("c", a, keep=[])
+        document = await notes(a)
+        assert await document.undo(document.to_review()) == {}
+        await merge(a, b)
+        assert BODY in document["body"]
+        assert sorted(document["body"].replace(BODY, "").split()) == ["Offline", "Where?"]
+        assert [task for task in document["tasks"] if task != "tape"] == ["pegs", "rope", "offline"]
+        assert document["tasks"].count("tape") == 1
+
+
+@pytest.mark.parametrize("theft", [blank, clear])
+async def test_edit_that_arrives_after_the_undo_merges_or_is_a_conflict(mesh, theft):
+    async with members(mesh, body=Text(BODY), tasks=["pegs"]) as (a, b, thief):
+        await edit(b, add_offline)
+        await edit(thief, theft)
+        await carry(thief, a)
+        await undo_thief(a)
+        document = await merge(a, b)
+        body, tasks = BODY + "Offline\n", ["pegs", "offline"]
+        if theft is blank:
+            assert (document, document.conflicts()) == ({"body": body, "tasks": tasks}, {})
+        else:
+            assert document == {"body": BODY, "tasks": ["pegs"]}
+            assert document.conflicts() == {("body",): [body], ("tasks",): [tasks]}
+
+
+@under_both_loops
+def test_second_undo_changes_nothing_even_on_another_member(mesh, run):
+    async def main():
+        async with mesh.open("a") as a, mesh.open("c") as thief:
+            await put(a, body=Text(BODY), tasks=["pegs", "rope"], obsolete=1)
+            await exchange(mesh, a, thief)
+            await edit(thief, blank)
+            await edit(thief, lambda root: root.pop("obsolete"))
+            await exchange(mesh, thief, a)
+            await undo_thief(a)
+            await edit(a, lambda root: (root.pop("obsolete"), root["tasks"].pop()))
+            await exchange(mesh, a)
+        async with mesh.open("a") as a, mesh.open("b") as b:
+            await exchange(mesh, b)
+            for node in (a, b):
+                version = (await notes(node)).version
+                await undo_thief(node)
+                assert (await notes(node)).version == version
+                assert await notes(node) == {"body": BODY, "tasks": ["pegs"]}
+
+    run(main)
+
+
+async def test_thief_cannot_claim_that_its_edit_is_undone(mesh, monkeypatch):
+    async with members(mesh, price=1) as (a, _, thief):
+        await put(thief, price=2)
+        await put(thief, decoy=1)
+        *_, theft, decoy = (await notes(thief)).history()
+        with monkeypatch.context() as patch:
+            patch.setattr(document_module, "mark_as_undo", lambda change, _: mark_as_undo(change, {theft.entry.id}))
+            await (await notes(thief)).undo([decoy.entry])
+        await carry(thief, a)
+        await put(a, seen=True)
+        await mesh.authority.revoke("c", a, keep=[])
+        await (await notes(a)).undo([theft.entry])
+        assert await notes(a) == {"price": 1, "seen": True}
+
+
+async def test_every_type_is_restored_and_an_undo_can_be_undone(mesh):
+    scalars = [None, True, False, -(2**63), 300, 0.5, "", "é", b"", b"\0"]
+    contents = {"scalars": scalars, "nested": {"text": Text("🎪 é"), "empty": {}, "items": [{"done": []}]}}
+    async with members(mesh, **contents) as (a, b, thief):
+        await edit(thief, clear)
+        await carry(thief, a)
+        await undo_thief(a)
+        document = await merge(a, b)
+        assert document == contents
+        assert list(map(type, document["scalars"])) == list(map(type, scalars))
+        assert isinstance(document["nested"]["text"], Text)
+        await document.undo([document.history()[-1].entry])
+        assert document == {}
+
+
+async def test_value_without_room_is_returned(mesh):
+    async with members(mesh, kind="a scalar") as (a, b, thief):
+        await put(a, position=Whole([1, 2]))
+        await put(b, position=Whole([3, 4]))
+        document = await merge(a, b, thief)
+        position, conflicts = document["position"], document.conflicts()
+        await edit(thief, clear)
+        await carry(thief, a)
+        await edit(a, lambda root: root.setdefault("kind", []))
+        assert await undo_thief(a) == conflicts | {("kind",): ["a scalar"]}
+        assert document == {"kind": [], "position": position}
+
+
+async def test_only_edits_of_this_document_are_accepted(mesh):
+    async with mesh.open("a") as a:
+        await put(a, title="Notes")
+        document, other = await notes(a), await a.document("other")
+        with pytest.raises(ValueError, match="not an edit in this document's history"):
+            await other.undo([document.history()[0].entry])
+        with pytest.raises(TypeError, match="as its Entry, not as Edit"):
+            await document.undo(document.history())
+        assert await document.undo([]) == {}
+        assert document == {"title": "Notes"}
+
+
+class Books:
+    """Plain records of what honest members did. Every character, item and value that anybody writes is unique."""
+
+    def __init__(self, random):
+        self.random = random
+        self.symbols = map(chr, range(0x4E00, 0x9FFF))
+        self.present = {"body": set(), "tasks": set()}
+        self.fields = {}
+        self.orders = []
+        """The sequences that members saw in containers which no thief had removed."""
+        self.is_replaced = False
+
+    def edit_honestly(self, root, author):
+        shelf = root.setdefault("shelf", {})
+        name = self.random.choice(["body", "tasks", "fields"])
+        symbol = next(self.symbols)
+        if name == "fields":
+            fields, key = shelf.setdefault(name, {}), f"{author}{self.random.randrange(2)}"
+            fields[key] = self.fields[key] = symbol
+            return
+        sequence = shelf.setdefault(name, Text() if name == "body" else [])
+        position = self.random.randint(0, len(sequence))
+        if position < len(sequence) and self.random.random() < 0.3:
+            self.present[name].discard(sequence[position])
+            del sequence[position]
+        else:
+            sequence.insert(position, symbol)
+            self.present[name].add(symbol)
+        self.orders.append((name, list(sequence)))
+
+    def edit_as_thief(self, root, may_replace):
+        shelf = root.setdefault("shelf", {})
+        name = self.random.choice(["body", "tasks", "fields"])
+        empty = {"body": Text(), "tasks": [], "fields": {}}[name]
+        container = shelf.setdefault(name, empty)
+        if may_replace and self.random.random() < 0.3:
+            self.is_replaced = True
+            self.random.choice([root.clear, shelf.clear, lambda: shelf.update({name: empty})])()
+        elif name == "fields":
+            key = self.random.choice(["a0", "a1", "b0", "b1", "spam"])
+            if container.pop(key, None) is None or self.random.random() < 0.5:
+                container[key] = next(self.symbols)
+        else:
+            start = self.random.randint(0, len(container))
+            end = self.random.randint(start, len(container))
+            container[start:end] = next(self.symbols) * self.random.randrange(2)
+
+    def check(self, document):
+        shelf = document["shelf"]
+        assert shelf.get("fields", {}) == self.fields
+        for name, present in self.present.items():
+            assert sorted(shelf.get(name, [])) == sorted(present)
+        for name, seen in [] if self.is_replaced else self.orders:
+            expected = [symbol for symbol in seen if symbol in self.present[name]]
+            assert [symbol for symbol in shelf.get(name, []) if symbol in seen] == expected
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("seed", range(12))
+async def test_undo_leaves_exactly_what_honest_members_wrote(mesh, seed):
+    random = Random(seed)
+    books = Books(random)
+    async with members(mesh, shelf={"body": Text(), "tasks": [], "fields": {}}) as nodes:
+        a, b, thief = nodes
+        await edit(a, lambda root: [books.edit_honestly(root, "a") for _ in range(15)])
+        await merge(*nodes)
+        for _ in range(20):
+            node = random.choice(nodes)
+            if random.random() < 0.5:
+                await carry(random.choice([other for other in nodes if other is not node]), node)
+            async with (await notes(node)).edit() as root:
+                for _ in range(3):
+                    if node is thief:
+                        books.edit_as_thief(root, may_replace=seed % 2)
+                    else:
+                        books.edit_honestly(root, node.name)
+        await merge(*nodes)
+        displaced = await undo_thief(a)
+        document = await merge(b, a)
+        books.check(document)
+        assert books.is_replaced or not displaced
+        version = document.version
+        await undo_thief(b)
+        assert document.version == version
