@@ -81,6 +81,10 @@ class _Value:
         """True for a container that members may have filled only because an undone edit had removed its predecessor."""
         return self.is_undone or self.source.change.is_shared
 
+    def follows(self, earlier: _Value) -> bool:
+        """Return True if a kept edit wrote this after `earlier` had reached its author."""
+        return not self.is_stand_in and self.id > earlier.id and self.source.has_seen(earlier.source)
+
 
 @dataclass(slots=True)
 class _Place:
@@ -137,8 +141,7 @@ class Undo:
         for predecessor in operation.predecessors:
             place.current.pop(predecessor, None)
         # Predecessors are not enough: whoever replaces an undone value also replaces the one that it had replaced.
-        if not value.is_undone and not value.source.change.is_shared:
-            place.kept = [earlier for earlier in place.kept if not value.source.has_seen(earlier.source)]
+        place.kept = [earlier for earlier in place.kept if not value.follows(earlier)]
         if operation.action not in (Action.DELETE, Action.MARK):
             place.current[value.id] = value
             if value.is_container or not value.is_undone:
@@ -159,12 +162,14 @@ class Undo:
         survivors = self._survivors(place)
         if not survivors:
             return []
-        if place.shown in survivors:
+        # Values from joined maps have never replaced each other, and the order of those maps means nothing.
+        latest = [value for value in survivors if not any(other.follows(value) for other in survivors)]
+        if place.shown in latest:
             winner = place.shown
-        elif stand_ins := [value for value in survivors if value.is_stand_in]:
+        elif stand_ins := [value for value in latest if value.is_stand_in]:
             winner = stand_ins[-1]
         else:
-            winner = max(survivors, key=lambda value: value.id)
+            winner = max(latest, key=lambda value: value.id)
         joined = []
         for rival in survivors:
             is_current = rival.id in place.current

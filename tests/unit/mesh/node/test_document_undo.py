@@ -176,6 +176,20 @@ async def test_value_without_room_is_returned(mesh):
         assert document == {"kind": [], "position": position}
 
 
+async def test_latest_value_wins_among_joined_containers(mesh):
+    async with members(mesh, fields={}) as (a, _, thief):
+        await put(thief, fields={})
+        for phone in ("first", "second"):
+            await carry(thief, a)
+            async with (await notes(a)).edit() as root:
+                root.setdefault("fields", {})["phone"] = phone
+            await carry(a, thief)
+            await edit(thief, clear)
+        await carry(thief, a)
+        assert await undo_thief(a) == {("fields", "phone"): ["first"]}
+        assert await notes(a) == {"fields": {"phone": "second"}}
+
+
 async def test_only_edits_of_this_document_are_accepted(mesh):
     async with mesh.open("a") as a:
         await put(a, title="Notes")
