@@ -1,12 +1,15 @@
-"""The page that the office shows while it reads the event."""
+"""What the office shows while it reads the event."""
 
 import threading
 
 from gateway.office.pages import ROUTES
 from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
+from mesh.payments.running.device import Device
+from mesh.shell.storage.checkpoint_file import CHECKPOINT_FILE
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.office import OfficeUser
+from tests.support.deadline import DEADLINE_S
 from tests.support.office import running_office
 from tests.support.processes.deployment import create_office
 
@@ -35,3 +38,20 @@ def test_bar_advances_and_then_leads_on_to_a_fragment(tmp_path, stack, require_p
     user.tab.until("window.isSamePage && document.querySelector('progress').position === 0.25")
     has_loaded.set()
     user.see_element("#claims")
+
+
+def test_sync_state_shows_the_rebuild_of_the_managers_checkpoint(tmp_path, monkeypatch):
+    create_office(tmp_path / "event")
+    (tmp_path / "event/manager" / CHECKPOINT_FILE).unlink(missing_ok=True)
+    was_seen, load = threading.Event(), Device.load
+
+    def slow_load(*arguments):
+        effects = load(*arguments)
+        assert was_seen.wait(DEADLINE_S)
+        return effects
+
+    monkeypatch.setattr(Device, "load", slow_load)
+    with running_office(tmp_path / "event") as office:
+        office.wait_for("/sync", "Reading the event: 100%")
+        was_seen.set()
+        office.wait_for("/sync", "No device is connected")
