@@ -21,7 +21,9 @@ from mesh.payments.entries.wristband_record import RECORD_BYTES, decode_record
 from mesh.payments.formats.tap_labels import ALLOWANCE
 from mesh.payments.formatting.labels import operation_label
 from mesh.payments.views.night.holdings import Holdings
+from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.presence import CLOCK_SKEW_MS_MAX
+from mesh.payments.views.night.scope import NightIndex
 from mesh.payments.views.night.shifts import journal_entries
 from mesh.payments.views.sales.postings import CASH_IN_OPERATIONS
 from mesh.payments.views.sales.sale_reader import read_sale
@@ -35,6 +37,7 @@ _TAIL_LENGTHS: Final = (16, 64, 256)
 class Payment:
     time_ms: int
     """On the office's clock."""
+    night: int
     register: str
     label: str
     """A translatable name, such as "sale"."""
@@ -89,9 +92,11 @@ def read_latest_payments(
         entries = _read_recent(holdings, log_id, unposted.get(log_id, ()), partial(is_too_old, log_id))
         latest = heapq.nlargest(PAYMENTS_MAX, [*latest, *((log_id, entry) for entry in entries)], key=rank)
 
+    nights = NightIndex(find_nights(holdings.views))
     return tuple(
         Payment(
             time_ms=local_ms(log_id, entry.time_ms),
+            night=nights.night_of(log_id, entry.seq),
             register=holdings.geneses[log_id].certificate.name,
             label=entry.label,
             amount_minor=entry.amount_minor,

@@ -26,13 +26,13 @@ class OfficeRole(IntEnum):
 
 SHARED_ROUTES: Final = {
     OfficeRole.VIEWER: {
-        *("GET /sales", "GET /sales/csv", "GET /sales/cashiers", "GET /sales/giveaways"),
+        *("GET /overview", "GET /sales", "GET /sales/csv", "GET /sales/cashiers", "GET /sales/giveaways"),
         *("GET /sales/z-reports", "GET /sales/z-report", "GET /lists", "GET /lists/prices.csv"),
         *("GET /devices", "GET /devices/bars", "GET /devices/show", "GET /sync"),
     },
     # These show wristband numbers, which by default suffice for a reissue.
     OfficeRole.HELP_DESK: {
-        *("GET /", "GET /overview", "GET /wristbands", "GET /cases", "GET /cases/show", "GET /backends"),
+        *("GET /", "GET /wristbands", "GET /cases", "GET /cases/show", "GET /backends"),
         *("POST /wristbands/block", "GET /job"),
     },
     OfficeRole.MANAGER: {

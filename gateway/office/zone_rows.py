@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from mesh.core.text import format_count, format_list
+from gateway.office.unheard import Unheard
+from mesh.core.text import format_count
 from mesh.dashboard.zones import UNKNOWN_ZONE, Zone, count_states, group_by_zone
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES
 from mesh.payments.views.night.report import DeviceState, NightReport, SellingDevice
@@ -21,9 +22,10 @@ class Route(Enum):
     COURIER = "Courier"
     CUT_OFF = "Cut off"
     CLOSED = "Closed"
-    NOT_OPENED = "Not opened"
+    NO_CONTACT = "No contact"
+    """It had not opened when it was last seen. It may open late, or be selling unseen."""
     UNKNOWN = "Unknown"
-    """The office itself has no current updates, so a zone's silence proves nothing."""
+    """The office itself has no current updates, or the zone's link has only just ended."""
 
     @property
     def reaches_ledger(self) -> bool:
@@ -69,7 +71,7 @@ class ZoneRow:
     def needs_courier(self) -> bool:
         """True if the zone should not wait for a courier's regular visit, or has none."""
         if self.route is Route.COURIER:
-            return any(stop.reason in {Reason.URGENT, Reason.OVERDUE} for stop in self.zone.stops.values())
+            return any(stop.reason == Reason.URGENT for stop in self.zone.stops.values())
         return self.route is Route.CUT_OFF and self.is_named
 
     @property
@@ -77,16 +79,8 @@ class ZoneRow:
         return sum(device.money.unsettled_minor for device in self.zone.devices)
 
     @property
-    def has_unknown_payments(self) -> bool:
-        return bool(_out_of_sight(self.zone))
-
-    @property
-    def is_overdue(self) -> bool:
-        """True if payments are unknown for another reason than a courier who is on time, or a bar that opens late."""
-        return any(
-            not device.presence.awaits_courier and device.state is not DeviceState.NOT_OPENED
-            for device in _out_of_sight(self.zone)
-        )
+    def unheard(self) -> Unheard:
+        return Unheard(_out_of_sight(self.zone))
 
 
 def zone_rows(report: NightReport, sales_minor: Mapping[str, int] | None = None) -> list[ZoneRow]:
@@ -111,8 +105,21 @@ def _find_route(report: NightReport, zone: Zone) -> Route:
         return Route.COURIER
     # A courier zone may have opened unseen, so its overdue courier matters even then.
     if all(device.state is DeviceState.NOT_OPENED and device.presence.courier_due_ms is None for device in awaited):
-        return Route.NOT_OPENED
-    return Route.UNKNOWN if report.observer.is_stale else Route.CUT_OFF
+        return Route.NO_CONTACT
+    if report.observer.is_stale:
+        return Route.UNKNOWN
+    if recent := [device for device in awaited if device.presence.is_active]:
+        return Route.UNKNOWN if all(_was_last_linked(report, zone, device) for device in recent) else Route.COURIER
+    return Route.CUT_OFF
+
+
+def _was_last_linked(report: NightReport, zone: Zone, device: SellingDevice) -> bool:
+    """Return True if its last sign of life is a link out of its zone. Any later one must have come by courier."""
+    contact = device.presence.reached_by
+    if contact is None or contact.is_phone or contact.time_ms < (device.presence.heard_ms or 0):
+        return False
+    visitors = [one.name for one in report.couriers]
+    return contact.name not in {*visitors, *(one.name for one in zone.devices), *(one.name for one in zone.gateways)}
 
 
 def _out_of_sight(zone: Zone) -> list[SellingDevice]:
@@ -127,19 +134,12 @@ def is_ledger_reached(report: NightReport) -> bool:
 
 
 def describe_reach(report: NightReport, rows: Sequence[ZoneRow]) -> str:
-    """Say how many of the open zones reach the ledger, if that is known."""
-    routes = [row.route for row in rows if row.route not in {Route.CLOSED, Route.NOT_OPENED}]
+    """Say how many zones reach the ledger, if that is known. Those that have closed no longer need to."""
+    routes = [row.route for row in rows if row.route is not Route.CLOSED]
     if not routes:
         return ""
     if not is_ledger_reached(report):
         return "Contact with the ledger is not confirmed"
     reaching = sum(route.reaches_ledger for route in routes)
-    return f"{reaching} of {len(routes)} {'reaches' if reaching == 1 else 'reach'} the ledger"
-
-
-def name_unheard(rows: Sequence[ZoneRow]) -> str:
-    """Name the zones whose payments a total may lack, the overdue ones first. The result is empty if there are none."""
-    lacking = sorted((row for row in rows if row.has_unknown_payments), key=lambda row: not row.is_overdue)
-    if not all(row.is_named for row in lacking):
-        return format_count(sum(len(_out_of_sight(row.zone)) for row in lacking), "register")
-    return format_list([row.name for row in lacking], 2)
+    text = f"{reaching} of {len(routes)} {'reaches' if reaching == 1 else 'reach'} the ledger"
+    return f"{text}, {closed} closed" if (closed := len(rows) - len(routes)) else text

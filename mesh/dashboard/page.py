@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from functools import partial
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from mesh.core.text import format_count
 from mesh.dashboard import sections
 from mesh.dashboard.backends import render_backends
-from mesh.dashboard.text import amount, clock, name_list
+from mesh.dashboard.text import amount, clock, name_list, partial_amounts
 from mesh.dashboard.zone_map import render_map
 from mesh.dashboard.zones import Zone, count_states, group_by_zone
 from mesh.payments.formatting.partial_amounts import PartialAmounts
@@ -41,7 +40,7 @@ _SIGNS: Final = {
 
 def render_page(report: NightReport) -> str:
     report = without_repeated_faults(report)
-    zones, amounts = group_by_zone(report), PartialAmounts(report, partial(amount, report))
+    zones, amounts = group_by_zone(report), partial_amounts(report)
     pending = pending_problems(report)
     urgent = _tonight(report, amounts), _problems(report, pending), sections.cases(report), sections.stops(report)
     first = urgent, sections.devices(report, amounts, zones), sections.losses(report), sections.drawers(report, amounts)
@@ -96,9 +95,9 @@ def _verdict(report: NightReport, pending: Sequence[Problem]) -> Markup:
     return tag("header.band", sign, tag("h1", title), summary, id="verdict", data_light=light)
 
 
-def summarise(report: NightReport) -> Iterator[str]:
-    if report.devices:
-        yield f"{count_states(report.devices)}."
+def summarise(report: NightReport, omitted_states: Collection[str] = ()) -> Iterator[str]:
+    if counted := [device for device in report.devices if device.shown_state not in omitted_states]:
+        yield f"{count_states(counted)}."
     if report.is_complete and (closed_ms := _last_close_ms(report)) is not None:
         yield f"Last close: {clock(report, closed_ms)}."
     yield from (problem.text for problem in report.problems if problem.code == _BARS_OFF)
@@ -110,10 +109,13 @@ def _tonight(report: NightReport, amounts: PartialAmounts) -> Markup | None:
     night = next((one for one in report.nights if one.night == report.night), None)
     if night is None:
         return None
-    figures = {"sales, deposits and tips": night.turnover_minor, "top-ups less payouts": night.top_ups_minor}
+    figures = {
+        "sales, deposits and tips": amounts.total(night.turnover_minor),
+        "top-ups less payouts": amounts.total_of_tills(night.top_ups_minor),
+    }
     if night.credits_minor:
-        figures["credits and allowances"] = night.credits_minor
-    items = (tag("li", tag("b", amounts.total(minor)), " ", label) for label, minor in figures.items())
+        figures["credits and allowances"] = amounts.total_of_tills(night.credits_minor)
+    items = (tag("li", tag("b", text), " ", label) for label, text in figures.items())
     note = tag("li", amounts.caveat()) if amounts.bars else None
     return sections.section("tonight", f"Night {report.night}, {report.currency}", tag("ul", items, note))
 

@@ -147,7 +147,7 @@ def devices(
 
     def zone_table(zone: Zone) -> Markup:
         summary = tag("summary", tag("b", zone.name), " ", count_states(zone.devices))
-        table = _table(("Register", "State", "Unsettled"), map(row, zone.devices[:ROWS_MAX]))
+        table = _table(("Register", "State", "Not yet settled"), map(row, zone.devices[:ROWS_MAX]))
         return tag("details", summary, table, omitted(zone.devices), id=f"zone-{zone.name}", open=is_open)
 
     tables = [zone_table(zone) for zone in zones if zone.devices]
@@ -201,7 +201,7 @@ def latency(report: NightReport) -> Markup:
 def gateways(report: NightReport) -> Markup:
     def row(gateway: Gateway) -> Sequence[Content]:
         entries = gateway.queued_entries
-        no_count = "–" if gateway.presence.is_active else "unknown"
+        no_count = "–" if gateway.presence.is_active else "Unknown"
         waiting = no_count if entries is None else format_count(entries, "entry", "entries")
         return gateway.name, _gateway_state(report, gateway), waiting
 

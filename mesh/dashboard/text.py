@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from mesh.payments.formats.currency import Currency
+from mesh.payments.formatting.partial_amounts import PartialAmounts
 from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.night.wording import Wording
 
@@ -19,6 +21,10 @@ def amount(report: NightReport, amount_minor: int) -> str:
     digits = wording_of(report).money(amount_minor).rpartition(" ")[2]
     whole, point, decimals = digits.replace("-", "−").partition(".")
     return _THOUSANDS.sub("\N{NARROW NO-BREAK SPACE}", whole) + point + decimals
+
+
+def partial_amounts(report: NightReport) -> PartialAmounts:
+    return PartialAmounts(report, partial(amount, report), "Unknown")
 
 
 def clock(report: NightReport, time_ms: int) -> str:

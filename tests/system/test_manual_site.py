@@ -62,6 +62,7 @@ def test_office_shows_its_help_with_pictures_and_search(site, browser, tmp_path,
         page = browser.open(office.origin + office.get("/closing").help)
         page.until("document.querySelector('h1')?.textContent.startsWith('Close the night')")
         page.until("document.querySelector('article img').naturalWidth")
+        assert page.run("document.body.dataset.theme") == "auto"  # The office allows no inline script.
         assert search(page, "dead reader")[0] == "/help/docs/operating/broken-reader.html"
 
 

@@ -136,7 +136,7 @@ def move_ledger(laptop):
     laptop.tap(Headline.PAID)
     laptop.wait_until_settled("13.50")
     # Each log is acknowledged separately, so the old ledger's revocation may be settled after the sales.
-    overview = pages.wait_for("/", "Nothing needs action").text
+    overview = pages.wait_for("/", "Needs action 1 This event has no backup yet").text
     assert f" 13.50 {Figure.IN_LEDGER}" in overview, overview
     assert f"6.50 {Figure.ON_WRISTBANDS}" in overview, overview
     eventually(lambda: "only copy" not in pages.get("/").text)

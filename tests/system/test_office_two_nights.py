@@ -74,7 +74,7 @@ def test_overview_suggests_no_remedy_in_two_ordinary_nights(tmp_path, require_pr
         )
         event = Event(tmp_path, stack, user)
         main, truck, forest = event.bars
-        event.expect("2 active, 1 awaiting a courier")
+        event.expect("1 awaiting a courier")
         for night, price in ((1, 5), (2, 7)):
             for bar in event.bars:
                 bar.request("sign in 4711", "signed_in")

@@ -102,7 +102,7 @@ def test_pages_fit_a_phone_and_are_accessible(tmp_path, require_program, role):
         sales = ["/sales", "/sales/cashiers", "/sales/giveaways", "/sales/z-reports"]
         searches = [f"/wristbands?{query}" for query in (f"number={TICKET}", "number=wrong", "till=Entrance")]
         pages = {
-            "viewer": [*sales, "/lists", "/devices", "/devices/bars", *details],
+            "viewer": ["/overview", *sales, "/lists", "/devices", "/devices/bars", *details],
             "help_desk": ["/overview", *searches, "/cases", f"/cases/show?case={event.cloned_number}"],
             "manager": ["/lists", "/lists/product", "/changes"],
         }

@@ -17,6 +17,8 @@ smartquotes = False  # They would turn the dashes of an option into one.
 
 html_theme = "furo"
 html_title = f"tapmesh {release}"
+templates_path = ["."]  # For base.html.
+html_static_path = ["theme.js"]
 html_copy_source = False
 html_use_index = False
 html_search_scorer = str(Path(__file__).with_name("search_scorer.js"))

@@ -13,6 +13,7 @@ from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.pages.exports import download_address, export_directory, list_exports
 from gateway.office.pages.summary import office_journal
 from gateway.office.text.adjustments import plan_notes, plan_tables, summarise_adjustments
+from gateway.office.unheard import Unheard
 from mesh.core.certificate import DeviceCertificate
 from mesh.dashboard.text import natural_order
 from mesh.errors import LocalError
@@ -81,6 +82,8 @@ def closing(visit: Visit) -> Page:
             titles=TITLES,
             is_night_chosen=bool(visit.query.get("night")),
             report=report,
+            unheard=Unheard.of(report),
+            unheard_by_night={one.night: Unheard.of(current, one.night) for one in report.nights},
             warning_count=warning_count,
             awaited=sorted(awaited, key=lambda bar: (bar.state is DeviceState.ACTIVE, natural_order(bar.name))),
             overview_warnings=[problem for problem in warnings if problem in on_overview],

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
@@ -13,29 +12,30 @@ from gateway.office.charts import chart_sales
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
 from gateway.office.hosting import Hosting
 from gateway.office.payout_steps import Status, Step
-from gateway.office.problem_rows import ProblemRows, count_unfolded
+from gateway.office.problem_rows import BACKUP, ProblemRows, count_unfolded
 from gateway.office.progress import Progress
 from gateway.office.replica import Replica
 from gateway.office.roles import User
 from gateway.office.setup_steps import setup_steps
-from gateway.office.zone_rows import ZoneRow, describe_reach, is_ledger_reached, name_unheard, zone_rows
+from gateway.office.unheard import Unheard
+from gateway.office.zone_rows import describe_reach, is_ledger_reached, zone_rows
 from mesh.core.text import format_count
 from mesh.dashboard import page as dashboard
 from mesh.dashboard import sections
-from mesh.dashboard.text import amount, wording_of
+from mesh.dashboard.text import partial_amounts, wording_of
 from mesh.dashboard.zones import group_by_zone
 from mesh.errors import LocalError
 from mesh.messages import sentences
 from mesh.office.hosted import REGISTER_NAME, HostedState
 from mesh.office.join_server import unused_codes
-from mesh.payments.formatting.partial_amounts import PartialAmounts
 from mesh.payments.remedies import BackUp
 from mesh.payments.views.night.backend_problems import without_repeated_faults
-from mesh.payments.views.night.report import NightReport, Problem, Severity
+from mesh.payments.views.night.report import DeviceState, NightReport, Problem, Severity
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, open_authority
 from mesh.shell.identity.keys import read_device_certificates
 
 PAYMENTS_SHOWN: Final = 5
+_STATES_IN_VERDICT: Final = frozenset({DeviceState.ACTIVE, DeviceState.SILENT})
 
 routes = Routes()
 
@@ -51,19 +51,23 @@ def overview(visit: Visit) -> Page:
     has_registers = any(
         device.name != REGISTER_NAME or device.presence.heard_ms is not None for device in report.devices
     )
+    has_sold = steps is not None and steps["sale"].status in {Status.DONE, Status.CHECK}
+    # A wristband's number can move its balance. Problems and details have such numbers, so a viewer gets neither.
+    sees_problems = visit.user.may("GET", "/wristbands")
     return Page(
         "overview.html",
         report=report,
         has_report=has_registers or not steps,
         wording=wording_of(report),
-        plain=partial(amount, report),
         **sales,
-        **_describe_problems(visit, report, zone_rows(report)),
-        payments=replica.payments[:PAYMENTS_SHOWN],
-        details=_find_details(report, visit.user),
+        sees_problems=sees_problems,
+        **(_describe_problems(visit, report, has_sold=has_sold) if sees_problems else {}),
+        payments=[payment for payment in replica.payments if payment.night >= report.night][:PAYMENTS_SHOWN],
+        details=_find_details(report, visit.user) if sees_problems else [],
         has_only_copy=_has_only_copy(visit.office.hosting, report),
         steps=steps,
-        **(_describe_checklist(visit, report, steps) if steps else {}),
+        is_preparing=steps is not None and not has_sold,
+        offers_cash_sale=not has_sold and _lacks_reader(visit.office.hosting),
     )
 
 
@@ -80,7 +84,7 @@ def _describe_sales(replica: Replica) -> dict[str, object]:
     return {
         "night": next((night for night in report.nights if night.night == report.night), None),
         "unsettled_minor": sum(zone.unsettled_minor for zone in zones),
-        "unheard": name_unheard(zones),
+        "unheard": Unheard.of(report),
         "is_reading_sales": by_serial is None,
         "chart": chart,
         "zones": zones,
@@ -89,14 +93,17 @@ def _describe_sales(replica: Replica) -> dict[str, object]:
     }
 
 
-def _describe_problems(visit: Visit, report: NightReport, zones: Sequence[ZoneRow]) -> dict[str, object]:
+def _describe_problems(visit: Visit, report: NightReport, *, has_sold: bool) -> dict[str, object]:
     keys = warning_keys(report)
     acknowledged = [problem for problem, key in keys.items() if key in visit.office.acknowledged.keys]
     pending = [one for one in dashboard.pending_problems(report) if keys.get(one) not in visit.office.acknowledged.keys]
-    if reason := visit.office.overdue_backup:  # It has no key, because only a backup may clear it.
+    is_first_backup_due = has_sold and awaits_first_backup(visit.venue)
+    if reason := "This event has no backup yet." if is_first_backup_due else visit.office.overdue_backup:
         remedy = BackUp().offer("Download one, and copy it to another disk.")
-        pending.append(Problem("backup_overdue", Severity.WARNING, "backup", reason, remedy))
-    rows = ProblemRows(report, zones, visit.user)
+        # It comes before the other warnings, and has no key, because only a backup may clear it.
+        blocking = sum(problem.severity is Severity.BLOCKING for problem in pending)
+        pending.insert(blocking, Problem(BACKUP, Severity.WARNING, "backup", reason, remedy))
+    rows = ProblemRows(report, zone_rows(report), visit.user)
     problems = rows.arrange(pending)
     return {
         "problems": problems,
@@ -107,13 +114,13 @@ def _describe_problems(visit: Visit, report: NightReport, zones: Sequence[ZoneRo
         "rows_max": sections.ROWS_MAX,
         "light": dashboard.choose_light(report, pending),
         "verdict": dashboard.headline(report),
-        "facts": list(dashboard.summarise(report)),
+        "facts": list(dashboard.summarise(report, _STATES_IN_VERDICT)),
     }
 
 
 def _find_details(report: NightReport, user: User) -> list[sections.Section]:
     """Return the dashboard's sections that the page folds away, without the empty ones."""
-    zones, amounts = group_by_zone(report), PartialAmounts(report, partial(amount, report))
+    zones, amounts = group_by_zone(report), partial_amounts(report)
     details = (
         sections.stops(report),
         sections.cases(report) if report.cases else None,
@@ -124,15 +131,6 @@ def _find_details(report: NightReport, user: User) -> list[sections.Section]:
         sections.section("diagnostics", "Diagnostics", dashboard.diagnostics(report, zones)),
     )
     return [section for section in details if section is not None]
-
-
-def _describe_checklist(visit: Visit, report: NightReport, steps: dict[str, Step]) -> dict[str, object]:
-    is_unsold = steps["sale"].status not in {Status.DONE, Status.CHECK}
-    return {
-        "is_checklist_open": is_unsold or awaits_first_backup(visit.venue),
-        "offers_cash_sale": is_unsold and _lacks_reader(visit.office.hosting),
-        "has_top_ups": report.money.top_ups_minor != 0,
-    }
 
 
 def _has_only_copy(hosting: Hosting, report: NightReport) -> bool:

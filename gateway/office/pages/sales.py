@@ -10,8 +10,8 @@ from gateway.office.charts import chart_sales
 from gateway.office.handlers import Download, Page, Routes, Submission, Visit
 from gateway.office.progress import Progress
 from gateway.office.replica import StillLoading
-from gateway.office.sales_reader import Sales
-from gateway.office.zone_rows import name_unheard, zone_rows
+from gateway.office.sales_reader import Period, Sales
+from gateway.office.unheard import Unheard
 from gateway.settlement.reports import sellers, takings_report
 from gateway.settlement.reports.replacement_payouts import sum_replacement_payouts
 from mesh.core.device_name import matches_search
@@ -28,7 +28,7 @@ from mesh.payments.views.night.cases import HeldCases
 from mesh.payments.views.night.giveaways import giveaways_section, unrecorded_registers
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.provisional import find_finality
-from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.report import NightReport, SellingDevice
 from mesh.payments.views.night.scope import find_scope, select_night
 from mesh.payments.views.register.day import CashierTotal
 from mesh.payments.views.register.z_report import z_report_lines, z_report_title
@@ -54,13 +54,22 @@ def _read_sales_and_report(visit: Visit) -> tuple[Sales, NightReport]:
         return replica.sales, replica.report
 
 
+def _describe_period(visit: Visit, sales: Sales, period: Period) -> dict[str, object]:
+    """Return what the heading of each of the sales' tabs needs."""
+    assert visit.shown is not None
+    unheard = Unheard.of(visit.shown.report, period.scope.night)
+    return {"night": visit.query.get("night", ""), "periods": sales.periods, "period": period, "unheard": unheard}
+
+
 @routes.page("/sales")
 def sales_page(visit: Visit) -> Page:
     night = visit.query.get("night", "")
     sales, tonight = _read_sales_and_report(visit)
     period, report = sales.select(night)
-    includes_tonight = period.scope.night in {None, tonight.night}
-    names = {device.name for device in tonight.devices if includes_tonight and device.has_unknown_payments}
+    unheard = defaultdict[str, list[SellingDevice]](list)
+    for register in Unheard.of(tonight, period.scope.night).registers:
+        for label in {register.name, sales.bars.group_of(register.name)}:
+            unheard[label].append(register)
     hours, bars = list(report.by_hour()), takings_report.takings_by_label(report)
     by_name = sorted(report.products.sales_by_name().items())
     products = [(product_title(name), total) for name, total in by_name]
@@ -69,17 +78,14 @@ def sales_page(visit: Visit) -> Page:
     methods = {PaymentMethod.WRISTBAND: total.wristband_turnover_minor, **total.by_method}
     return Page(
         "sales.html",
-        night=night,
-        periods=sales.periods,
-        period=period,
+        **_describe_period(visit, sales, period),
         total=total,
         methods={label: methods[method] for method, label in PAYMENT_LABELS.items() if method in methods},
         sellers=[[(name, sum_totals(sold for _, sold in rows)), *rows] for name, rows in by_seller.items()],
         all_sellers=[("Total", sum_totals(items.values()))],
         adjusted=sum_takings(report.adjusted.values()) if report.adjusted else None,
         chart=chart_sales(sales, night, tonight),
-        unheard=name_unheard(zone_rows(tonight)) if includes_tonight else "",
-        unheard_bars=names | {sales.bars.group_of(name) for name in names},
+        unheard_by_bar={label: Unheard(unheard[label]) for label, _ in bars},
         hours=hours,
         bars=sorted(bars, key=lambda row: -row[1].turnover_minor),
         products=sorted(products, key=lambda row: -row[1].gross_minor),
@@ -111,7 +117,7 @@ def cashiers_page(visit: Visit) -> Page:
         if cash.amount_minor > 0
     ]
     tables = {"cashiers": rows, "payouts": payouts, "kept": kept}
-    return Page("cashiers.html", night=night, periods=sales.periods, period=period, **tables, **totals)
+    return Page("cashiers.html", **_describe_period(visit, sales, period), **tables, **totals)
 
 
 @routes.page("/sales/giveaways")
@@ -123,9 +129,7 @@ def giveaways_page(visit: Visit) -> Page:
         chosen = None if period.scope.night is None else select_night(find_nights(views), period.scope.night)
         return Page(
             "giveaways.html",
-            night=night,
-            periods=sales.periods,
-            period=period,
+            **_describe_period(visit, sales, period),
             totals=giveaways_section(replica.holdings, chosen)[0],
             unrecorded=unrecorded_registers(replica.holdings, chosen),
             limits={limit.value: minor for limit, minor in nightly_limits(event_config(views)).items()},
@@ -150,7 +154,7 @@ def z_reports_page(visit: Visit) -> Page:
         if matches_search(search, labels[register.serial], *sales.bars.history(register.name))
     ]
     rows.sort(key=lambda row: natural_order(row[0]))
-    return Page("z_reports.html", night=night, periods=sales.periods, period=period, search=search, shifts=rows)
+    return Page("z_reports.html", **_describe_period(visit, sales, period), search=search, shifts=rows)
 
 
 @routes.page("/sales/z-report")

@@ -140,7 +140,7 @@ def _event_money(report: NightReport, amounts: PartialAmounts, wording: Wording)
 def _night_money(report: NightReport, amounts: PartialAmounts, wording: Wording) -> dict[str, Iterable[str]]:
     title = "after the end of the event" if report.scope is ScopeKind.CORRECTIONS else f"in night {report.night}"
     money, totals = report.money, report.totals
-    top_ups = format_table([("Top-ups less payouts", amounts.total(money.top_ups_minor))], "<>")
+    top_ups = format_table([("Top-ups less payouts", amounts.total_of_tills(money.top_ups_minor))], "<>")
     suspense_minor = totals.suspense_minor + totals.untrusted_top_ups_minor
     unpaid = {"lost": totals.lost_minor, "in suspense": suspense_minor, "at risk": totals.at_risk_minor}
     event = {"owed to guests": report.owed_to_guests_minor} | {key: minor for key, minor in unpaid.items() if minor}

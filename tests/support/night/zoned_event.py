@@ -13,7 +13,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from mesh.core.kinds import Kind, Lane
+from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.heartbeat import RELAY_MARKER, Heartbeat, UplinkState
 from mesh.payments.views.config.automerge_document import ConfigEdit, make_change
 from mesh.shell.identity.keys import read_device_certificates
@@ -43,7 +43,8 @@ class ZonedEvent(TraderEvent):
         super().__init__(directory, bars="", zones=tuple(dict.fromkeys(ZONES.values())))
         edit = ConfigEdit(courier_zones=(("Campsite", 20),), device_zones=tuple(ZONES.items()))
         self.office.append(Kind.VENUE_CHANGE, make_change([self.initial_change], self.office.log_id, edit))
-        self.bars = [Stall(self, name) for name in ZONES if name != "Till"]
+        self.bars = [Stall(self, name, self.venue.device(name, Role.READER)) for name in ZONES if name != "Till"]
+        self.heartbeats = {}
         self.beach, self.hut, self.camp, self.forest, self.main = self.bars
         add_to_registry(self.home, *(register.device for register in (self.till, *self.bars)))
 
@@ -52,23 +53,28 @@ class ZonedEvent(TraderEvent):
         for register in (self.till, *self.bars):
             register.close()
         self.clock_ms = NOW_MS - 8 * 60 * MINUTE_MS
+        self.play_second_night()
+        self._send_heartbeats()
+
+    def play_second_night(self):
         for register in (self.till, *self.bars):
             register.open()
-        self._play_second_night()
-
-    def _play_second_night(self):
         self.guest.top_up(self.at(self.till, 200).log, 50_00)
         self.at(self.main, 190).order(self.guest, BEER)
         self.at(self.camp, 130).order(self.guest, BEER)
         self.at(self.hut, 70).order(CASH, BEER)
         self.at(self.beach, 40).order(self.guest, FRIES)
-        self.logs.append(acknowledgements(self.venue, *((log, log.head_seq, 0) for log in self.logs)))
-        self.gate = self.logs[-1].device
-        self.peers = [self.gate, self.main.device, self.till.device]
+        self.settle()
         self.at(self.camp, 8).order(self.guest, FRIES)
         self.at(self.forest, 2).order(self.guest, BEER, CUP)
         self.at(self.main, 1).order(CASH, BEER)
 
+    def settle(self):
+        self.logs.append(acknowledgements(self.venue, *((log, log.head_seq, 0) for log in self.logs)))
+        self.gate = self.logs[-1].device
+        self.peers = [self.gate, self.main.device, self.till.device]
+
+    def _send_heartbeats(self):
         online = UplinkState(None, 0)
         self.report_in(self.beach.device, 37)
         self.report_in(self.hut.device, 38)
@@ -82,10 +88,12 @@ class ZonedEvent(TraderEvent):
         register.log.time_ms = NOW_MS - minutes_ago * MINUTE_MS - 5000
         return register
 
-    def report_in(self, device, minutes_ago, **facts):
+    def report_in(self, device, minutes_ago, next_s=10, **facts):
         log = self.open(device, Lane.TELEMETRY, [log for log in self.logs if log.device is device])
         log.time_ms = NOW_MS - minutes_ago * MINUTE_MS - 2000
-        log.append(Kind.HEARTBEAT, Heartbeat(10, ZONES.get(device.certificate.name, "Main stage"), **facts).encode())
+        self.heartbeats[device.certificate.name] = log
+        zone = ZONES.get(device.certificate.name, "Main stage")
+        log.append(Kind.HEARTBEAT, Heartbeat(next_s, zone, **facts).encode())
 
     @contextmanager
     def open_office(self, **options):

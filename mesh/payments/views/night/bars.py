@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
+from mesh.core.kinds import Role
 from mesh.payments.remedies import Revoke, advise
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import OPEN_STATES, DeviceProgress
@@ -54,6 +55,7 @@ class BarDescription:
             money=self.money,
             action=self._action(),
             label=self._name,
+            is_till=Role.TILL in part.device.roles,
         )
 
     def problem(self) -> Problem | None:

@@ -130,6 +130,8 @@ class SellingDevice:
     """The operator's next step; None if there is nothing to do yet."""
     label: str = ""
     """Its name, with its fingerprint if another device has the same."""
+    is_till: bool = True
+    """False if it can sign no top-up, payout or credit."""
 
     @property
     def shown_state(self) -> str:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.office.backup_status import BACKUP_PENDING_FILE
 from tests.support.guest_page import create_office
 from tests.support.office import running_office
 from tests.support.team_event import TeamEvent
@@ -64,6 +65,18 @@ def test_unsettled_sale_is_not_ticked_and_hides_no_problem(tmp_path):
         assert event.cloned_number in page.text
         with browser.paired("Manager", "manager") as phone:
             assert "Test sale" not in phone.get("/").text
+
+
+def test_after_the_first_sale_the_checklist_folds_and_the_missing_backup_needs_action(tmp_path):
+    with TeamEvent(tmp_path) as event, running_office(event.office) as browser:
+        (event.office / BACKUP_PENDING_FILE).touch()
+        page = browser.wait_for("/", "Test sale Check")
+        assert UNFOLDED not in page.html
+        assert page.text.index("Zones") < page.text.index("Get ready")
+        assert "This event has no backup yet" in page.html.partition('id="more-warnings"')[0]
+        browser.get("/backup/download")
+        browser.submit(browser.get("/backup"), "/backup/confirm", stored="on")
+        assert "no backup" not in browser.get("/").text
 
 
 def test_rehearsal_that_cannot_start_leaves_the_office_running(tmp_path, monkeypatch):

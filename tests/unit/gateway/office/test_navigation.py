@@ -10,7 +10,7 @@ from gateway.office.roles import ORGANISER, OfficeRole, User
 @pytest.mark.parametrize(
     ("role", "routes"),
     [
-        (OfficeRole.VIEWER, ["/sales", "/lists", "/devices"]),
+        (OfficeRole.VIEWER, ["/overview", "/lists", "/devices"]),
         (OfficeRole.HELP_DESK, ["/overview", "/wristbands", "/lists", "/devices"]),
         (OfficeRole.MANAGER, ["/overview", "/wristbands", "/lists", "/devices", "/changes"]),
         (OfficeRole.ORGANISER, ["/overview", "/wristbands", "/lists", "/devices", "/closing", "/settings"]),

@@ -9,10 +9,11 @@ import pytest
 from gateway.office.problem_rows import ProblemRows, count_unfolded
 from gateway.office.progress import Progress
 from gateway.office.roles import ORGANISER, OfficeRole, User
-from gateway.office.zone_rows import Route, describe_reach, name_unheard, zone_rows
+from gateway.office.unheard import Unheard
+from gateway.office.zone_rows import Route, describe_reach, zone_rows
 from mesh.payments.remedies import WriteOff
 from mesh.payments.views.night.backend_status import BackendState, BackendStatus
-from mesh.payments.views.night.report import DeviceState, Problem, Severity
+from mesh.payments.views.night.report import Contact, DeviceState, Presence, Problem, Severity
 from mesh.payments.views.night.wording import Wording
 from mesh.payments.views.wristbands.number import wristband_number
 from tests.support.night.reports import bar, complete_night, festival_night, troubled_night
@@ -46,7 +47,7 @@ def part(page, identifier):
 
 def test_figures_are_those_of_tonight(overview):
     assert f"{Figure.SALES} 43.20 + unknown at Beach, Campsite Top-ups less payouts 50.00" in overview.text
-    assert "On wristbands 193.80" in overview.text  # 250.00, less 26.00 in night 1 and 30.20 tonight.
+    assert "On wristbands 193.80 ± unknown at" in overview.text  # 250.00, less 26.00 in night 1 and 30.20 tonight.
     assert "Not yet settled 19.35 + unknown at Beach, Campsite" in overview.text
 
 
@@ -79,7 +80,7 @@ def test_zone_that_is_cut_off_is_one_problem_whose_button_lists_its_registers(br
 def test_sales_of_one_bar_tonight_are_one_click_away(browser, overview):
     (address,) = (link for link in overview.links if link.endswith("#by-bar"))
     text = browser.get(address).text
-    assert "Main bar 13.00" in text and "Beach bar Later payments are unknown 4.35" in text
+    assert "Main bar 13.00 6.50 0.00" in text and "Beach bar 4.35 + unknown 4.35 + unknown 0.00" in text
     assert "unknown" not in browser.get("/sales?night=1").text.lower()
 
 
@@ -103,8 +104,8 @@ def test_viewer_gets_no_wristband_id_on_any_page(event, browser):
     names = wristband_number(event.guest.card), event.guest.card.hex()
     with browser.paired("Anna", "viewer") as viewer:
         pages = dict(viewer.walk("/", "/sync"))
-        assert [viewer.get(address).status for address in ("/overview", "/wristbands")] == [403, 403]
-    assert "/sales/cashiers?night=2" in pages
+        assert viewer.get("/wristbands").status == 403
+    assert "/sales/cashiers?night=2" in pages and "Latest payments" in pages["/overview"].text
     assert [address for address, page in pages.items() for name in names if name.encode() in page.body] == []
 
 
@@ -131,16 +132,6 @@ def test_backend_says_what_it_lacks_only_if_it_lacks_something(browser, monkeypa
     assert "Shop Lacks: nothing yet. Last failure: HTTP 500. Delivered by gate. Failing" in text
 
 
-def test_total_of_zero_is_unknown_while_a_zone_is_out_of_contact(tmp_path):
-    event = ZonedEvent(tmp_path)
-    for register in (event.till, *event.bars):
-        register.next_night()
-    with event.open_office() as browser:
-        overview, sales = browser.get("/").text, browser.get("/sales?night=3").text
-    assert f"{Figure.SALES} Unknown No update from" in overview and "Top-ups less payouts Unknown" in overview
-    assert f"{Figure.SALES} Unknown No update from" in sales and "EUR 0.00" not in sales
-
-
 def routes(report):
     return {row.name: row.route for row in zone_rows(report)}
 
@@ -155,15 +146,11 @@ def test_office_that_is_out_of_date_blames_no_zone_and_promises_no_ledger():
 
 def test_closed_and_unopened_zones_raise_no_alarm():
     rows = zone_rows(night := complete_night())
-    assert routes(night)["forest"] is Route.CLOSED and not name_unheard(rows)
+    assert routes(night)["forest"] is Route.CLOSED and not Unheard.of(night)
+    assert not any(row.needs_courier for row in rows)
     late = replace(night, devices=(bar("Tent", "forest", DeviceState.NOT_OPENED),), gateways=())
     (row,) = zone_rows(late)
-    assert (row.route, row.needs_courier, row.is_overdue, name_unheard([row])) == (
-        Route.NOT_OPENED,
-        False,
-        False,
-        "forest",
-    )
+    assert (row.route, row.needs_courier, row.unheard.is_overdue) == (Route.NO_CONTACT, False, False)
 
 
 def test_courier_zone_needs_a_courier_for_an_urgent_update_and_is_cut_off_once_overdue():
@@ -181,6 +168,42 @@ def test_courier_zone_needs_a_courier_for_an_urgent_update_and_is_cut_off_once_o
 
 def arrange(report, user=ORGANISER):
     return ProblemRows(report, zone_rows(report), user).arrange(report.problems)
+
+
+@pytest.mark.parametrize(
+    ("contact", "route"),
+    [
+        (None, Route.COURIER),
+        (Contact("phone 0052", True, 1000), Route.COURIER),
+        (Contact("Phone 7", False, 1000), Route.COURIER),
+        (Contact("Bar A", False, 500), Route.COURIER),
+        (Contact("Bar A", False, 1000), Route.UNKNOWN),
+    ],
+    ids=["own entries", "phone", "courier device", "entries since its last link", "link that has just ended"],
+)
+def test_zone_with_a_recent_update_is_not_cut_off(contact, route):
+    tent = replace(bar("Tent", "forest"), presence=Presence(True, 1000, "forest", contact))
+    assert routes(replace(troubled_night(), devices=(tent,), stops=())) == {"forest": route}
+
+
+@pytest.mark.parametrize("has_urgent_update", [False, True])
+@pytest.mark.parametrize("awaits_courier", [False, True])
+@pytest.mark.parametrize("state", DeviceState)
+def test_zone_needs_a_courier_exactly_if_it_has_a_row_among_the_problems(state, awaits_courier, has_urgent_update):
+    night, tent = troubled_night(), bar("Tent", "forest", state)
+    presence = replace(tent.presence, is_connected=False, courier_due_ms=night.unix_ms, awaits_courier=awaits_courier)
+    tent = replace(tent, presence=presence, is_complete=False, missing_entries=1)
+    night = replace(night, devices=(tent,), problems=(), stops=night.stops if has_urgent_update else ())
+    (zone,) = zone_rows(night)
+    assert [row.problem.subject for row in arrange(night)] == ["forest"] * zone.needs_courier
+
+
+def test_gateway_problem_has_a_headline_and_says_since_when():
+    night = troubled_night()
+    (row,) = (row for row in arrange(night) if row.problem.code == "uplink_down")
+    since = Wording(None, night.unix_ms).clock(night.gateways[0].uplink_down_since_ms)
+    assert row.title.source == "<b>Gateway cannot upload to the ledger</b>"
+    assert row.advice.startswith(f"Since {since}. Sales stay queued. Check its internet connection.")
 
 
 def test_many_problems_take_few_rows_and_no_blocking_one_is_folded_away():

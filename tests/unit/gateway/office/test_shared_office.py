@@ -30,11 +30,9 @@ def routes(method, paths):
 
 
 VIEWER = routes("GET", "/sales /sales/csv /sales/cashiers /sales/giveaways /sales/z-reports /sales/z-report /sync")
-VIEWER |= routes("GET", "/lists /lists/prices.csv /devices /devices/bars /devices/show")
+VIEWER |= routes("GET", "/overview /lists /lists/prices.csv /devices /devices/bars /devices/show")
 HELP_DESK = (
-    VIEWER
-    | routes("GET", "/ /overview /wristbands /cases /cases/show /backends /job")
-    | routes("POST", "/wristbands/block")
+    VIEWER | routes("GET", "/ /wristbands /cases /cases/show /backends /job") | routes("POST", "/wristbands/block")
 )
 MANAGER = HELP_DESK | routes("GET", "/lists/product /lists/person /lists/staff.csv /cases/proof /changes")
 MANAGER |= routes("POST", "/wristbands/unblock")

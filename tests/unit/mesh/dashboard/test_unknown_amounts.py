@@ -47,8 +47,8 @@ def test_sales_of_a_bar_that_is_out_of_contact_are_unknown(situation):
     report = night_without_sales(OUT_OF_CONTACT[situation])
     page = parse(report)
     for section in ("tonight", "devices", "drawers"):
-        assert "unknown" in text_of(page, section) and "0.00" not in text_of(page, section)
-    assert "unknown on wristbandsunknown at bars onlyunknown on phones" in text_of(page, "money")
+        assert "Unknown" in text_of(page, section) and "0.00" not in text_of(page, section)
+    assert "Unknown on wristbandsUnknown at bars onlyUnknown on phones" in text_of(page, "money")
     assert page.find(".//*[@id='money']/progress") is None
     for scope in (ScopeKind.EVENT, ScopeKind.NIGHT):
         text = printed(replace(report, scope=scope))
@@ -60,9 +60,16 @@ def test_known_zero_is_shown_as_zero(device):
     report = night_without_sales(device)
     page = parse(report)
     for section in ("tonight", "devices", "drawers", "money"):
-        assert "0.00" in text_of(page, section) and "unknown" not in text_of(page, section)
+        assert "0.00" in text_of(page, section) and "unknown" not in text_of(page, section).lower()
     assert page.find(".//*[@id='money']/progress") is not None
     assert "at bars EUR 0.00" in printed(report)
+
+
+@pytest.mark.parametrize(("is_till", "top_ups"), [(True, "unknown"), (False, "0.00")])
+def test_top_ups_are_unknown_only_if_a_till_is_out_of_contact(is_till, top_ups):
+    report = night_without_sales(replace(OUT_OF_CONTACT["silent"], is_till=is_till))
+    assert f"{top_ups} top-ups less payouts" in text_of(parse(report), "tonight").lower()
+    assert f"Top-ups less payouts {top_ups}" in printed(replace(report, scope=ScopeKind.NIGHT)).replace("EUR ", "")
 
 
 def test_known_part_of_an_amount_is_shown():
@@ -74,7 +81,7 @@ def test_queue_of_a_silent_gateway_is_unknown():
     (gateway,) = troubled_night().gateways
     gateway = replace(gateway, presence=replace(gateway.presence, is_active=False), unforwarded_entries=0)
     report = replace(troubled_night(), gateways=(gateway,))
-    assert text_of(parse(report), "gateways").endswith("unknown")
+    assert text_of(parse(report), "gateways").endswith("Unknown")
     assert re.search(r"Gateway Silent since \S+ Unknown Unknown", printed(report))
 
 
