@@ -99,7 +99,7 @@ class ProblemRows:
         elif problem.code in GATEWAY_CODES:
             title, advice = self._describe_gateway(problem, advice)
         elif problem.code in {_ZONE, BACKUP}:
-            title = tag("b", text.removesuffix("."))
+            title = tag("b", text)
         else:
             title = Markup(render(emphasise(problem.subject, text)))
         if not remedies_in(problem.remedy):

@@ -97,8 +97,8 @@ def _describe_problems(visit: Visit, report: NightReport, *, has_sold: bool) -> 
     keys = warning_keys(report)
     acknowledged = [problem for problem, key in keys.items() if key in visit.office.acknowledged.keys]
     pending = [one for one in dashboard.pending_problems(report) if keys.get(one) not in visit.office.acknowledged.keys]
-    is_first_backup_due = has_sold and awaits_first_backup(visit.venue)
-    if reason := "This event has no backup yet." if is_first_backup_due else visit.office.overdue_backup:
+    first_backup = "This event has no backup yet" if has_sold and awaits_first_backup(visit.venue) else None
+    if reason := visit.office.overdue_backup or first_backup:
         remedy = BackUp().offer("Download one, and copy it to another disk.")
         # It comes before the other warnings, and has no key, because only a backup may clear it.
         blocking = sum(problem.severity is Severity.BLOCKING for problem in pending)

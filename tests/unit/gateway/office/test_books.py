@@ -88,8 +88,8 @@ def test_sales_and_their_csv_files_equal_the_takings(event, tmp_path, monkeypatc
                 assert browser.get(f"/sales/csv?night={night}&table={table}&decimal_comma=on").body == file.read_bytes()
         assert browser.submit(page, "/sales/balances", decimal_comma="on").body == balances.read_bytes()
         page = browser.get("/sales")
-        assert f"{MARKUP} 4.35 + unknown Unknown 0.00" in page.text
-        assert f"{MARKUP} Open 104.35" in page.text
+        assert f"{MARKUP} 4.35 + unknown Unknown Unknown" in page.text
+        assert f"{MARKUP} Open 104.35 + unknown" in page.text
         assert "<b>Bar" not in page.html and "Provisional" in page.text
         assert "Sales by minute" in page.text
         assert b"'=<b>" in browser.get("/sales/csv").body

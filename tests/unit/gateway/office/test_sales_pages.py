@@ -231,4 +231,4 @@ def test_credits_stand_beside_sales(tmp_path):
         text = browser.wait_for("/sales", f"{Figure.SALES} EUR 44.00").text
         assert "Credits and allowances EUR 30.00" in text and "14.00" not in text
         nights = browser.get("/closing").text
-        assert "44.00 200.00 30.00" in nights and "-30.00" not in nights
+        assert "44.00 + unknown 200.00 + unknown 30.00 + unknown" in nights and "-30.00" not in nights
