@@ -151,8 +151,8 @@ def state_of(history):
     assert history.omits_edits() == bool(history.waiting() or history.rejected())
     conflicts = list(find_conflicts(history.automerge, history.graph, core.ROOT, ()))
     lists = history.waiting(), history.rejected(), history.to_review(), history.edits()
-    statuses = {digest: history.status_of(digest) for digest in history.index.changes}
-    return contents, repr(conflicts), saved.get_heads(), *lists, statuses, describe_graph(history.graph)
+    trust = {digest: history.index.is_trusted(digest) for digest in history.index.changes}
+    return contents, repr(conflicts), saved.get_heads(), *lists, trust, describe_graph(history.graph)
 
 
 def describe_graph(graph):

@@ -21,8 +21,9 @@ from mesh.node.documents.history import History
 from mesh.node.documents.locks import EditLock
 from mesh.node.documents.merger import DocumentMerger
 from mesh.node.documents.subscribers import Subscribers
-from mesh.node.documents.undo import Undo, mark_as_undo, select_changes, select_edits
-from mesh.node.documents.values import Path, extract, find_conflicts
+from mesh.node.documents.undo import write_undo
+from mesh.node.documents.undo_plan import plan_undo
+from mesh.node.documents.values import extract, find_conflicts
 from mesh.node.documents.versions import Edit, encode_version, resolve_version
 from mesh.node.events import Entry
 
@@ -149,8 +150,8 @@ class Document(Mapping[str, Any]):
     async def undo(self, entries: Iterable[Entry]) -> dict[tuple[str | int | None, ...], list[Any]]:
         """Add an edit that undoes the given ones, and keeps all others, whether earlier, concurrent or later.
 
-        Edits that are already undone are skipped. Undo related edits in one call, and on one member: two members that
-        do so while apart each restore the deleted characters and list items.
+        Edits that are already undone are skipped. Undoing an undo brings its edits back. Undo on one member: two
+        members that do so while apart each restore the deleted characters and list items.
 
         Args:
             entries: The last entries of the edits, from :meth:`to_review` or :meth:`history`.
@@ -163,14 +164,13 @@ class Document(Mapping[str, Any]):
             VersionError: A revocation removed some of the document's edits meanwhile. Nothing was changed.
         """
         async with self._exclusively():
-            if not (edits := select_edits(self._history, entries)):
+            plan = plan_undo(self._history, entries)
+            if not plan.edits:
                 return {}
-            version, undone = self.version, select_changes(self._history, edits)
+            version = self.version
             past = await self._replay(self._history.automerge.get_heads())
-            displaced = await self._calls.run(trio.to_thread.run_sync, _write_undo, past, undone)
-            if past.pending:
-                (change,) = past.pending  # An undo creates no shared container.
-                await self._store(version, past, [mark_as_undo(change, edits)])
+            change, displaced = await self._calls.run(trio.to_thread.run_sync, write_undo, past, plan)
+            await self._store(version, past, [change])
             return displaced
 
     @asynccontextmanager
@@ -380,14 +380,6 @@ class Document(Mapping[str, Any]):
             self._subscribers.publish(self._history.changed_keys)
             self._history.changed_keys.clear()
             self._on_change()
-
-
-def _write_undo(history: History, undone: set[bytes]) -> dict[Path, list[Any]]:
-    undo = Undo(history.graph, undone)
-    with closing(Transaction(history)) as transaction:
-        undo.write(MapDraft(transaction, ROOT))
-        transaction.commit()
-    return undo.displaced
 
 
 def _merge_copy(updates: list[_Update], history: History) -> History:

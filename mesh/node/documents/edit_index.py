@@ -74,6 +74,15 @@ class EditIndex:
         """Return True if a trusted edit contains this change."""
         return not self.trusted.isdisjoint(self.sources.get(digest, ()))
 
+    def changes_of(self, entry_ids: set[bytes]) -> dict[bytes, set[bytes]]:
+        """Return the hashes in each of these edits that is stored."""
+        found = defaultdict[bytes, set[bytes]](set)
+        if entry_ids:
+            for digest, sources in self.sources.items():
+                for entry_id in sources & entry_ids:
+                    found[entry_id].add(digest)
+        return found
+
     def entries_of(self, hashes: Iterable[bytes]) -> set[Entry]:
         return {self.received[entry_id] for digest in hashes for entry_id in self.sources.get(digest, ())}
 

@@ -10,7 +10,6 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from copy import copy
-from enum import Enum, auto
 from itertools import filterfalse
 from typing import Any, Final, NamedTuple
 
@@ -31,15 +30,6 @@ _BATCH_CHANGES_MIN: Final = 1000
 _BATCHES: Final = 10
 """Each batch also costs time in proportion to the whole document."""
 _INCOMPLETE: Final = "the edit, or one that it depends on, is missing or malformed"
-
-
-class ChangeStatus(Enum):
-    APPLIED = auto()
-    NOT_APPLIED = auto()
-    """Trusted, but waiting or rejected."""
-    REVOKED = auto()
-    UNKNOWN = auto()
-    """Not stored here, which a revoked change may never be."""
 
 
 class EditRecord(NamedTuple):
@@ -166,16 +156,9 @@ class History:
 
     def hashes_of(self, entry: Entry) -> list[bytes]:
         """Return the changes of the edit that ends with this entry, or raise ValueError if it has none."""
-        hashes = [digest for digest, sources in self.index.sources.items() if entry.id in sources]
+        hashes = self.index.changes_of({entry.id}).get(entry.id, ())
         require(hashes, _INCOMPLETE)
-        return hashes
-
-    def status_of(self, digest: bytes) -> ChangeStatus:
-        if digest in self.graph.applied:
-            return ChangeStatus.APPLIED
-        if digest not in self.index.sources:
-            return ChangeStatus.UNKNOWN
-        return ChangeStatus.NOT_APPLIED if self.index.is_trusted(digest) else ChangeStatus.REVOKED
+        return sorted(hashes)
 
     def edits(self) -> list[EditRecord]:
         """Return the applied edits in the order of their times, but none before one that it depends on."""

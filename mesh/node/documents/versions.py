@@ -9,14 +9,14 @@ an edit's entry therefore stands for all its changes.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final, Literal, TypeAlias
 
 from mesh.node.documents.changes import HASH_BYTES
-from mesh.node.documents.history import ChangeStatus, History
+from mesh.node.documents.history import History
 from mesh.node.events import Entry
 
 _Reason: TypeAlias = Literal["malformed", "unknown", "revoked"]
@@ -78,7 +78,7 @@ def _abbreviate(heads: set[bytes], history: History) -> set[bytes]:
     index = history.index
     applied = history.graph.applied
     counts = Counter(entry_id for head in heads for entry_id in index.sources.get(head, ()))
-    edits = _find_changes({entry_id for entry_id, count in counts.items() if count > 1} & index.trusted, history)
+    edits = index.changes_of({entry_id for entry_id, count in counts.items() if count > 1} & index.trusted)
 
     def is_ancestor(digest: bytes) -> bool:
         earlier = applied.get(digest)
@@ -92,16 +92,6 @@ def _abbreviate(heads: set[bytes], history: History) -> set[bytes]:
         if len(changes & names) > 1 and all(map(is_ancestor, changes - heads)):
             names = names - changes | {entry_id}
     return names
-
-
-def _find_changes(entry_ids: set[bytes], history: History) -> dict[bytes, set[bytes]]:
-    """Return the hashes in each of these edits that is stored."""
-    found = defaultdict[bytes, set[bytes]](set)
-    if entry_ids:
-        for digest, sources in history.index.sources.items():
-            for entry_id in sources & entry_ids:
-                found[entry_id].add(digest)
-    return found
 
 
 def _encode(document: str, names: Iterable[bytes]) -> str:
@@ -121,11 +111,13 @@ def resolve_version(document: str, version: object, history: History) -> list[by
     names = {joined[start : start + HASH_BYTES] for start in range(0, len(joined), HASH_BYTES)}
     if _encode(document, names) != version:
         raise VersionError("malformed", document)
-    edits = _find_changes(names & history.index.received.keys(), history)
+    index = history.index
+    edits = index.changes_of(names & index.received.keys())
     heads = sorted(names.difference(edits).union(*edits.values()))
-    statuses = set(map(history.status_of, heads))
-    if ChangeStatus.REVOKED in statuses:  # An edit that depended on those changes would bring them back everywhere.
+    missing = [head for head in heads if head not in history.graph.applied]
+    # An edit that depended on revoked changes would bring them back everywhere.
+    if any(head in index.sources and not index.is_trusted(head) for head in missing):
         raise VersionError("revoked", document)
-    if statuses - {ChangeStatus.APPLIED}:
+    if missing:
         raise VersionError("unknown", document)
     return heads

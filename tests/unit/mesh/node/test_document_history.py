@@ -12,6 +12,7 @@ from mesh.node.documents import edit_index, history
 from mesh.node.documents.columns import Column
 from mesh.node.documents.graph import ChangeGraph
 from mesh.node.documents.history import History
+from mesh.node.documents.versions import VersionError, encode_version, resolve_version
 from tests.support.document_fuzz import deliver, edit, entry_of, rewrite
 from tests.support.paths import TREE
 
@@ -136,15 +137,18 @@ def test_old_version_is_edited_like_an_offline_members_copy():
     assert extract(member.at([]).automerge) == {}
 
 
-def test_status_tells_why_a_change_is_not_applied():
+def test_version_error_tells_why_a_change_is_not_applied():
     author = History("a")
     (first, applied), (_, missing), (third, waiting) = (put(author, key=number) for number in range(3))
     stolen, revoked = put(History("thief"), key="stolen")
     member = deliver(History("b"), first, third, stolen)
     member.receive([], {stolen.id: False})
     member.merge()
-    statuses = [member.status_of(change.hash).name for change in (applied, missing, waiting, revoked)]
-    assert statuses == ["APPLIED", "UNKNOWN", "NOT_APPLIED", "REVOKED"]
+    assert resolve_version("notes", encode_version("notes", [applied.hash], member), member) == [applied.hash]
+    for change, reason in (missing, "unknown"), (waiting, "unknown"), (revoked, "revoked"):
+        with pytest.raises(VersionError) as raised:
+            resolve_version("notes", encode_version("notes", [change.hash], member), member)
+        assert raised.value.reason == reason
     assert extract(member.at(member.hashes_of(stolen)).automerge) == {"key": "stolen"}
     with pytest.raises(ValueError, match="missing or malformed"):
         member.at(member.hashes_of(third))

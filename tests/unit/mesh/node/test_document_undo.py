@@ -6,8 +6,9 @@ from random import Random
 import pytest
 
 from mesh.node import Text, Whole
-from mesh.node.documents import document as document_module
-from mesh.node.documents.undo import mark_as_undo
+from mesh.node.documents import drafts
+from mesh.node.documents import undo as undo_module
+from mesh.node.documents.undo_plan import encode_undo_message
 from tests.support.documents import exchange, merge, mesh, notes, put, under_both_loops
 from tests.support.library_mesh import carry
 
@@ -139,7 +140,7 @@ async def test_thief_cannot_claim_that_its_edit_is_undone(mesh, monkeypatch):
         await put(thief, decoy=1)
         *_, theft, decoy = (await notes(thief)).history()
         with monkeypatch.context() as patch:
-            patch.setattr(document_module, "mark_as_undo", lambda change, _: mark_as_undo(change, {theft.entry.id}))
+            patch.setattr(undo_module, "encode_undo_message", lambda *_: encode_undo_message({theft.entry.id}, []))
             await (await notes(thief)).undo([decoy.entry])
         await carry(thief, a)
         await put(a, seen=True)
@@ -202,6 +203,113 @@ async def test_only_edits_of_this_document_are_accepted(mesh):
         assert document == {"title": "Notes"}
 
 
+async def edit_and_get_entry(node, change):
+    document = await notes(node)
+    earlier = document.history()
+    await edit(node, change)
+    (added,) = (edit for edit in document.history() if edit not in earlier)
+    return added.entry
+
+
+async def test_earlier_theft_is_undone_within_restored_copies_and_their_edits_stay(mesh):
+    def tamper(root):
+        root["payee"].update(iban="thief", bank="thief", city="thief")
+        root["payee"]["note"][4:10] = "never"
+        root["crew"].remove("bo")
+        root["crew"].append("mallory")
+
+    def correct(root):
+        root["payee"]["bank"] = "new"
+        del root["payee"]["city"]
+        root["payee"]["note"][:3] = "send"
+        root["crew"][0] = "anna"
+        root["crew"].insert(2, "dee")
+        root["crew"].remove("ed")
+
+    payee = {"iban": "honest", "bank": "old", "city": "Bern", "note": Text("pay Friday!")}
+    async with members(mesh, payee=payee, crew=["ann", "bo", "cy", "ed"]) as (a, b, thief):
+        first, second = [await edit_and_get_entry(thief, theft) for theft in (tamper, clear)]
+        document = await merge(a, b, thief)
+        await document.undo([second])
+        await edit(a, correct)
+        await merge(a, b)
+        assert await (await notes(b)).undo([first, second]) == {}
+        assert await merge(a, b) == {
+            "payee": {"iban": "honest", "bank": "new", "note": "send Friday!"},
+            "crew": ["anna", "bo", "cy", "dee"],
+        }
+
+
+@pytest.mark.parametrize("theft", [blank, clear, replace])
+async def test_concurrent_thefts_are_undone_one_after_the_other(mesh, theft):
+    async with members(mesh, body=Text(BODY), tasks=["pegs"]) as (a, b, thief):
+        entries = [await edit_and_get_entry(node, theft) for node in (b, thief)]
+        document = await merge(a, b, thief)
+        for entry in entries:
+            await document.undo([entry])
+        assert await merge(a, b) == {"body": BODY, "tasks": ["pegs"]}
+
+
+async def test_edits_are_undone_newest_first_and_redone_and_undone_again(mesh):
+    async with mesh.open("a") as a:
+        await put(a, body=Text(BODY), tasks=["pegs"], k=1)
+        for change in add_spam, lambda root: root.update(k=2), blank, lambda root: root.update(k=3), clear, replace:
+            await edit(a, change)
+        document = await notes(a)
+        for step in document.history()[:0:-1]:
+            before, after = await document.as_of(step.before), await document.as_of(step.after)
+            assert (await document.undo([step.entry]), document) == ({}, before)
+            assert (await document.undo([document.history()[-1].entry]), document) == ({}, after)
+            assert (await document.undo([step.entry]), document) == ({}, before)
+
+
+async def test_list_whose_items_were_corrected_is_not_joined(mesh):
+    async with members(mesh, position=Whole([47.1, 8.5])) as (a, _, thief):
+        await put(thief, position=Whole([0, 0]))
+        await carry(thief, a)
+        async with (await notes(a)).edit() as root:
+            root["position"][0] = 47.2
+            root["position"][1] = 8.6
+        assert await undo_thief(a) == {("position",): [[47.1, 8.5]]}
+        assert await notes(a) == {"position": [47.2, 8.6]}
+
+
+async def test_later_undo_keeps_a_copy_that_a_concurrent_deletion_missed(mesh):
+    async with members(mesh, tasks=["pegs"]) as (a, b, thief):
+        await edit(thief, clear)
+        await carry(thief, a)
+        await undo_thief(a)
+        await edit(b, clear)
+        document = await merge(a, b)
+        await document.undo([await edit_and_get_entry(a, lambda root: root["tasks"].append("typo"))])
+        assert document == {"tasks": ["pegs"]}
+
+
+async def test_later_undo_keeps_an_item_whose_duplicate_was_deleted(mesh):
+    async with members(mesh, body=Text(), tasks=["pegs"]) as (a, b, thief):
+        await edit(thief, blank)
+        document = await merge(a, b, thief)
+        await undo_thief(a)
+        await undo_thief(b)
+        assert (await merge(a, b))["tasks"] == ["pegs", "pegs"]
+        await edit(a, lambda root: root["tasks"].pop())
+        await document.undo([await edit_and_get_entry(a, lambda root: root["tasks"].append("typo"))])
+        assert document["tasks"] == ["pegs"]
+
+
+async def test_adjacent_items_are_restored_with_one_splice(mesh, monkeypatch):
+    contents = {"body": Text(BODY), "tasks": list(range(50))}
+    async with members(mesh, **contents) as (a, _, thief):
+        await edit(thief, blank)
+        await carry(thief, a)
+        spans = []
+        span = drafts._Draft._span
+        monkeypatch.setattr(drafts._Draft, "_span", lambda *arguments: spans.append(1) or span(*arguments))
+        await undo_thief(a)
+        assert len(spans) < 10
+        assert await notes(a) == contents
+
+
 class Books:
     """Plain records of what honest members did. Every character, item and value that anybody writes is unique."""
 
@@ -220,7 +328,11 @@ class Books:
         symbol = next(self.symbols)
         if name == "fields":
             fields, key = shelf.setdefault(name, {}), f"{author}{self.random.randrange(2)}"
-            fields[key] = self.fields[key] = symbol
+            if key in fields and self.random.random() < 0.3:
+                del fields[key]
+                self.fields.pop(key, None)
+            else:
+                fields[key] = self.fields[key] = symbol
             return
         sequence = shelf.setdefault(name, Text() if name == "body" else [])
         position = self.random.randint(0, len(sequence))
@@ -261,7 +373,8 @@ class Books:
 
 @pytest.mark.full
 @pytest.mark.parametrize("seed", range(12))
-async def test_undo_leaves_exactly_what_honest_members_wrote(mesh, seed):
+@pytest.mark.parametrize("stages", [1, 3])
+async def test_undo_leaves_exactly_what_honest_members_wrote(mesh, seed, stages):
     random = Random(seed)
     books = Books(random)
     async with members(mesh, shelf={"body": Text(), "tasks": [], "fields": {}}) as nodes:
@@ -278,8 +391,17 @@ async def test_undo_leaves_exactly_what_honest_members_wrote(mesh, seed):
                         books.edit_as_thief(root, may_replace=seed % 2)
                     else:
                         books.edit_honestly(root, node.name)
-        await merge(*nodes)
-        displaced = await undo_thief(a)
+        document = await merge(*nodes)
+        thefts = [edit.entry for edit in document.history() if edit.author == "c"]
+        random.shuffle(thefts)
+        for batch in filter(None, (thefts[start::stages] for start in range(stages))):
+            displaced = await document.undo(batch)
+            undo = document.history()[-1].entry
+            if stages > 1:
+                await edit(a, lambda root: [books.edit_honestly(root, "a") for _ in range(5)])
+                if random.random() < 0.5:
+                    await document.undo([undo])
+                    displaced = await document.undo(batch)
         document = await merge(b, a)
         books.check(document)
         assert books.is_replaced or not displaced

@@ -1,0 +1,221 @@
+"""Replays a document's operations as if the undone edits, and all undos, had never been made. No I/O.
+
+A `Cell` is a key, list item or character as Automerge stores it. A `Place` is one in the replayed document. They differ
+because an undo restores a value by writing a copy. The copy stands for its original: an edit to it, or within it,
+counts as an edit to the original. So undoing edits one after another has the same result as undoing them at once.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+from mesh.node.documents.changes import ORIGIN, Action, Operation, OperationId, decode_operations, decode_values
+from mesh.node.documents.graph import AppliedChange, ChangeGraph
+from mesh.node.documents.undo_plan import UndoPlan, decode_originals
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Value:
+    """What an operation wrote.
+
+    Attributes:
+        restored_by: The undos that copied it, unless they are undone.
+    """
+
+    id: OperationId
+    action: Action
+    scalar: Any
+    source: AppliedChange
+    is_undone: bool
+    restored_by: list[AppliedChange]
+
+    @property
+    def is_container(self) -> bool:
+        return self.action is not Action.SET
+
+    @property
+    def is_stand_in(self) -> bool:
+        """True for a container that members may have filled only because an undone edit had removed its predecessor."""
+        return self.is_undone or self.source.change.is_shared
+
+    def looks_like(self, other: Value) -> bool:
+        return self.action is other.action and type(self.scalar) is type(other.scalar) and self.scalar == other.scalar
+
+    def follows(self, earlier: Value) -> bool:
+        """Return True if a kept edit wrote this after `earlier` had reached its author."""
+        if self.is_stand_in or self.id <= earlier.id or not self.source.has_seen(earlier.source):
+            return False
+        # An edit that was concurrent with an undo left the copy in the document, and members may rely on it by now.
+        return all(self.source.has_seen(undo) or undo.has_seen(self.source) for undo in earlier.restored_by)
+
+
+@dataclass(slots=True, eq=False)
+class Place:
+    """A key, list item or character of the replayed document, or the start of a list or text.
+
+    Attributes:
+        kept: The values that only undone operations have replaced, if any. It includes the containers that those
+            created, because others may have written into them.
+        deletions: The deletions of a key, which also apply to the maps that its map is joined with.
+        cells: Where Automerge stores it, the latest last.
+        inserted: The first value of an item.
+        start: The start of an item's list or text.
+        successors: The items that were inserted directly after it.
+    """
+
+    kept: list[Value] = field(default_factory=list)
+    deletions: list[Value] = field(default_factory=list)
+    cells: list[Cell] = field(default_factory=list)
+    inserted: Value | None = None
+    start: Place | None = None
+    successors: dict[OperationId, Place] = field(default_factory=dict)
+
+
+@dataclass(slots=True, eq=False)
+class Cell:
+    """A key, list item or character as Automerge stores it, or the start of a list or text.
+
+    Attributes:
+        current: Its values now, by id. A copy has its own id, but its original's value.
+        successors: The items that were inserted directly after it.
+    """
+
+    container: OperationId
+    place: Place
+    current: dict[OperationId, Value] = field(default_factory=dict)
+    successors: dict[OperationId, Cell] = field(default_factory=dict)
+
+    @property
+    def shown(self) -> Value | None:
+        return self.current[max(self.current)] if self.current else None
+
+    @property
+    def has_duplicate(self) -> bool:
+        siblings = (other for other in self.place.cells if other.container == self.container)
+        return any(other.current for other in siblings if other is not self)
+
+
+_Item = TypeVar("_Item", Place, Cell)
+
+
+def items_after(start: _Item) -> Iterator[_Item]:
+    """Yield a list's or text's items in Automerge's order, including the deleted ones."""
+    stack = sorted(start.successors.items())
+    while stack:
+        _, item = stack.pop()
+        yield item
+        stack += sorted(item.successors.items())
+
+
+class Replay:
+    """The places and cells under the plan's top-level keys.
+
+    Attributes:
+        places: By container, and key. A list or text has only its start, under ORIGIN.
+        cells: By container, and key or item.
+    """
+
+    def __init__(self, graph: ChangeGraph, plan: UndoPlan) -> None:
+        self.places = defaultdict[OperationId, defaultdict[Any, Place]](lambda: defaultdict(Place))
+        self.cells = defaultdict[OperationId, dict[Any, Cell]](dict)
+        self._values: dict[OperationId, tuple[Value, Place]] = {}
+        """Each value and its place. A copy has those of its original."""
+        self._originals: dict[OperationId, OperationId] = {}
+        restored_by = defaultdict[OperationId, list[AppliedChange]](list)
+        for digest, message in plan.undos.items():
+            for copy, original in decode_originals(graph.applied[digest], message):
+                self._originals[copy] = original
+                if digest not in plan.undone:
+                    restored_by[original].append(graph.applied[digest])
+        for digest, source in graph.applied.items():
+            if plan.root_keys.isdisjoint(source.root_keys):
+                continue
+            change = source.change
+            is_undone = digest in plan.undone or digest in plan.undos
+            operations = zip(decode_operations(change), decode_values(change), strict=True)
+            for counter, (operation, scalar) in enumerate(operations, change.start_op):
+                own_id = counter, change.actor
+                value = Value(own_id, operation.action, scalar, source, is_undone, restored_by.get(own_id, []))
+                self._record(operation, value)
+
+    def cell(self, container: OperationId, key: str | OperationId) -> Cell:
+        if key not in self.cells[container]:
+            original = self._values[container][0].id if container in self._values else container
+            self._add_cell(container, key, self.places[original][key])
+        return self.cells[container][key]
+
+    def keys(self, maps: list[Value]) -> dict[str, Place]:
+        """Return the places of the map that results from joining these."""
+        joined = defaultdict[str, Place](Place)
+        for container in maps:
+            for key, place in self.places[container.id].items():
+                joined[key].kept += place.kept
+                joined[key].deletions += place.deletions
+                joined[key].cells += place.cells
+        for place in joined.values():
+            place.kept = _without_replaced(place.kept, place.deletions)
+        return joined
+
+    def items(self, sequences: list[Value]) -> Iterator[Place]:
+        """Yield the places of the list or text that results from joining these."""
+        for sequence in sequences:
+            yield from items_after(self.places[sequence.id][ORIGIN])
+
+    def survivors(self, place: Place) -> list[Value]:
+        """Return the kept values, except for the undone containers that nobody else has written into."""
+        return [value for value in place.kept if not value.is_undone or any(map(self.survivors, self._children(value)))]
+
+    def _children(self, container: Value) -> Iterator[Place]:
+        if container.action is Action.MAKE_MAP:
+            return iter(self.places[container.id].values())
+        return self.items([container])
+
+    def _add_cell(self, container: OperationId, key: str | OperationId, place: Place) -> Cell:
+        cell = self.cells[container][key] = Cell(container, place)
+        place.cells.append(cell)
+        return cell
+
+    def _record(self, operation: Operation, value: Value) -> None:
+        original, home = self._find_original(value)
+        cell = self.cell(operation.container, operation.key)
+        if operation.is_insert:
+            cell = self._insert(cell, value, home)
+        affected = {cell.place}
+        for predecessor in operation.predecessors:
+            if cell.current.pop(predecessor, None):
+                affected.add(self._values[predecessor][1])  # A copy's original may be in a joined map.
+        if value.action is Action.DELETE:
+            # Members that undo one edit while apart each restore an item. Deleting the duplicate keeps the item.
+            if cell.has_duplicate:
+                return
+            if isinstance(operation.key, str):
+                cell.place.deletions.append(value)
+        # Predecessors are not enough: whoever replaces an undone value also replaces the one that it had replaced.
+        for place in affected:
+            place.kept = _without_replaced(place.kept, [value])
+        if value.action not in (Action.DELETE, Action.MARK):
+            cell.current[value.id] = original
+            self._values[value.id] = original, home or cell.place
+            if original is value and (value.is_container or not value.is_undone):
+                cell.place.kept.append(value)
+
+    def _find_original(self, value: Value) -> tuple[Value, Place | None]:
+        """Return a copy's original and its place. Any other value is its own original, and has no place yet."""
+        found = self._values.get(self._originals.get(value.id, ORIGIN))
+        return found if found and found[0].looks_like(value) else (value, None)
+
+    def _insert(self, previous: Cell, value: Value, place: Place | None) -> Cell:
+        if place is None or place.start is None:
+            place = Place(inserted=value, start=previous.place.start or previous.place)
+            previous.place.successors[value.id] = place
+        elif previous.place.start is None:  # The sequence now begins with a joined one.
+            previous.place = place.start
+        cell = previous.successors[value.id] = self._add_cell(previous.container, value.id, place)
+        return cell
+
+
+def _without_replaced(values: list[Value], replacements: list[Value]) -> list[Value]:
+    return [value for value in values if not any(replacement.follows(value) for replacement in replacements)]
