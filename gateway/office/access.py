@@ -30,7 +30,7 @@ _SHARED_ATTRIBUTES: Final = f"Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age={3
 class LocalAccess:
     scheme, address = "http", "127.0.0.1"
     signed_out = "The office was locked or restarted, or you are not signed in. Nothing was changed."
-    wrong_token = "This access token is wrong. It changes each time the office starts."
+    wrong_token = "This address is wrong. It changes each time the office starts."
 
     def __init__(self, port: int) -> None:
         self.token, self._session = new_token(), new_token()

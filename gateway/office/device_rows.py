@@ -28,7 +28,7 @@ STATES: Final = {
     "not_opened": "Not opened",
     "closed": "Closed",
     "enrolled": "Enrolled",
-    "own": "This office",
+    "own": "This computer",
     "written_off": "Written off",
     "retired": "Retired",
     "revoked": "Revoked",
@@ -49,6 +49,11 @@ class DeviceRow:
     """Empty until it has joined."""
     version: str = ""
     presence: Presence | None = None
+
+    @property
+    def title(self) -> str:
+        """Nobody chose the name of the office's own device, so it means nothing to them."""
+        return "This office" if self.state == "own" else self.name
 
     @property
     def label(self) -> str:
@@ -73,7 +78,7 @@ class DeviceRow:
         has_fingerprint = len(digits) >= 4 and self.fingerprint.replace(" ", "").startswith(digits)
         filters = {"zone": [self.zone], "role": self.role_names, "state": [self.state]}
         is_selected = all(query[name] in values for name, values in filters.items() if query.get(name))
-        return is_selected and (has_fingerprint or matches_search(search, self.name))
+        return is_selected and (has_fingerprint or matches_search(search, self.name, self.title))
 
 
 def device_rows(authority: Authority, replica: Replica) -> list[DeviceRow]:
@@ -98,7 +103,7 @@ def device_rows(authority: Authority, replica: Replica) -> list[DeviceRow]:
             parts.append("Found")
         zone = zones.get(one.serial) or listed_zones.get(one.name) or ""
         version = _version(views.rules.known(one.serial)) if one.roles & RULES_WRITERS else ""
-        details = " · ".join(part for part in parts if part != STATES[state])
+        details = " · ".join(filter(None, (part.removeprefix(STATES[state]).lstrip("; ") for part in parts)))
         rows.append(DeviceRow(one.name, one.roles, zone, state, details, one.fingerprint, version, presence))
     return sorted(rows, key=lambda row: (row.state != "waiting", row.is_former, natural_order(row.name)))
 

@@ -17,6 +17,7 @@ FIELDS_MAX: Final = 1000
 TEXT_BYTES_MAX: Final = 256 * 1024
 """All fields of a form together, except its files."""
 _PART_HEAD_BYTES_MAX: Final = 4096
+_SECRET_FIELDS: Final = {"pin", "code", "token"}
 
 
 class BadForm(PeerError):
@@ -30,6 +31,10 @@ class FormData:
 
     def text(self, name: str) -> str:
         return self.fields.get(name, [""])[0].strip()
+
+    def without_secrets(self) -> FormData:
+        """Return what a page may show again."""
+        return FormData({name: values for name, values in self.fields.items() if name not in _SECRET_FIELDS}, {})
 
     def digest(self) -> bytes:
         """Identify the contents, whatever boundary the browser chose."""

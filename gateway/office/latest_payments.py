@@ -144,22 +144,25 @@ def _find_payments(entries: Iterable[Fields]) -> list[_Entry]:
             cards = [taps.pop(tap_id).card for tap_id, _minor in tenders if tap_id in taps]
             used = dict.fromkeys(posting.method for posting in postings if posting.is_tender)
             methods = () if set(used) == {PaymentMethod.WRISTBAND} else tuple(PAYMENT_LABELS[one] for one in used)
-            label = operation_label(_receipt_operation(total_minor, is_refund=is_refund))
+            label = receipt_label(total_minor, is_refund=is_refund)
             receipt = _Entry(seq, time_ms, label, total_minor, cards[0] if cards else None, methods=methods)
             receipts.setdefault(nonce, receipt)  # A restored register may sign it again.
     return sorted([*taps.values(), *receipts.values()], key=lambda entry: entry.seq)
 
 
-def _receipt_operation(total_minor: int, *, is_refund: bool) -> Operation:
+def receipt_label(total_minor: int, *, is_refund: bool) -> str:
+    """Name a payment by its receipt. Its tap's operation can mislead: a refund may be signed as a void."""
     if is_refund:
-        return Operation.REFUND
-    return Operation.DEPOSIT_RETURN if total_minor < 0 else Operation.SALE
+        return operation_label(Operation.REFUND)
+    return operation_label(Operation.DEPOSIT_RETURN if total_minor < 0 else Operation.SALE)
 
 
 def _describe_tap(tap: TapBody, seq: int, time_ms: int, *, voids_top_up: bool) -> _Entry:
     """Describe a tap as it is shown unless a receipt follows."""
     label = operation_label(tap.operation, is_void=voids_top_up)
-    if tap.operation is Operation.REFUND:
+    if voids_top_up and tap.operation is Operation.TOP_UP:
+        label = _("top-up correction")
+    elif tap.operation is Operation.REFUND:
         label = _("crew allowance") if tap.tap_id.startswith(ALLOWANCE) else _("credit without receipt")
     is_top_up = tap.operation in CASH_IN_OPERATIONS
     amount_minor = tap.amount_minor if is_top_up or tap.operation is Operation.SALE else -tap.amount_minor

@@ -1,18 +1,24 @@
 // Signs in with the token in the address, keeps the page's age true, refreshes the parts marked `data-live`,
-// and leaves the page when the office is locked.
+// warns when the office stops answering, and leaves the page when it is locked.
 
 const TIMEOUT_MS = 8000;
 const OLD_S = 60;
 const CONFIRMATION_POLL_MS = 1000;
 const PROGRESS_POLL_MS = 1000;
 const PHONE_COLUMNS_MAX = 5;
+const SHORT_CELL_LENGTH_MAX = 20;
 const IS_PAIRED = location.protocol === "https:";
 const LANGUAGE = document.documentElement.lang;
 const TEXTS = document.body.dataset;
+const OFFLINE = IS_PAIRED
+  ? TEXTS.offline
+  : "No connection to the office. Check that 'tapmesh office' is running, and open the address that it printed";
+const SIGNED_OUT = "The office was restarted. To sign in again, open the address that 'tapmesh office' printed";
 
 const element = (id) => document.getElementById(id);
 
 let ageReceivedMs = Date.now();
+let hasInput = false;
 
 function signIn() {
   const token = location.hash.slice(1);
@@ -48,6 +54,14 @@ function showAge() {
   sync.classList.toggle("old", ageS > OLD_S);
 }
 
+/** Say why the page is not being updated, or remove that warning if `reason` is empty. */
+function showOutage(reason) {
+  const time = new Date(ageReceivedMs).toLocaleTimeString("en-GB", { timeStyle: "short" });
+  const text = reason && `${reason}. ${TEXTS.frozen.replace("{time}", time)}`;
+  if (element("outage").textContent !== text) element("outage").textContent = text; // Screen readers announce each change.
+  document.body.classList.toggle("offline", Boolean(reason));
+}
+
 /** A phone shows each row of a wide table as a block, in which the cells need their columns' names. */
 function labelWideTables(page) {
   for (const table of page.querySelectorAll(".page table:not(.stacked, .fits)")) {
@@ -59,6 +73,7 @@ function labelWideTables(page) {
       for (const cell of row.cells) {
         const label = headings[column]?.textContent;
         if (column && label && cell.textContent.trim()) cell.dataset.label = label;
+        if (cell.textContent.trim().length > SHORT_CELL_LENGTH_MAX) cell.classList.add("long");
         column += cell.colSpan;
       }
     }
@@ -69,7 +84,7 @@ function withoutTokens(part) {
   return part.outerHTML.replace(/name="_token" value="[^"]*"/g, "");
 }
 
-/** Replace a live part, and keep its open details and the keyboard focus. Return false if it is being used. */
+/** Replace a live part, and keep its open details, scroll positions and focus. Return false if it is being used. */
 function replacePart(part, fresh) {
   if (!fresh || (part.contains(getSelection().anchorNode) && !getSelection().isCollapsed)) return false;
   for (const details of fresh.querySelectorAll("details[id]")) details.open = element(details.id)?.open ?? details.open;
@@ -77,7 +92,13 @@ function replacePart(part, fresh) {
   const focused = part.contains(document.activeElement) ? document.activeElement : null;
   if (focused?.matches("input, select, button") || part.querySelector(".edited[open]")) return false;
   const twin = focused && [...fresh.querySelectorAll("a, summary")].find((other) => other.isEqualNode(focused));
+  const regions = [...part.querySelectorAll(".scroll")].map((region) => [region.scrollTop, region === focused]);
   part.replaceWith(fresh);
+  fresh.querySelectorAll(".scroll").forEach((region, index) => {
+    const [scrollTop, hadFocus] = regions[index] ?? [0, false];
+    region.scrollTop = scrollTop;
+    if (hadFocus) region.focus({ preventScroll: true });
+  });
   twin?.focus({ preventScroll: true });
   return true;
 }
@@ -110,22 +131,33 @@ function watchLock() {
   addEventListener("pageshow", ({ persisted }) => persisted && leaveIfLocked());
 }
 
+/** A restart makes the page's forms invalid. Reloading would lose what was typed, or a result such as new PINs. */
+function recoverFromRestart() {
+  if (hasInput || location.pathname === "/job" || document.querySelector("[data-draft]")) showOutage(TEXTS.restarted);
+  else location.reload();
+}
+
 async function refresh() {
   const parts = [...document.querySelectorAll("[data-live]")];
   const fresh = await fetchPage(parts.length ? location.href : `/sync?lang=${LANGUAGE}`);
   labelWideTables(fresh);
   const sync = fresh.getElementById("sync");
   if (fresh.querySelector("#unpaired, #locked")) return leave();
+  if (!sync) return showOutage(fresh.getElementById("sign-in") ? SIGNED_OUT : TEXTS.busy);
+  if (sync.dataset.instance !== element("sync").dataset.instance) return recoverFromRestart();
+  showOutage("");
   if (fresh.getElementById("working")) return;
-  if (sync && fresh.documentElement.lang !== LANGUAGE) return location.reload(); // Another tab has changed it.
-  if (sync && parts.length && !fresh.getElementById("restored")) element("restored")?.remove();
-  if (!sync) {
-    element("sync-state").textContent = IS_PAIRED ? TEXTS.busy : "The office was restarted: open its new address";
-  } else if (!parts.length) {
-    element("sync-state").textContent = `${fresh.getElementById("sync-state").textContent} · ${TEXTS.reload}`;
-  } else if (parts.map((part) => replacePart(part, fresh.getElementById(part.id))).every(Boolean)) {
+  if (fresh.documentElement.lang !== LANGUAGE) return location.reload(); // Another tab has changed it.
+  if (!parts.length) {
+    element("sync-state").replaceWith(fresh.getElementById("sync-state"));
+    element("reload-hint").hidden = false;
+    return;
+  }
+  if (!fresh.getElementById("restored")) element("restored")?.remove();
+  if (parts.map((part) => replacePart(part, fresh.getElementById(part.id))).every(Boolean)) {
     for (const part of document.querySelectorAll("[data-status]")) replacePart(part, fresh.getElementById(part.id));
     element("sync").replaceWith(sync);
+    document.body.dataset.sheet = fresh.body.dataset.sheet;
     ageReceivedMs = Date.now();
   }
 }
@@ -134,13 +166,7 @@ async function refreshForever() {
   for (;;) {
     await new Promise((resolve) => setTimeout(resolve, 1000 * element("sync").dataset.refresh));
     if (document.hidden) continue;
-    try {
-      await refresh();
-      element("sync-state").classList.remove("offline");
-    } catch {
-      element("sync-state").classList.add("offline");
-      element("sync-state").textContent = IS_PAIRED ? TEXTS.offline : "No connection: is 'tapmesh office' running?";
-    }
+    await refresh().catch(() => showOutage(OFFLINE));
     showAge();
   }
 }
@@ -149,8 +175,9 @@ async function refreshForever() {
 async function followProgress() {
   const { next } = element("progress").dataset;
   const fresh = await fetchPage(next ?? location.href).catch(() => null);
-  if (!fresh?.getElementById("working")) return next ? location.replace(next) : location.reload();
-  for (const id of ["working", "progress"]) replacePart(element(id), fresh.getElementById(id));
+  if (fresh && !fresh.getElementById("working")) return next ? location.replace(next) : location.reload();
+  showOutage(fresh ? "" : OFFLINE);
+  for (const id of ["working", "progress"]) replacePart(element(id), fresh?.getElementById(id));
   setTimeout(followProgress, PROGRESS_POLL_MS);
 }
 
@@ -175,7 +202,11 @@ addEventListener("click", ({ target }) => {
     setTimeout(() => target.nextElementSibling.scrollIntoView({ block: "nearest" }));
   }
 });
-addEventListener("input", ({ target }) => target.closest(".action")?.classList.add("edited"));
+addEventListener("input", ({ target }) => {
+  hasInput = true;
+  target.closest(".action")?.classList.add("edited");
+});
+document.querySelector("[data-draft]")?.scrollIntoView({ block: "nearest" });
 element("form-error")?.scrollIntoView({ block: "center" });
 element("print")?.addEventListener("click", () => print());
 if (element("sync")) {

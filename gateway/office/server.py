@@ -5,6 +5,7 @@ A POST is always answered with a redirect to its job, so reloading a page never 
 
 from __future__ import annotations
 
+import secrets
 import time
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
@@ -28,6 +29,7 @@ from gateway.office.office import Office
 from gateway.office.progress import describe_failure
 from gateway.office.replica import StillLoading
 from gateway.office.roles import User
+from gateway.office.sync import CONNECTED
 from mesh.limits import DASHBOARD_CONNECTIONS_MAX, TICKET_FILE_BYTES_MAX, WORKBOOK_BYTES_MAX
 from mesh.messages import _
 from mesh.payments.service.status_text import format_duration
@@ -64,6 +66,8 @@ class OfficeServer:
     def __init__(self, office: Office, routes: Routes, access: LocalAccess | SharedAccess, jobs: Jobs) -> None:
         self._office, self._routes, self._access, self._jobs = office, routes, access, jobs
         self._form_tokens, self._uploading = FormTokens(), trio.Semaphore(2)
+        self._instance = secrets.token_hex(4)
+        """Tells open pages of a restart, after which their form tokens are invalid."""
         self._manual = manual.Manual(manual.DIRECTORIES if isinstance(access, LocalAccess) else ())
         self._files: dict[str, Response] = {}
         for package, names in _FILES.items():
@@ -192,10 +196,16 @@ class OfficeServer:
             case Download() as download:
                 return _download(download)
             case Preview() as preview:
-                page = Page("preview.html", preview=preview, job=job)
-            case Page() as page:
-                pass
+                page = Page("preview.html", preview=preview, job=job, back=self._form_address(job))
+            case Page() as result:
+                page = Page(result.template, **result.context, shown_job=job.id)
         return self._render(page, request, Visit(self._office, user, {}), here=job.back)
+
+    def _form_address(self, job: Job) -> str:
+        """Return the address of a job's form, filled in as it was submitted. It may be on an earlier job's page."""
+        if earlier := self._jobs.get(job.data.text("_job"), job.owner):
+            return _with_query("/job", id=earlier.id, job=job.id)
+        return _with_query(job.back, job=job.id)
 
     def _page(self, request: Request, user: User) -> Response:
         visit = Visit(self._office, user, request.query)
@@ -230,7 +240,10 @@ class OfficeServer:
             "has_navigation": self._detour("/") is None,
             "duration": format_duration,
             "hosting": office.hosting,
-            "sync_state": office.sync.state,
+            "sync_state": (sync_state := office.sync.state),
+            "is_connected": sync_state == CONNECTED,
+            "instance": self._instance,
+            "now_ms": int(1000 * time.time()),
             "refresh_s": office.loader.refresh_s,
             "is_starting": office.is_starting,
             "silent_bars": office.silent_bars,
@@ -239,6 +252,8 @@ class OfficeServer:
             "age_s": None if synced_at is None else max(0, int(time.time() - synced_at)),
             "done": job.outcome if job and isinstance(job.outcome, Done) else None,
             "failed": job if job and isinstance(job.outcome, Failed) else None,
+            "draft": job.data.without_secrets() if job and isinstance(job.outcome, Failed | Preview) else None,
+            "shown_job": None,
         }
         language = self._access.language(request) if request.path in TRANSLATED_PAGES else None
         html = render(office, visit.user, page.template, frame | page.context, language)
@@ -260,12 +275,15 @@ class OfficeServer:
         return Response(status, _HTML, html.encode(), headers=HEADERS)
 
 
-def _redirect(address: str, **query: str) -> Response:
+def _with_query(address: str, **query: str) -> str:
     address, _, fragment = address.partition("#")
     if query:
         address += ("&" if "?" in address else "?") + urlencode(query)
-    location = f"{address}#{fragment}" if fragment else address
-    return Response(HTTPStatus.SEE_OTHER, _HTML, b"", headers={**HEADERS, "location": location})
+    return f"{address}#{fragment}" if fragment else address
+
+
+def _redirect(address: str, **query: str) -> Response:
+    return Response(HTTPStatus.SEE_OTHER, _HTML, b"", headers={**HEADERS, "location": _with_query(address, **query)})
 
 
 def _redirect_with_cookie(address: str, cookie: str) -> Response:

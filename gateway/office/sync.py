@@ -35,6 +35,7 @@ from mesh.shell.net.network import Endpoint, Network, NetworkSettings
 from mesh.shell.system.files import replace_advisory_file
 from mesh.shell.system.lock import StoreInUse, is_awaited, is_locked, lock_directory
 
+CONNECTED: Final = _("Connected")
 SYNCED_FILE: Final = "last-sync"
 """Its modification time is that of the last sync, so that the age is known after a restart."""
 POLL_S: Final = 0.1
@@ -193,7 +194,7 @@ class BackgroundSync:
         elif (backlog := device.node.backlog(trio.current_time())) is not None:
             self.state = _("Catching up: {percent}%").format(percent=backlog.percent)
         else:
-            self.state = _("Connected") if peers else join(": ", (_("Connected to the ledger only"), uplink.problem))
+            self.state = CONNECTED if peers else join(": ", (_("Connected to the ledger only"), uplink.problem))
             # While sales keep arriving, two devices may never hold exactly the same entries at one moment.
             settled = any(trio.current_time() - peer.met_at > COMPARE_S for peer in peers) and not status.missing
             if settled or uplink.is_in_sync or any(peer.in_step for peer in peers):

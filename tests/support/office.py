@@ -159,7 +159,7 @@ class OfficeBrowser:
 
 
 @contextmanager
-def running_office(venue, peers=(), *, shared=False, tls=None):
+def running_office(venue, peers=(), *, shared=False, tls=None, port=0):
     """Yield a signed-in browser. The office looks only for `peers`, and listens only on loopback."""
     anywhere = Endpoint("127.0.0.1", 0)
     network = NetworkSettings(anywhere, tuple(peers), mdns=False, interfaces=(anywhere.host,))
@@ -168,7 +168,7 @@ def running_office(venue, peers=(), *, shared=False, tls=None):
 
     async def serve(office):
         async with trio.open_nursery() as nursery:
-            address = await nursery.start(serve_office, office, 0, anywhere if shared else None, tls)
+            address = await nursery.start(serve_office, office, port, anywhere if shared else None, tls)
             handles.extend((address, trio.lowlevel.current_trio_token(), nursery.cancel_scope))
             started.set()
 

@@ -14,6 +14,7 @@ import trio
 from gateway.office.handlers import Done, Download, Page, Routes, Submission, Visit
 from gateway.office.pages.blocks import describe_block
 from gateway.office.replica import Replica
+from gateway.office.tap_wording import TapWording
 from gateway.office.text.cases import (
     answer_lines,
     balance_notes,
@@ -79,7 +80,9 @@ def wristbands(visit: Visit) -> Page:
         try:
             found |= _search(visit.venue, replica, **query)
             if found["history"]:
-                found |= _read_state(replica, bytes.fromhex(found["history"]["card"]))
+                card = bytes.fromhex(found["history"]["card"])
+                found |= _read_state(replica, card)
+                found["taps"] = TapWording(stored_cases(visit.venue / MANAGER_DIRECTORY, replica.holdings), [card])
         except LocalError as error:
             found["problem"] = message_of(error)
     if found["history"]:
@@ -152,8 +155,9 @@ def show_case(visit: Visit) -> Page:
         document = show_document(source, visit.query.get("case", ""))
         replacement = with_late_cash(source, document["replacement"]) if document.get("replacement") else None
         questions = questions_of(source, bytes.fromhex((replacement or document["cases"][0])["card"]))
+        taps = TapWording(source, {bytes.fromhex(case["card"]) for case in document["cases"]})
     context = {"cases": document["cases"], "questions": {question.id: question for question in questions}}
-    return Page("case.html", replacement=replacement, rows=replacement_rows, **context, **_WORDING)
+    return Page("case.html", replacement=replacement, rows=replacement_rows, taps=taps, **context, **_WORDING)
 
 
 @routes.page("/cases/proof")

@@ -12,8 +12,10 @@ import trio
 
 from gateway.office.device_rows import STATES, device_rows
 from gateway.office.handlers import Done, Page, Routes, Submission, Visit
+from gateway.office.problem_rows import ProblemRow, ProblemRows
 from gateway.office.text.keys import key_warnings
 from gateway.office.text.revoke import found_lines, preview_lines
+from gateway.office.zone_rows import zone_rows
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.device_name import plain_name, same_device_name
 from mesh.core.kinds import SELLING, Role
@@ -40,6 +42,7 @@ from mesh.office.venue import read_config
 from mesh.payments.formats.join import DeviceAssignment
 from mesh.payments.remedies import WriteOffPermanently
 from mesh.payments.service.night import read_night
+from mesh.payments.views.night.report import NightReport
 from mesh.payments.views.register.predecessors import find_predecessor
 from mesh.payments.views.workplaces import bars_in_night
 from mesh.shell.identity.authority import AUTHORITY_DIRECTORY, MANAGER_DIRECTORY, open_authority
@@ -69,7 +72,19 @@ def devices(visit: Visit) -> Page:
     }
     listing = {"rows": [row for row in rows if row.matches(visit.query)], "all_rows": rows, "filters": filters}
     choices = {"kinds": DEVICE_KINDS, "roles": ROLES, "zones": zones}
-    return Page("devices.html", **listing, **choices, query=visit.query, joining=visit.office.joining)
+    problems = _problems_of_selection(visit, replica.report)
+    return Page(
+        "devices.html", **listing, **choices, problems=problems, query=visit.query, joining=visit.office.joining
+    )
+
+
+def _problems_of_selection(visit: Visit, report: NightReport) -> list[ProblemRow]:
+    """Return the Overview's advice for the zone or the device that its button leads to."""
+    subjects = {visit.query.get("zone"), visit.query.get("search")} - {None, ""}
+    if not (subjects and visit.user.may("GET", "/")):
+        return []
+    rows = ProblemRows(report, zone_rows(report), visit.user).arrange(report.problems)
+    return [one for row in rows for one in (row, *row.folded) if one.problem.subject in subjects]
 
 
 @routes.page("/devices/bars")

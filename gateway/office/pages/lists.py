@@ -130,7 +130,7 @@ def _publish_prices(form: Submission, source: ListSource, edit_warnings: Sequenc
 
     def review(preview: PricePreview, config: VenueConfig) -> None:
         if not preview.is_unchanged:
-            warnings = [*edit_warnings, *preview.review.warnings, *preview.advice]
+            warnings = [*edit_warnings, *preview.review.warnings, *preview.advice, _describe_missing_vat(preview)]
             warnings.append(" ".join(chip_price_lines(preview, config)))
             changes, version = preview.review.changes, _version(preview.before)
             _confirm(form, "Publish the price list", preview.summary, notes, warnings, version, changes=changes)
@@ -138,6 +138,16 @@ def _publish_prices(form: Submission, source: ListSource, edit_warnings: Sequenc
     if (imported := import_prices(form.venue, source, notes.add, review)).is_unchanged:
         return Done(imported.summary, *notes, to="/lists")
     return Done(_describe_publication("price list", imported.review.changes), _SENDING, to="/lists")
+
+
+def _describe_missing_vat(preview: PricePreview) -> str:
+    """Name each product only once, when it is published without VAT: some events state none."""
+    known = {product.name for product in preview.before.products if product.rate is None} if preview.before else set()
+    if not (
+        names := list(dict.fromkeys(row.name for row in preview.rows if row.rate is None and row.name not in known))
+    ):
+        return ""
+    return f"No VAT rate for {format_list(names, _CHANGES_NAMED_MAX)}, so receipts and reports will show no VAT."
 
 
 # -- Staff -------------------------------------------------------------------------------------------------------------

@@ -14,7 +14,7 @@ from gateway.office.handlers import Done, Download, Page, Routes, Submission, Vi
 from gateway.office.ledger_check import check_ledger_address
 from gateway.office.text.keys import describe_setting, describe_waiting, key_warnings
 from gateway.office.text.office_warnings import chip_limit_lines
-from gateway.office.text.settings import describe_default, describe_value, format_input
+from gateway.office.text.settings import describe_default, describe_hint, describe_value, format_input
 from mesh.errors import LocalError
 from mesh.limits import VELOCITY_WINDOW_S_MAX
 from mesh.office import key_rollout
@@ -57,6 +57,7 @@ def settings(visit: Visit) -> Page:
         inputs=partial(_inputs, config),
         describe=describe_value,
         describe_default=describe_default,
+        describe_hint=describe_hint,
         exposure=venue_exposure(visit.venue, config, tickets),
         warning=" ".join(chip_limit_lines(config)),
         rules=rules,

@@ -30,7 +30,7 @@ routes = Routes()
 
 
 def _books_page(books: TicketBooks) -> Page:
-    tables, notes = list(text.books_tables(books)), list(text.books_notes(books))
+    tables, notes = list(text.books_tables(books, as_formulas=False)), list(text.books_notes(books))
     return Page("tickets.html", credit=books, tables=tables, notes=notes)
 
 

@@ -18,7 +18,7 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.config.seller import missing_seller_warning, seller_lines
 from mesh.payments.views.config.setting_types import Setting
 from mesh.payments.views.config.settings import settings_in
-from mesh.payments.views.giveaways.rules import Limit, nightly_limits
+from mesh.payments.views.giveaways.rules import Limit, nightly_limits, order_deposit_limit_minor
 from mesh.payments.views.membership.chip_keys import KeySettings
 
 
@@ -37,6 +37,14 @@ def describe_default(setting: Setting, config: VenueConfig) -> str:
     if setting.key in derived_minor:
         return config.currency.format(derived_minor[setting.key])
     return capitalise(setting.default)
+
+
+def describe_hint(setting: Setting, config: VenueConfig) -> str:
+    """Return the setting's help, with the amount in place of the rule that gives it."""
+    if setting.key != "deposit_limit_minor":
+        return setting.help
+    amount = config.currency.format(order_deposit_limit_minor(config))
+    return setting.help.replace("One order may use a fifth", f"With the current limit, one order may use {amount}")
 
 
 def describe_value(setting: Setting, config: VenueConfig) -> str:

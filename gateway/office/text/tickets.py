@@ -95,28 +95,29 @@ def plan_document(plan: ImportPlan) -> dict[str, Any]:
     }
 
 
-def books_tables(books: TicketBooks) -> Iterator[Table]:
+def books_tables(books: TicketBooks, *, as_formulas: bool = True) -> Iterator[Table]:
+    """Yield the tables. On a console, operators show which row is the sum; a page has a total row instead."""
     money = books.currency.format
-    amounts = {
-        "  Loaded": books.loaded_minor,
-        "+ Withdrawn": books.withdrawn_minor,
-        "+ Never loaded": books.never_loaded_minor,
-        "= Imported": books.imported_minor,
-    }
-    yield Table(f"Credit of {format_count(books.tickets, 'ticket')}", 1, [("", "Amount"), *_rows(amounts, books)])
+
+    def sum_table(title: str, parts: dict[str, int], total: str, total_minor: int) -> Table:
+        labels = [*parts, f"Total {total.lower()}"]
+        if as_formulas:
+            labels = [*(f"{'+' if position else ' '} {label}" for position, label in enumerate(parts)), f"= {total}"]
+        amounts = map(money, [*parts.values(), total_minor])
+        return Table(title, 1, [("", "Amount"), *zip(labels, amounts, strict=True)])
+
+    parts = {"Loaded": books.loaded_minor, "Withdrawn": books.withdrawn_minor, "Never loaded": books.never_loaded_minor}
+    yield sum_table(f"Credit of {format_count(books.tickets, 'ticket')}", parts, "Imported", books.imported_minor)
     if books.duplicate_minor:
-        has_cancelled = any(one.duplicate.cancelled_minor for one in books.double_loads)
-        amounts = {
-            "  Held back, not charged yet": books.open_minor,
-            "+ Deducted": books.duplicate_minor - books.open_minor - books.lost_minor,
-            "+ Lost": books.lost_minor,
-            f"= Loaded twice{' or cancelled' if has_cancelled else ''}": books.duplicate_minor,
+        parts = {
+            "Held back, not charged yet": books.open_minor,
+            "Deducted": books.duplicate_minor - books.open_minor - books.lost_minor,
+            "Lost": books.lost_minor,
         }
-        yield Table(
-            "Duplicates and cancellations" if has_cancelled else "Duplicates",
-            1,
-            [("", "Amount"), *_rows(amounts, books)],
-        )
+        if any(one.duplicate.cancelled_minor for one in books.double_loads):
+            yield sum_table("Duplicates and cancellations", parts, "Loaded twice or cancelled", books.duplicate_minor)
+        else:
+            yield sum_table("Duplicates", parts, "Loaded twice", books.duplicate_minor)
     loads = [
         (
             _name(one.place, load.body.ticket),
@@ -241,10 +242,6 @@ def _table(title: str, text_columns: int, heading: Sequence[str], rows: Sequence
     if rows:
         more = f", the first {_ROWS_MAX} of {len(rows):,}" if len(rows) > _ROWS_MAX else ""
         yield Table(title + more, text_columns, [heading, *rows[:_ROWS_MAX]])
-
-
-def _rows(amounts: dict[str, int], books: TicketBooks) -> list[tuple[str, str]]:
-    return [(label, books.currency.format(amount_minor)) for label, amount_minor in amounts.items()]
 
 
 def _verdict(item: ShopItem) -> str:

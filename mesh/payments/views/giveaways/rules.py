@@ -59,6 +59,11 @@ def nightly_limits(config: VenueConfig) -> dict[Limit, int]:
     return {Limit.GIVEAWAYS: giveaways, Limit.DEPOSITS: deposits}
 
 
+def order_deposit_limit_minor(config: VenueConfig) -> int:
+    """Return the part of the nightly limit for deposits that one order may use."""
+    return nightly_limits(config)[Limit.DEPOSITS] // _DEPOSIT_FACTOR
+
+
 def counted_amounts(giveaways: Iterable[Giveaway], limit: Limit) -> Counter[GiveawayReason]:
     """Sum what counts towards a limit. Without a cashier, routine amounts are nobody's, and do not."""
     counted = Counter[GiveawayReason]()

@@ -176,7 +176,7 @@ def test_help_desk_finds_a_wristband_by_number_printed_code_or_ticket(event, tea
     lost, replacement = find(event.lost_number), find(event.replacement_number)
     assert f"replaced by {event.replacement_number}" in lost and "must claim with the new one" in lost
     assert f"It replaces {event.lost_number}" in replacement and "Claim: none" in replacement
-    assert "A top-up desk can load EUR 15.00" in find(UNUSED_TICKET)
+    assert "A till can load EUR 15.00" in find(UNUSED_TICKET)
     assert "its wristband is unused" in find(event.unused_code)
     for unknown in (TICKET.upper(), "1001-4569-3807-1243-9006"):
         assert "No printed code or ticket matches" in find(unknown)
