@@ -78,6 +78,6 @@ def test_lost_tills_credit_is_named_as_a_risk(event):
 def test_pages_list_allowances_apart_from_credits(event):
     event.deliver()
     with running_office(event.home) as office:
-        assert "Till Crew allowance 30.00" in office.get(f"/wristbands?number={event.number}").text
+        assert "Till Crew allowance +30.00" in office.get(f"/wristbands?number={event.number}").text
         text = office.get("/sales/cashiers").text
     assert "Crew allowances All cashiers 0 0.00 0.00 0.00 200.00 0.00 30.00" in text

@@ -137,7 +137,7 @@ def test_wristband_is_found_by_its_top_up_and_a_clone_is_resolved_as_previewed(e
     b.order(clone, FRIES)
     with office_of(event) as browser:
         found = browser.get("/wristbands?till=Till&amount=200")
-        assert f"Wristband {number} Balance EUR 171.80" in found.text and "Bar A Sale 13.00 187.00" in found.text
+        assert f"Wristband {number} Balance EUR 171.80" in found.text and "Bar A Sale -13.00 187.00" in found.text
         assert "No matching top-up" in browser.get("/wristbands?amount=199").text
         assert "number has 8 characters" in browser.get("/wristbands?number=3f9a").text
         assert "is not a time" in browser.get("/wristbands?at=noon").text

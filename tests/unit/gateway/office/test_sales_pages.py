@@ -199,7 +199,7 @@ def test_history_has_the_products(event, browser):
     number = event.guest.card.hex()
     _, sale, _ = json.loads(tapmesh("cases", "history", number, event.home / "manager", "--json"))["taps"]
     assert "Beer" in sale["products"]
-    assert f"Bar A Sale 5.00 195.00 {sale['products']}" in browser.get(f"/wristbands?number={number}").text
+    assert f"Bar A Sale -5.00 195.00 {sale['products']}" in browser.get(f"/wristbands?number={number}").text
 
 
 def test_history_has_the_products_of_a_refund(tmp_path):

@@ -181,7 +181,7 @@ def test_a_credit_after_a_charge_is_held_back_once_and_explained(desk):
     assert "Suggested charge" not in shown and "charge --amount 'EUR 12.70'" in shown
     with running_office(desk.venue) as browser:
         history = browser.get(f"/wristbands?number={event.band.card.hex()}").text
-        assert "Carried over 0.70" in history and "a manager has to decide" in history
+        assert "Carried over +0.70" in history and "a manager has to decide" in history
         case = browser.get(f"/cases/show?case={old.card.hex()}")
         advice = browser.post("/cases/charge", case.fields("/cases/resolve")).text
         assert "by the clocks, EUR 6.90" in advice and "charge an amount of EUR 12.70" in advice
