@@ -57,7 +57,9 @@ _PORT: Final = click.IntRange(0, 65_535)
 @click.option(
     "--join-port", type=_PORT, default=WELCOME_PORT, show_default=True, help="Port for joining devices; 0 for any."
 )
-@click.option("--share", type=EndpointType(), help="For this run, serve paired browsers here [default: as in Settings].")
+@click.option(
+    "--share", type=EndpointType(), help="For this run, serve paired browsers here [default: as in Settings]."
+)
 @click.option("--tls-cert", type=_PEM, help="PEM certificate chain for --share [default: self-signed].")
 @click.option("--tls-key", type=_PEM, help="Its private key [default: in the certificate's file].")
 @network_options
