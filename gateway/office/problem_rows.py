@@ -11,7 +11,7 @@ from gateway.office.buttons import Link, first_link, page_text
 from gateway.office.roles import User
 from gateway.office.zone_rows import Route, ZoneRow
 from mesh.dashboard.page import emphasise, group_problems
-from mesh.dashboard.text import clock, name_list
+from mesh.dashboard.text import clock, name_list, natural_order
 from mesh.messages import capitalise
 from mesh.payments.remedies import remedies_in
 from mesh.payments.views.night.presence_problems import GATEWAY_CODES
@@ -42,7 +42,7 @@ class ProblemRow:
 
     @property
     def folded_subjects(self) -> str:
-        return name_list([row.problem.subject for row in self.folded])
+        return name_list(sorted((row.problem.subject for row in self.folded), key=natural_order))
 
     @property
     def is_blocking(self) -> bool:

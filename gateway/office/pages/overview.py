@@ -22,7 +22,7 @@ from gateway.office.zone_rows import describe_reach, is_ledger_reached, zone_row
 from mesh.core.text import format_count
 from mesh.dashboard import page as dashboard
 from mesh.dashboard import sections
-from mesh.dashboard.text import partial_amounts, wording_of
+from mesh.dashboard.text import amount, partial_amounts, wording_of
 from mesh.dashboard.zones import group_by_zone
 from mesh.errors import LocalError
 from mesh.messages import sentences
@@ -59,6 +59,7 @@ def overview(visit: Visit) -> Page:
         report=report,
         has_report=has_registers or not steps,
         wording=wording_of(report),
+        plain=partial(amount, report),
         **sales,
         sees_problems=sees_problems,
         **(_describe_problems(visit, report, has_sold=has_sold) if sees_problems else {}),
