@@ -143,7 +143,8 @@ def _find_payments(entries: Iterable[Fields]) -> list[_Entry]:
             _number, nonce, _cashier, is_refund, tenders, postings, total_minor = read_sale(body)
             cards = [taps.pop(tap_id).card for tap_id, _minor in tenders if tap_id in taps]
             used = dict.fromkeys(posting.method for posting in postings if posting.is_tender)
-            methods = () if set(used) == {PaymentMethod.WRISTBAND} else tuple(PAYMENT_LABELS[one] for one in used)
+            only_wristbands = set(used) == {PaymentMethod.WRISTBAND}
+            methods = () if only_wristbands else tuple(PAYMENT_LABELS[method] for method in used)
             label = receipt_label(total_minor, is_refund=is_refund)
             receipt = _Entry(seq, time_ms, label, total_minor, cards[0] if cards else None, methods=methods)
             receipts.setdefault(nonce, receipt)  # A restored register may sign it again.

@@ -70,7 +70,7 @@ class ProblemRows:
 
     def __init__(self, report: NightReport, zones: Sequence[ZoneRow], user: User) -> None:
         self._report, self._zones, self._user = report, zones, user
-        self._device_names = {one.name for one in report.devices} | {one.name for one in report.gateways}
+        self._device_names = {device.name for device in report.devices} | {gateway.name for gateway in report.gateways}
 
     def arrange(self, problems: Sequence[Problem]) -> list[ProblemRow]:
         """Return the rows in the order of `problems`. If there are many, those of one kind share a row."""
@@ -82,14 +82,14 @@ class ProblemRows:
         merged[first_warning:first_warning] = [summary for summary, silent in by_zone.items() if not silent]
 
         def describe(problem: Problem) -> ProblemRow:
-            return replace(self.describe(problem), folded=[self.describe(one) for one in by_zone.get(problem, ())])
+            return replace(self.describe(problem), folded=list(map(self.describe, by_zone.get(problem, ()))))
 
         rows: list[ProblemRow] = []
         for first, *rest in group_problems(merged):
             if first in by_zone:  # A zone's fold has its registers, so zones are never folded under one another.
                 rows += map(describe, (first, *rest))
             else:
-                rows.append(replace(self.describe(first), folded=[self.describe(one) for one in rest]))
+                rows.append(replace(self.describe(first), folded=list(map(self.describe, rest))))
         return rows
 
     def describe(self, problem: Problem) -> ProblemRow:
@@ -109,12 +109,12 @@ class ProblemRows:
 
     def _describe_gateway(self, problem: Problem, advice: str) -> tuple[Markup, str]:
         """Return a headline, and the advice with the time at which the failure began."""
-        gateways = [one for one in self._report.gateways if one.name == problem.subject]
+        gateways = [gateway for gateway in self._report.gateways if gateway.name == problem.subject]
         if problem.code == "uplink_down":
-            state, times_ms = "cannot upload to the ledger", [one.uplink_down_since_ms for one in gateways]
+            state, times_ms = "cannot upload to the ledger", [gateway.uplink_down_since_ms for gateway in gateways]
             advice = f"Sales stay queued. {advice}"
         else:
-            times_ms = [one.presence.heard_ms for one in gateways]
+            times_ms = [gateway.presence.heard_ms for gateway in gateways]
             state = "is silent" if any(times_ms) else "has made no contact yet"
         if since_ms := max(filter(None, times_ms), default=None):
             advice = f"Since {clock(self._report, since_ms)}. {advice}"

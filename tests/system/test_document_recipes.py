@@ -109,7 +109,7 @@ async def test_thiefs_wipe_is_undone_and_later_edits_stay(tmp_path):
     assert await run_recipe() == ["notes ('title',): not restored, because the key has another value: ['Notes']"]
     async with mesh.open("office") as office, mesh.open("hut") as hut:
         await exchange(mesh, hut, office)
-    assert await run_recipe() == ["notes ('notes', '0'): a value is hidden; see conflicts()"]
+    assert await run_recipe() == ["notes ('notes', '0'): check that nothing is missing; conflicts() has a hidden value"]
     async with mesh.open("office") as office, mesh.open("hut") as hut:
         await exchange(mesh, office, hut)
         document = await notes(hut)
