@@ -66,11 +66,16 @@ def sales_page(visit: Visit) -> Page:
     night = visit.query.get("night", "")
     sales, tonight = _read_sales_and_report(visit)
     period, report = sales.select(night)
-    unheard = defaultdict[str, list[SellingDevice]](list)
-    for register in Unheard.of(tonight, period.scope.night).registers:
-        for label in {register.name, sales.bars.group_of(register.name)}:
-            unheard[label].append(register)
     hours, bars = list(report.by_hour()), takings_report.takings_by_label(report)
+    unheard = defaultdict[str, list[SellingDevice]](list)
+    listed = {label for label, _ in bars}
+    for register in Unheard.of(tonight, period.scope.night).registers:
+        bar = sales.bars.group_of(register.name) or register.name
+        for label in {register.name, bar}:
+            unheard[label].append(register)
+        if listed.isdisjoint({register.name, bar}):  # Without a row, it would seem to have sold nothing.
+            listed.add(bar)
+            bars.append((bar, sum_takings(())))
     by_name = sorted(report.products.sales_by_name().items())
     products = [(product_title(name), total) for name, total in by_name]
     items = {key: sold for key, sold in sales.sellers.sales(report).items() if key.item != sellers.CREDITS_ITEM}
@@ -82,7 +87,7 @@ def sales_page(visit: Visit) -> Page:
         total=total,
         methods={label: methods[method] for method, label in PAYMENT_LABELS.items() if method in methods},
         sellers=[[(name, sum_totals(sold for _, sold in rows)), *rows] for name, rows in by_seller.items()],
-        all_sellers=[("Total", sum_totals(items.values()))],
+        all_sellers=sum_totals(items.values()),
         adjusted=sum_takings(report.adjusted.values()) if report.adjusted else None,
         chart=chart_sales(sales, night, tonight),
         unheard_by_bar={label: Unheard(unheard[label]) for label, _ in bars},

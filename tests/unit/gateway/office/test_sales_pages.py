@@ -137,7 +137,7 @@ def test_cashiers_add_up_to_the_sales(browser):
 
 
 def test_cups_are_counted_by_bar(browser):
-    assert "Cups Bar or till Sold Returned Bar A 1 0 Total 1 0" in browser.get("/sales").text
+    assert "Cups Bar or till Sold Returned Bar A 1 0 Total 1 + unknown Unknown" in browser.get("/sales").text
     assert "Returned" not in browser.get("/sales?night=2").text
 
 

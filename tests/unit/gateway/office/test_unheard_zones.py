@@ -51,6 +51,12 @@ def test_top_ups_and_payouts_are_known_while_every_till_is_in_contact(quiet_nigh
     assert "Night 1 Not archived 26.00 200.00 Night 2 Not archived Unknown 0.00" in closing
 
 
+def test_sales_lists_a_bar_that_has_sent_nothing_and_no_total_is_zero(quiet_night):
+    _, sales, _ = quiet_night
+    assert "Beach hut Unknown Unknown 0.00" in sales
+    assert "Total Unknown Unknown Unknown" in sales and "Total 0.00" not in sales
+
+
 def test_night_without_sales_has_no_chart_and_none_of_the_last_nights_payments(quiet_night):
     overview, _, _ = quiet_night
     assert "Latest payments" not in overview and "Sales by" not in overview
