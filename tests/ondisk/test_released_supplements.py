@@ -60,10 +60,12 @@ def test_supplements_pass_through_a_released_gateway_and_ledger(tmp_path, releas
         eventually(lambda: '"z": 1' in run(TAPMESH, *report).stdout)
         day = json.loads(run_ok(TAPMESH, *report).splitlines()[0])
         assert (day["ties_out"], day["drawer"]["rounding_minor"], day["card_top_ups_minor"]) == (True, 2, 2000)
-        as_released = ledger_report(tmp_path / "ledger", released)
-        assert (as_released["accounts"]["venue_sales"], as_released["balanced"]) == (-650, True)
-        assert as_released["accounts"]["card_liability"] == -1350
-        assert not as_released["set_aside"]
+
+    # The first release reads its tables in separate transactions, and crashes if a new log arrives in between.
+    as_released = ledger_report(tmp_path / "ledger", released)
+    assert (as_released["accounts"]["venue_sales"], as_released["balanced"]) == (-650, True)
+    assert as_released["accounts"]["card_liability"] == -1350
+    assert not as_released["set_aside"]
 
     ((shift,),) = (cash["shifts"] for cash in ledger_report(tmp_path / "ledger")["cash"])
     assert (shift["expected_minor"], shift["ties_out"]) == (10_300, True), "an upgrade reads the stored supplements"
