@@ -81,7 +81,8 @@ def devices(visit: Visit) -> Page:
 def _problems_of_selection(visit: Visit, report: NightReport) -> list[ProblemRow]:
     """Return the Overview's advice for the zone or the device that its button leads to."""
     subjects = {visit.query.get("zone"), visit.query.get("search")} - {None, ""}
-    if not (subjects and visit.user.may("GET", "/")):
+    # As on Overview, a viewer gets no problems, because they can have wristband numbers.
+    if not (subjects and visit.user.may("GET", "/wristbands")):
         return []
     rows = ProblemRows(report, zone_rows(report), visit.user).arrange(report.problems)
     return [one for row in rows for one in (row, *row.folded) if one.problem.subject in subjects]

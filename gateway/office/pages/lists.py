@@ -143,9 +143,8 @@ def _publish_prices(form: Submission, source: ListSource, edit_warnings: Sequenc
 def _describe_missing_vat(preview: PricePreview) -> str:
     """Name each product only once, when it is published without VAT: some events state none."""
     known = {product.name for product in preview.before.products if product.rate is None} if preview.before else set()
-    if not (
-        names := list(dict.fromkeys(row.name for row in preview.rows if row.rate is None and row.name not in known))
-    ):
+    names = list(dict.fromkeys(row.name for row in preview.rows if row.rate is None and row.name not in known))
+    if not names:
         return ""
     return f"No VAT rate for {format_list(names, _CHANGES_NAMED_MAX)}, so receipts and reports will show no VAT."
 

@@ -96,8 +96,8 @@ def _describe_sales(replica: Replica) -> dict[str, object]:
 
 def _describe_problems(visit: Visit, report: NightReport, *, has_sold: bool) -> dict[str, object]:
     keys = warning_keys(report)
-    acknowledged = [problem for problem, key in keys.items() if key in visit.office.acknowledged.keys]
-    pending = [one for one in dashboard.pending_problems(report) if keys.get(one) not in visit.office.acknowledged.keys]
+    acknowledged = {problem: key for problem, key in keys.items() if key in visit.office.acknowledged.keys}
+    pending = [problem for problem in dashboard.pending_problems(report) if problem not in acknowledged]
     first_backup = "This event has no backup yet" if has_sold and awaits_first_backup(visit.venue) else None
     if reason := visit.office.overdue_backup or first_backup:
         remedy = BackUp().offer("Download one, and copy it to another disk.")
