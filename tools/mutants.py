@@ -153,7 +153,7 @@ def snapshot_tree() -> Iterator[Path]:
         snapshot = Path(directory)
         shutil.copy2(TREE / "pyproject.toml", snapshot)
         shutil.copytree(TREE / "tests", snapshot / "tests", ignore=shutil.ignore_patterns("__pycache__", "corpus"))
-        for name in (*SOURCES, "experiments/016_reckoning"):
+        for name in SOURCES:
             shutil.copytree(TREE / name, snapshot / name)
             compileall.compile_dir(snapshot / name, quiet=1)
         yield snapshot

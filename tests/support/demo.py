@@ -12,7 +12,7 @@ from tempfile import TemporaryFile
 from tests.support.deadline import DEADLINE_S
 from tests.support.processes.programs import eventually
 
-CHECKER = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
+CHECKER = Path(__file__).parents[2] / "tools/audit/double_spend/run.py"
 
 
 def check_case(*arguments: str | Path) -> subprocess.CompletedProcess[str]:

@@ -33,7 +33,9 @@ def test_table_is_what_its_command_prints(document: str, command: str, below: st
 
 
 PAGES: Final = sorted(
-    page for pattern in ("*.md", "docs/**/*.md", "experiments/**/*.md", "tests/*.md") for page in TREE.glob(pattern)
+    page
+    for pattern in ("*.md", "docs/**/*.md", "experiments/**/*.md", "tests/*.md", "tools/audit/*.md")
+    for page in TREE.glob(pattern)
 )
 SOURCES: Final = [path for package in ("mesh", "reader", "gateway") for path in (TREE / package).rglob("*.py")]
 

@@ -239,9 +239,12 @@ ROWS: Final = (
     Row(
         ("tests", "tools"),
         never=("experiments",),
-        # Two are programs for strangers, and tests run them by their paths: 000 checks a case, and 016 is the oracle of
-        # tests/property/test_reckoning.py.
         reason="an experiment answers its question once; nothing stands on it",
+    ),
+    Row(
+        ("tools.audit",),
+        never=(*PRODUCT, "tests"),
+        reason="an independent audit shares no code with what it checks",
     ),
     Row(
         PURE,
@@ -363,15 +366,15 @@ def test_source_has_no_import_cycle_and_uses_no_alias():
     assert [(module, name) for module, name in imports if current_path(name) != name] == []
 
 
-def test_experiments_have_no_import_cycle():
-    """An experiment is a script, so it imports the files beside it by their bare names."""
+def test_scripts_have_no_import_cycle():
+    """Experiments and the auditors' programs import the files beside them by their bare names."""
     imports = [
         (module, f"{module.rpartition('.')[0]}.{name}" if path.with_name(f"{name}.py").exists() else name)
         for module, path in SOURCES.items()
-        if covered(("experiments",), module)
+        if covered(("experiments", "tools.audit"), module)
         for _, name in imported_by(module, ast.parse(path.read_bytes()), is_package=False, known=frozenset(SOURCES))
     ]
-    assert ("experiments.016_reckoning.run", "experiments.016_reckoning.history_audit") in imports
+    assert ("tools.audit.accounts.run", "tools.audit.accounts.history_audit") in imports
     assert find_cycle(imports) is None
 
 
@@ -460,6 +463,7 @@ def test_every_package_is_looked_at() -> None:
         ("reader.program.app", "from mesh.testing import world"),
         ("gateway.forwarding.settlement", "from experiments import ceiling"),
         ("tests.unit.reader.test_card", "import experiments"),
+        ("tools.audit.accounts.run", "from mesh.core import entry"),
         ("mesh.core.entry", "from datetime import datetime\nstamp = datetime.now()"),
         ("mesh.core.entry", "from nacl.signing import SigningKey\nkey = SigningKey.generate()"),
         ("mesh.core.entry", "from nacl import utils"),

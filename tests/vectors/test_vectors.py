@@ -65,7 +65,7 @@ FILES: Final = (
     "ack_batch.json",
     "parcel.json",
 )
-CHECKER: Final = Path(__file__).parents[2] / "experiments" / "000_check_a_case" / "run.py"
+CHECKER: Final = Path(__file__).parents[2] / "tools/audit/double_spend/run.py"
 VECTORS: Final[dict[str, Any]] = {
     name: json.loads((DIRECTORY / name).read_text(encoding="utf-8")) for name in FILES if (DIRECTORY / name).exists()
 }

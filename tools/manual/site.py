@@ -14,7 +14,7 @@ from tools.environment import LIBRARIES_LOCK, TREE, digest, is_current, lock_fil
 from tools.version import SERIES
 from tools.wheels import BuildFailed
 
-SOURCES: Final = ("*.md", "docs/**/*.*", "experiments/**/README.md", "experiments/*/*.json")
+SOURCES: Final = ("*.md", "docs/**/*.*", "experiments/**/README.md", "experiments/*/*.json", "tools/audit/*.md")
 """The pages, and the files that they link to. Their paths are kept, so the same links work in the repository."""
 _CONFIGURATION: Final = Path(__file__).parent
 

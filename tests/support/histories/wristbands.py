@@ -4,7 +4,7 @@ A history has issues, sales, clones, rollbacks, repeated taps, aborts, restarts,
 logs are delivered as shuffled, partly duplicated batches, which must not affect the view's result.
 
 The model has rules version 1: the valid taps, on which all later versions build. The oracle for those versions is the
-independent audit, which `tests/property/test_reckoning.py` runs on the same histories.
+independent audit, which `tests/property/test_independent_audit.py` runs on the same histories.
 """
 
 from __future__ import annotations

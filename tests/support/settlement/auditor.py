@@ -28,13 +28,13 @@ from mesh.payments.views.wristbands.account import Basis
 from tests.support.factory import LogWriter
 from tests.support.paths import TREE
 
-PROGRAM: Final = TREE / "experiments/016_reckoning/run.py"
+PROGRAM: Final = TREE / "tools/audit/accounts/run.py"
 MAC_KEY: Final = bytes(16)
 SALES: Final = {Operation.SALE, Operation.VOID, Operation.REFUND, Operation.DEPOSIT_RETURN}
 
 
 def load(path: Path) -> ModuleType:
-    spec = importlib.util.spec_from_file_location("reckoning", path)
+    spec = importlib.util.spec_from_file_location("independent_audit", path)
     assert spec is not None and spec.loader is not None
     module = importlib.util.module_from_spec(spec)
     sys.modules[spec.name] = module

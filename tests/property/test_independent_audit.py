@@ -1,6 +1,6 @@
 """An independent audit agrees with the readers and the ledger to the cent.
 
-The oracle, `experiments/016_reckoning/run.py`, was written from docs/spec/ and imports no production code.
+The oracle, `tools/audit/accounts/run.py`, was written from docs/spec/ and imports no production code.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Recompute an event's accounts from its signed logs. This independent audit imports nothing of tapmesh.
 
-    python experiments/016_reckoning/run.py venue.pem night-1.zip
-    python experiments/016_reckoning/run.py [--rules=N] venue.pem entries.hex [...]
+    python tools/audit/accounts/run.py venue.pem night-1.zip
+    python tools/audit/accounts/run.py [--rules=N] venue.pem entries.hex [...]
 
 `venue.pem` is the venue's root certificate, and `night-1.zip` an archive from `tapmesh night close`. Other files have
 one hexadecimal entry per line, as printed by `tapmesh log show --raw`. Entries may be unordered, incomplete or

@@ -1,7 +1,7 @@
 """Verify a double-spend proof independently of tapmesh, using only PyNaCl, cbor2 and cryptography.
 
-    python experiments/000_check_a_case/run.py case.cbor venue.pem
-    python experiments/000_check_a_case/run.py --flip case.cbor venue.pem
+    python tools/audit/double_spend/run.py case.cbor venue.pem
+    python tools/audit/double_spend/run.py --flip case.cbor venue.pem
 
 A valid proof prints HOLDS and exits with 0. An invalid one prints REFUSED with the reason and exits with 1. --flip
 inverts each bit of a valid proof in turn, and prints the number of rejected variants as JSON. docs/spec/evidence.md
