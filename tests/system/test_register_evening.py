@@ -238,7 +238,7 @@ class Evening:
         ]
         entries.write_text("".join(raw), encoding="ascii")
         run_ok(VENUE, "root", "--venue", self.office, "--out", self.directory / "venue.pem")
-        program = TREE / "tools/audit/accounts/run.py"
+        program = TREE / "experiments/016_reckoning/run.py"  # The released path must keep working.
         command = [sys.executable, program, self.directory / "venue.pem", entries]
         found = subprocess.run(command, check=True, capture_output=True, text=True)
         return json.loads(found.stdout)

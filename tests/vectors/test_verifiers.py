@@ -3,11 +3,14 @@
 import json
 import runpy
 import ssl
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from tests.support.demo import CHECKER, check_case_in_javascript
+from tests.support.paths import TREE
 
 VECTORS = json.loads(Path(__file__).with_name("case.json").read_text(encoding="utf-8"))
 
@@ -60,3 +63,12 @@ def test_swapped_arguments_are_an_error_and_not_a_verdict(files, require_program
     result = check_case_in_javascript(require_program("node"), root, proof)
     assert (result.returncode, result.stdout) == (2, "")
     assert f"{proof} is not a certificate" in result.stderr
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("program", ["run.py", "verify.mjs"])
+def test_released_paths_still_run_the_verifiers(files, require_program, program):
+    files[0].write_bytes(bytes.fromhex(VECTORS["valid"][0]["case"]))
+    interpreter = sys.executable if program == "run.py" else require_program("node")
+    command = [interpreter, TREE / "experiments/000_check_a_case" / program, *files]
+    assert VECTORS["card"] in subprocess.run(command, capture_output=True, text=True, check=True).stdout
