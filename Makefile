@@ -103,7 +103,7 @@ docs: environment ## Build the manual as a site with offline search, in build/ma
 reference: environment ## Generate docs/reference from the commands, settings, metrics and alert rules
 	@$(BIN)/python -m tools.manual.reference
 
-bench: environment ## Measure replication between two processes; docs/PERFORMANCE.md lists the other benchmarks
+bench: environment ## Measure replication between two processes; docs/design/performance.md lists the other benchmarks
 	@$(BIN)/tapmesh bench sync $(or $(ARGS),--entries 200000 --logs 50)
 
 pictures: environment ## Take the screenshots in docs/pictures again; needs Chromium

@@ -1,4 +1,4 @@
-"""System-wide limits and timeouts. Each name includes its unit (docs/ARCHITECTURE.md, rule 8).
+"""System-wide limits and timeouts. Each name includes its unit (docs/design/architecture.md, rule 8).
 
 Changing a value in a section marked "protocol" changes the protocol.
 """

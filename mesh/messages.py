@@ -1,8 +1,8 @@
 """Translatable messages: a gettext message id plus the values for its placeholders.
 
 Code that builds a message knows nothing about languages. The page, receipt or report that displays it calls
-:func:`render` with the venue's catalogue (docs/TRANSLATING.md). A message is also a `str` with its English text, so
-exceptions, logs and JSON output need no special handling.
+:func:`render` with the venue's catalogue (docs/administration/language.md). A message is also a `str` with its
+English text, so exceptions, logs and JSON output need no special handling.
 
 >>> message = _("Serve {items}.").format(items="2 {IPA} 5%")
 >>> message

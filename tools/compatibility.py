@@ -26,7 +26,7 @@ from mesh.cli import main as tapmesh
 from tools.environment import TREE
 
 RECORDS: Final = TREE / "tools" / "released"
-API_PAGE: Final = TREE / "docs" / "API.md"
+API_PAGE: Final = TREE / "docs/library/python-api.md"
 
 
 class Feature(NamedTuple):
@@ -98,7 +98,7 @@ def _parameters(value: Any) -> set[str] | None:
 
 
 def current_features() -> set[Feature]:
-    """Return the features of the commands, and of the modules that docs/API.md declares public."""
+    """Return the features of the commands, and of the modules that docs/library/python-api.md declares public."""
     features = set(command_features(tapmesh))
     for table in re.findall(r"\| Public modules \|\n.+\n((?:.+\n)+)", API_PAGE.read_text(encoding="utf-8")):
         for row in table.splitlines():

@@ -1,4 +1,4 @@
-"""Build the archives that install tapmesh without a network (docs/operating/install.md), and print their paths."""
+"""Build the archives that install tapmesh without a network (docs/administration/install.md), and print their paths."""
 
 from __future__ import annotations
 

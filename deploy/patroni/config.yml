@@ -1,4 +1,4 @@
-# /etc/patroni/config.yml, identical on the three database nodes (docs/operating/postgresql.md).
+# /etc/patroni/config.yml, identical on the three database nodes (docs/administration/postgresql.md).
 # Each node's name, address and passwords are in /etc/patroni_env.conf.
 
 scope: tapmesh

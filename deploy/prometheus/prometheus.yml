@@ -1,5 +1,5 @@
 # Scrapes tapmesh programs and evaluates their alert rules: prometheus --config.file=prometheus.yml
-# See docs/operating/monitoring.md.
+# See docs/administration/monitoring.md.
 global:
   scrape_interval: 10s
   scrape_timeout: 5s

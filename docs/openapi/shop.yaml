@@ -4,7 +4,7 @@ info:
   version: "1"
   license: {name: Apache 2.0, identifier: Apache-2.0}
   description: |
-    An online shop reserves products from a bar's stock. SHOP.md explains the set-up.
+    An online shop reserves products from a bar's stock. docs/administration/shop-api.md explains the set-up.
 
     Requests are idempotent, and each response is sent after the commit. Retry after a timeout or a closed connection,
     as during a failover. Later versions may add properties to responses.

@@ -5,7 +5,7 @@ info:
   license: {name: Apache 2.0, identifier: Apache-2.0}
   description: |
     The requests that a device sends to an upstream of the form `json+https://HOST/PATH`. Both kinds go to that one URL.
-    BACKENDS.md explains the set-up and the sums, and has an example receiver.
+    docs/administration/backends.md explains the set-up and the sums, and has an example receiver.
 
     Later versions may add properties, and values to any `x-extensible-enum`: ignore those that you do not know.
     `version` changes only when an existing meaning changes.

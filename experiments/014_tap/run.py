@@ -53,7 +53,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--taps", type=int, default=3000, help="for each run")
     parser.add_argument("--result", type=Path, default=HERE / "result.json")
-    parser.add_argument("--table", action="store_true", help="format the saved results for docs/PERFORMANCE.md")
+    parser.add_argument("--table", action="store_true", help="format the saved results for docs/design/performance.md")
     arguments = parser.parse_args()
     if arguments.table:
         files = arguments.result, HERE.with_name("015_screen") / "result.json"

@@ -159,5 +159,8 @@ def _explain_unauthorised(response: Response, auth: WebhookAuth) -> str:
     if auth.user is not None or auth.token_file or auth.headers_file:
         return f"it rejected the credentials or the signature. Check the credentials, and that it has {secret}"
     if response.headers.get("www-authenticate", "").lower().startswith(("basic", "bearer")):
-        return "it requires credentials. Add USER:PASSWORD@ or #token_file=PATH to the address (docs/BACKENDS.md)"
+        return (
+            "it requires credentials. Add USER:PASSWORD@ or #token_file=PATH to the address "
+            "(docs/administration/backends.md)"
+        )
     return f"it rejected the signature. Configure it with {secret}"

@@ -44,7 +44,7 @@ _JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON instead
 
 @click.group()
 def fiscal() -> None:
-    """Declare sales to France's fiscal API. Untested against the real service: see docs/FISCAL.md."""
+    """Declare sales to France's fiscal API. Untested against the real service: see docs/administration/fiscal.md."""
 
 
 fiscal.add_command(setup)

@@ -1,1 +1,1 @@
-"""The public page on which guests see their balance and claim it (docs/operating/guest-page.md)."""
+"""The public page on which guests see their balance and claim it (docs/guide/paying-guests.md)."""

@@ -1,4 +1,4 @@
-"""Which pages are translated, and what their templates translate with (docs/TRANSLATING.md)."""
+"""Which pages are translated, and what their templates translate with (docs/administration/language.md)."""
 
 from __future__ import annotations
 

@@ -18,34 +18,35 @@ PREFIX: Final = "/help/"
 DIRECTORIES: Final = (Path(sys.prefix) / "share/tapmesh/manual", Path(__file__).parents[2] / "build/manual")
 """Where the archive's installer puts the site, and where `make docs` and `make office` do."""
 TOPICS: Final = {
-    "/": "dashboard",
-    "/adjustments": "adjustments",
-    "/backup": "recovery",
-    "/cases": "cases",
-    "/changes": "team",
-    "/closing": "closing",
-    "/create": "event",
-    "/devices": "enrolment",
-    "/devices/bars": "bars",
-    "/devices/codes": "printed-codes",
-    "/devices/remove": "revoke",
-    "/devices/show": "broken-reader",
-    "/lists": "prices",
-    "/lists/person": "permissions",
-    "/lists/vouchers": "vouchers",
-    "/overview": "dashboard",
-    "/payouts": "payouts",
-    "/rehearsal": "event",
-    "/sales": "reports",
-    "/sales/giveaways": "permissions",
-    "/settings": "limits",
-    "/summary": "journal",
-    "/team": "team",
-    "/tickets": "tickets",
-    "/traders": "traders",
-    "/wristbands": "guests",
+    "/": "run-the-night#see-how-much-you-have-sold",
+    "/adjustments": "closing#make-an-adjustment",
+    "/backup": "lost-devices#back-up-the-event",
+    "/cases": "help-desk#resolve-a-double-spend",
+    "/changes": "set-up#share-the-office-with-your-team",
+    "/closing": "closing#follow-the-steps-under-closing",
+    "/create": "set-up#create-the-event",
+    "/devices": "set-up#add-devices",
+    "/devices/bars": "set-up#group-registers-into-bars",
+    "/devices/codes": "hardware#import-the-printed-codes",
+    "/devices/remove": "lost-devices#revoke-a-stolen-device",
+    "/devices/show": "lost-devices#replace-a-dead-reader",
+    "/lists": "prices-and-staff#set-prices",
+    "/lists/person": "prices-and-staff#add-cashiers-and-supervisors",
+    "/lists/vouchers": "prices-and-staff#print-vouchers",
+    "/overview": "run-the-night#see-how-much-you-have-sold",
+    "/payouts": "paying-guests#collect-claims",
+    "/rehearsal": "set-up#rehearse-and-train-your-staff",
+    "/sales": "accounts#read-the-sales-reports",
+    "/sales/giveaways": "prices-and-staff#limit-what-a-cashier-can-give-away",
+    "/settings": "set-up#check-the-settings",
+    "/summary": "accounts#read-the-summary",
+    "/team": "set-up#share-the-office-with-your-team",
+    "/tickets": "prices-and-staff#sell-credit-with-the-ticket",
+    "/traders": "accounts#work-out-what-a-trader-is-due",
+    "/wristbands": "help-desk#find-a-wristband",
 }
-"""Pages in docs/operating, by route. Any other route has its parent's."""
+"""Chapters of docs/guide and their sections, by route. Any other route has its parent's."""
+DEFAULT_TOPIC: Final = "set-up#open-the-office"
 # The site shares the office's origin, so it runs no inline script and makes no request from a script.
 _HEADERS: Final = {
     **PAGE_HEADERS,
@@ -75,9 +76,10 @@ class Manual:
 
     def link(self, route: str) -> str | None:
         """Return the address of the help for one of the office's routes, or None if there is no site."""
-        topic = TOPICS.get(route) or TOPICS.get(route.rpartition("/")[0], "office")
-        address = f"{PREFIX}docs/operating/{topic}.html"
-        return address if self._find(address) else None
+        topic = TOPICS.get(route) or TOPICS.get(route.rpartition("/")[0], DEFAULT_TOPIC)
+        chapter, section = topic.split("#")
+        address = f"{PREFIX}docs/guide/{chapter}.html"
+        return f"{address}#{section}" if self._find(address) else None
 
     def response(self, path: str) -> Response | None:
         """Return one of the site's files, or None if it has no such file. The sheets for bar staff need no site."""

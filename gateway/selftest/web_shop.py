@@ -1,4 +1,4 @@
-"""A minimal client of the online shop API (docs/SHOP.md), for the last-unit test."""
+"""A minimal client of the online shop API (docs/administration/shop-api.md), for the last-unit test."""
 
 from __future__ import annotations
 

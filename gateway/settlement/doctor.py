@@ -40,7 +40,7 @@ def _check_store(device: ExaminedDevice, identity: Identity) -> list[Diagnosis]:
         return [Diagnosis(_NAME, Severity.BAD, f"{found}; a power cut can corrupt that server", "set fsync = on")]
     if not rehearsal.waits_for_replica:
         found += "; no synchronous replica is configured, so a failover or a lost disk loses the newest commits"
-        return [Diagnosis(_NAME, Severity.REMARK, found, "see docs/operating/postgresql.md")]
+        return [Diagnosis(_NAME, Severity.REMARK, found, "see docs/administration/postgresql.md")]
     return [Diagnosis(_NAME, Severity.GOOD, f"{found}, with synchronous replication")]
 
 

@@ -85,7 +85,7 @@ BACKEND_ONLY_PROBLEM: Final = (
 )
 BACKEND_ONLY_REMEDY: Final = (
     "before opening, enrol a device with the roles gateway and settlement, which runs the ledger itself, or start "
-    "'tapmesh settlement run' and add its address as an upstream (docs/BACKENDS.md)"
+    "'tapmesh settlement run' and add its address as an upstream (docs/administration/backends.md)"
 )
 
 

@@ -2,7 +2,8 @@
 // Renders the courier page from the state in phone_storage.js, phone_errands.js and phone.js.
 // Each application has its own phone_status.js, which decides what the page says and which chunks are vital.
 
-// Translates a message with the catalogue that the device puts in the page. Babel extracts the calls (docs/TRANSLATING.md).
+// Translates a message with the catalogue that the device puts in the page.
+// Babel extracts the calls (docs/administration/language.md).
 function _(id, values = {}) {
   return (TRANSLATIONS.get(id) ?? id).replace(/\{\{|\}\}|\{(\w+)\}/g, (token, name) => name ? values[name] : token[0]);
 }

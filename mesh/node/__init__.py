@@ -1,4 +1,4 @@
-"""Replicated maps, documents and signed logs for any application. docs/LIBRARY.md is the manual.
+"""Replicated maps, documents and signed logs for any application. docs/library/overview.md is the manual.
 
 An :class:`Authority` enrols members. Each member opens a :class:`Node`, appends entries, and reads everybody's entries
 as events. Nodes that have exchanged their logs agree on which entries are *trusted*:

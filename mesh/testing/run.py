@@ -61,7 +61,7 @@ class SimulationResult:
     initial_rules: int = RULES_LATEST
     """The version at the start, which is lower if a manager raised it."""
     updates: dict[str, int] = field(default_factory=dict)
-    """Counts about standing updates (docs/CHECKS.md, "updates-agree")."""
+    """Counts about standing updates (docs/design/checks.md, "updates-agree")."""
 
     @property
     def holds(self) -> bool:

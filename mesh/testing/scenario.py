@@ -20,7 +20,7 @@
     zone_down = 1
 
 Dataclass fields are the TOML keys; only `name` and `zones` are required. A pair is a (minimum, maximum) range to draw
-from. docs/SIMULATOR.md describes every key, fault, action and adversary.
+from. docs/design/simulator.md describes every key, fault, action and adversary.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The gettext catalogues that ship with tapmesh, and the parser for PO files (docs/TRANSLATING.md).
+"""The gettext catalogues that ship with tapmesh, and the parser for PO files (docs/administration/language.md).
 
 A catalogue maps message ids to translated templates. Babel is imported only when a file is read, which keeps an English
 start-up fast.

@@ -1,4 +1,4 @@
-"""The HTTP server of the metrics port: `/healthz`, `/readyz` and `/metrics` (docs/operating/monitoring.md)."""
+"""The HTTP server of the metrics port: `/healthz`, `/readyz` and `/metrics` (docs/administration/monitoring.md)."""
 
 from __future__ import annotations
 

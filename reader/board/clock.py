@@ -1,4 +1,4 @@
-"""A board's clock: the service that sets it, and the office's time and time zone (docs/operating/time.md)."""
+"""A board's clock: the service that sets it, and the office's time and time zone (docs/administration/network.md)."""
 
 from __future__ import annotations
 

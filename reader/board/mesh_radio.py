@@ -88,7 +88,7 @@ def plan_mesh_radio(
     if not _has_mesh_mode(machine, radio):
         raise BoardError(
             f"the driver of {radio} has no 802.11s mode. A Raspberry Pi's own radio lacks it: plug in one of the USB "
-            "adapters that docs/operating/radios.md lists. Nothing was changed"
+            "adapters that docs/administration/network.md lists. Nothing was changed"
         )
     if password is None:
         raise BoardError("the mesh needs --mesh-password, the same on every board. Nothing was changed")

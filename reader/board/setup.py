@@ -269,7 +269,7 @@ class _Setup:
         if isinstance(stored, StoreSummary) and stored.config is not None and stored.config.fiscal is not None:
             self._problems.append(
                 f"this event must declare its sales. Run 'tapmesh fiscal setup' as the user tapmesh with --dir "
-                f"{directory} (see FISCAL.md), then '{_REPEAT}' again"
+                f"{directory} (see docs/administration/fiscal.md), then '{_REPEAT}' again"
             )
 
     def _start_kiosk(self, roles: frozenset[Role]) -> None:

@@ -44,7 +44,7 @@ _SYNC: Final = (
     "Keep this board running on a network with a gateway and the ledger, or send a courier there and back, until the "
     "acknowledgements arrive"
 )
-_RECOVER: Final = "Start the register on a network with its peers, and see recovery.md in the manual"
+_RECOVER: Final = "Start the register on a network with its peers, and see docs/guide/lost-devices.md"
 _REVOKED: Final = f"it cannot sync: {LOAD_REVOKED}. Then add --force"
 
 
@@ -80,7 +80,7 @@ def examine(directory: Path, *, with_ledger: bool) -> Findings:
             findings.obstacles += _unfinished_at_ledger(directory)
             findings.obstacles += [] if with_ledger else [_ledger_obstacle(directory)]
     except (TapmeshError, OSError) as error:
-        remedy = f"Run 'sudo -u tapmesh tapmesh doctor --dir {directory}', and see recovery.md in the manual"
+        remedy = f"Run 'sudo -u tapmesh tapmesh doctor --dir {directory}', and see docs/guide/lost-devices.md"
         findings.obstacles.append(Obstacle(f"Its data cannot be read, and may hold unsettled sales: {error}", remedy))
     return findings
 
@@ -176,7 +176,7 @@ def _open_business(directory: Path) -> Iterator[Obstacle]:
     path = directory / OWN_FILE
     if not path.exists():
         if path.with_name(OWN_FILE + MARKER_SUFFIX).exists():
-            yield Obstacle(f"{OWN_FILE}, which had its sales, is missing", "Restore it: see recovery.md in the manual")
+            yield Obstacle(f"{OWN_FILE}, which had its sales, is missing", "Restore it: see docs/guide/lost-devices.md")
         return
     with closing(BatchStore(path, Durability.PROCESS, read_only=True)) as store:
         rows = list(store.intents())

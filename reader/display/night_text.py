@@ -1,4 +1,4 @@
-"""What a reader's screens say about its night (docs/operating/closing.md)."""
+"""What a reader's screens say about its night (docs/guide/closing.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Selection of the translation for pages, receipts and reports (docs/TRANSLATING.md).
+"""Selection of the translation for pages, receipts and reports (docs/administration/language.md).
 
 A translation is a shipped language, a gettext `.po` file, or a TOML file in the format of
 :mod:`reader.display.legacy_toml`. All become a mapping from message id to template.

@@ -1,4 +1,4 @@
-// The page's own messages. Babel extracts the _() calls (docs/TRANSLATING.md).
+// The page's own messages. Babel extracts the _() calls (docs/administration/language.md).
 import { TRANSLATIONS } from "./catalogue.js";
 import { localise } from "./money.js";
 

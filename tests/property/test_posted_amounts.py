@@ -31,7 +31,7 @@ AT_ONCE = 1000
 
 
 class Receiver:
-    """A backend that sums the highest revision of each tap, as docs/BACKENDS.md specifies."""
+    """A backend that sums the highest revision of each tap, as docs/administration/backends.md specifies."""
 
     def __init__(self) -> None:
         self.taps: dict[str, BackendEvent] = {}

@@ -30,8 +30,8 @@ from mesh.testing.scenario import (
 )
 
 TREE: Final = Path(__file__).resolve().parents[2]
-PAGE: Final = (TREE / "docs" / "SIMULATOR.md").read_text(encoding="utf-8")
-CHECKS_PAGE: Final = (TREE / "docs" / "CHECKS.md").read_text(encoding="utf-8")
+PAGE: Final = (TREE / "docs/design/simulator.md").read_text(encoding="utf-8")
+CHECKS_PAGE: Final = (TREE / "docs/design/checks.md").read_text(encoding="utf-8")
 CHECK_SECTIONS: Final = dict(section.split("\n", 1) for section in CHECKS_PAGE.split("\n## ")[1:])
 NAMES: Final = list(list_packaged())
 SMALL: Final = """
@@ -149,7 +149,7 @@ def test_every_fault_and_adversary_has_a_line_on_the_page(kind: Fault | Adversar
 
 @pytest.mark.parametrize("check", Invariant, ids=lambda check: check.value)
 def test_every_invariant_is_documented(check: Invariant) -> None:
-    assert f"(CHECKS.md#{check.value})" in PAGE
+    assert f"(checks.md#{check.value})" in PAGE
     for part in ("**Rule.**", "**Why.**", "**Method.**", "**Excluded.**"):
         assert part in CHECK_SECTIONS[check.value]
 

@@ -9,7 +9,7 @@ from tests.support.paths import TREE
 def read_section(page, heading):
     """Return the text from a heading to the next one, of any level."""
     text = (TREE / "docs" / page).read_text("utf-8")
-    return text.split(f"## {heading}\n")[1].split("\n#")[0]
+    return text.split(f"# {heading}\n")[1].split("\n#")[0]
 
 
 def table_rows(page, heading):

@@ -1,4 +1,4 @@
-"""Plays the example of docs/LIBRARY.md, with kills and lost responses."""
+"""Plays the example of docs/library/overview.md, with kills and lost responses."""
 
 import json
 import sqlite3

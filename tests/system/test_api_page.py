@@ -1,4 +1,4 @@
-"""The examples of docs/spec/released-modules.md and docs/SHOP.md work as printed, and so do those of releases."""
+"""The manual's examples of the released modules and the shop API work as printed, and so do those of releases."""
 
 from __future__ import annotations
 
@@ -58,7 +58,8 @@ def test_released_readme_example_replicates(tmp_path, library_release, start):
 
 @pytest.mark.full
 def test_released_noticeboard_shares_a_notice_and_archives_it(tmp_path, library_release, start):
-    save_programs("docs/LIBRARY.md", tmp_path, library_release)
+    has_old_layout = (library_release / "docs/LIBRARY.md").exists()
+    save_programs("docs/LIBRARY.md" if has_old_layout else "docs/library/overview.md", tmp_path, library_release)
     (port,) = free_tcp_ports(1)
     start("server.py", port)
     assert start("enrol.py").process.wait() == 0
@@ -97,7 +98,9 @@ async def test_released_automerge_recipe_loads_what_it_edited(tmp_path, library_
 def test_shop_is_answered_as_the_page_says(tmp_path: Path, require_program: Callable[[str], str]) -> None:
     require_program("curl")
     blocks: list[tuple[str, str]] = re.findall(
-        r"^```(sh|json) shop\n(.*?)^```", (DOCS / "SHOP.md").read_text("utf-8"), re.DOTALL | re.MULTILINE
+        r"^```(sh|json) shop\n(.*?)^```",
+        (DOCS / "administration/shop-api.md").read_text("utf-8"),
+        re.DOTALL | re.MULTILINE,
     )
     event = Event(tmp_path, "bar,product,number\nBar A,Beer 50 cl,24\n")
     event.deliver()

@@ -1,4 +1,4 @@
-"""Sales delivered by real gateways to the example receiver in docs/BACKENDS.md, and to a real PostgreSQL server."""
+"""Sales delivered by real gateways to the manual's example receiver, and to a real PostgreSQL server."""
 
 import json
 import re

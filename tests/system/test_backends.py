@@ -1,4 +1,4 @@
-"""End-to-end webhook delivery from gateways and readers to the example receiver in docs/BACKENDS.md."""
+"""End-to-end webhook delivery from gateways and readers to the example receiver in docs/administration/backends.md."""
 
 from __future__ import annotations
 

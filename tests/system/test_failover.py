@@ -1,6 +1,7 @@
 """Three venues forward under load, through HAProxy to PostgreSQL, while services and the database primary fail.
 
-Every program is real and runs the files in deploy/. `pytest -s` prints the recovery times of docs/PERFORMANCE.md.
+Every program is real and runs the files in deploy/.
+`pytest -s` prints the recovery times of docs/design/performance.md.
 """
 
 import json

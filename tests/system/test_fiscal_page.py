@@ -1,4 +1,4 @@
-"""The commands in docs/FISCAL.md, run against the mock API, and validation of French price lists."""
+"""The commands in docs/administration/fiscal.md, run against the mock API, and validation of French price lists."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.processes.deployment import create_office
 from tests.support.processes.launchers import install_command
 from tests.support.processes.programs import run, unwrap
 
-PAGE: Final = TREE / "docs" / "FISCAL.md"
+PAGE: Final = TREE / "docs/administration/fiscal.md"
 _FENCE: Final = re.compile(r"^```sh ?(?P<how>\w*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 
 

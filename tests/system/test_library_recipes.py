@@ -1,4 +1,4 @@
-"""The recipes of docs/LIBRARY.md work as printed: a FastAPI application, and a table that follows its map."""
+"""The recipes of docs/library/overview.md work as printed: a FastAPI application, and a table that follows its map."""
 
 import json
 import os
@@ -27,7 +27,7 @@ def read_table(directory):
 
 
 def test_concurrent_requests_take_the_whole_stock_and_the_table_follows(tmp_path):
-    save_programs("docs/LIBRARY.md", tmp_path)
+    save_programs("docs/library/overview.md", tmp_path)
     Mesh(tmp_path, ["depot", "office"])
     http_port, mesh_port = free_tcp_ports(2)
     all_connected = Barrier(STOCK, timeout=DEADLINE_S)
@@ -64,7 +64,7 @@ def test_concurrent_requests_take_the_whole_stock_and_the_table_follows(tmp_path
 
 
 def test_noticeboard_warns_of_a_folder_that_has_nothing_of_its_mesh(tmp_path):
-    save_programs("docs/LIBRARY.md", tmp_path)
+    save_programs("docs/library/overview.md", tmp_path)
     Mesh(tmp_path, ["hut"])
     with run_script(tmp_path, "board.py", "hut", "--folder", "stick") as board:
         board.expect("stick had nothing of this mesh. Is the right stick mounted?")

@@ -11,6 +11,7 @@ from mesh.office.settings import new_event_fields
 from mesh.office.venue import create_venue
 from tests.support.browser.chromium import Chromium
 from tests.support.office import running_office
+from tests.support.releases import PREVIOUS_RELEASE, unpack
 from tools.manual.site import build_site
 from tools.wheels import BuildFailed
 
@@ -33,7 +34,7 @@ def search(page, words):
     page.until("document.readyState === 'complete' && document.querySelector('input[name=q]')")
     page.run(f"((box) => {{ box.value = {words!r}; box.form.submit(); }})(document.querySelector('input[name=q]'))")
     page.until("document.querySelector('.search-summary')?.textContent.includes('finished')")
-    return page.run("[...document.querySelectorAll('ul.search a')].map((link) => link.pathname)")
+    return page.run("[...document.querySelectorAll('ul.search a')].map((link) => link.pathname + link.hash)")
 
 
 def test_every_link_and_file_is_in_the_site(site):
@@ -49,9 +50,15 @@ def test_every_link_and_file_is_in_the_site(site):
     assert len(pages) > 100 and broken == set()
 
 
+def test_every_page_of_the_previous_release_still_has_an_address(site, tmp_path):
+    released = unpack(PREVIOUS_RELEASE, tmp_path / "release")
+    pages = [page.relative_to(released) for page in (released / "docs").rglob("*.md")]
+    assert pages and [page for page in pages if not (site / page).with_suffix(".html").is_file()] == []
+
+
 def test_search_works_from_a_disk_and_leaves_out_the_internals(site, browser):
     found = search(browser.open((site / "index.html").as_uri()), "lost wristband")
-    assert found[0].endswith("/operating/lost-wristband.html")
+    assert found[0].endswith("/guide/help-desk.html#replace-a-lost-wristband")
     assert [path for path in found if "/adr/" in path or "/spec/" in path] == []
 
 
@@ -63,7 +70,9 @@ def test_office_shows_its_help_with_pictures_and_search(site, browser, tmp_path,
         page.until("document.querySelector('h1')?.textContent.startsWith('Close the night')")
         page.until("document.querySelector('article img').naturalWidth")
         assert page.run("document.body.dataset.theme") == "auto"  # The office allows no inline script.
-        assert search(page, "dead reader")[0] == "/help/docs/operating/broken-reader.html"
+        assert search(page, "dead reader")[0] == "/help/docs/guide/lost-devices.html#replace-a-dead-reader"
+        bookmarked = browser.open(f"{office.origin}/help/docs/operating/vouchers.html")
+        bookmarked.until("document.querySelector(':target > h3')?.textContent.startsWith('Print vouchers')")
 
 
 @pytest.mark.parametrize("link", ["absent.md", "page.md#absent", "absent.html"])

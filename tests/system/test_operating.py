@@ -1,4 +1,4 @@
-"""Run the labelled code blocks of docs/operating as one event, with one network namespace per machine.
+"""Run the labelled code blocks of the manual as one event, with one network namespace per machine.
 
 A block's info string gives its type: `sh MACHINE` runs to completion, `sh MACHINE running` keeps running, and
 `typed MACHINE` is input for that program. The test supplies join codes, an emulated wristband and temporary
@@ -8,6 +8,7 @@ directories. Its machines join by hand; test_quick_start.py covers `board setup`
 from __future__ import annotations
 
 import shutil
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -17,12 +18,42 @@ import pytest
 
 from tests.support.network.lan import may_make_namespaces
 from tests.support.processes.launchers import install_command
-from tests.support.processes.manual import ADDRESSES, DOCS, POSTGRESQL_PAGE, Machines, blocks, read_pages
+from tests.support.processes.manual import ADDRESSES, DOCS, POSTGRESQL_PAGE, Machines, blocks, read_sections
 from tests.support.wording import NightVerdict
 
-PREPARE = "event limits prices permissions stock vouchers enrolment".split()
-FIRST_NIGHT = "boards office top-ups selling monitoring".split()
-AFTERWARDS = "revoke closing reports journal audit".split()
+
+def read_blocks(page, *headings):
+    return blocks(read_sections(page, *headings))
+
+
+PREPARE = [
+    *read_blocks("guide/set-up.md", "Create the event by command"),
+    *read_blocks("guide/without-a-network.md", "Change the limits by command"),
+    *read_blocks("guide/prices-and-staff.md", "Publish prices by command", "Publish the staff list by command"),
+    *read_blocks("guide/prices-and-staff.md", "Record a delivery by command", "Create vouchers by command"),
+    *read_blocks("guide/set-up.md", "Add devices by command"),
+]
+BY_HAND = [
+    *read_blocks("administration/install.md", "Set up a machine by hand", "Change a device's settings"),
+    *read_blocks("administration/install.md", "Update an isolated bar from a file"),
+]
+FIRST_NIGHT = [
+    *read_blocks("guide/set-up.md", "Run commands on a board", "Publish changes by command"),
+    *read_blocks("guide/run-the-night.md", "Type a top-up", "Type a sale"),
+    *read_blocks("administration/monitoring.md", "Monitor devices"),
+]
+RESTORE = read_blocks(
+    "guide/lost-devices.md", "Restore only the office by command", "Back up and restore the ledger by command"
+)
+REPLACE = read_blocks("guide/lost-devices.md", "Replace a reader by command")
+AFTERWARDS = [
+    *read_blocks("guide/lost-devices.md", "Revoke a device by command"),
+    *read_blocks("guide/closing.md", "Close and archive a night by command"),
+    *read_blocks("guide/accounts.md", "Print the reports by command", "Export the journal by command"),
+    *read_blocks("guide/accounts.md", "Verify an archive and the ledger"),
+]
+RUN_ELSEWHERE = {POSTGRESQL_PAGE, *(DOCS / f"administration/{name}.md" for name in ("backends", "fiscal", "shop-api"))}
+"""Each of these pages has a test of its own."""
 
 
 @contextmanager
@@ -37,14 +68,14 @@ def place(ip: str, directory: Path) -> Iterator[Machines]:
         made.remove()
 
 
-def follow(machines, *pages):
-    for block in blocks(read_pages(*pages)):
+def follow(machines, steps):
+    for block in steps:
         machines.execute(block)
 
 
 def set_up(machines, *names):
-    """Follow by-hand.md, with only these devices."""
-    for block in blocks(read_pages("by-hand")):
+    """Set up only these devices by hand."""
+    for block in BY_HAND:
         machines.execute(replace(block, machines=tuple(one for one in block.machines if one in {"office", *names})))
         if "tapmesh join" in block.text:
             machines.stop("office")
@@ -54,7 +85,7 @@ def replace_dead_reader(machines):
     machines.stop("bar-b")
     shutil.rmtree(machines.directory / "bar-b/var/device")
     (machines.directory / "stick/friday.starter").unlink()
-    at_office, on_spare = blocks(read_pages("broken-reader"))
+    at_office, on_spare = REPLACE
     machines.execute(at_office)
     set_up(machines, "bar-b")
     machines.execute(on_spare)
@@ -68,15 +99,15 @@ def test_manual_runs_from_setup_to_closing(
     ip = require_program("ip")
     require_system(may_make_namespaces(ip), "this user may not make network namespaces (root may)")
     with place(ip, tmp_path) as machines:
-        follow(machines, *PREPARE)
+        follow(machines, PREPARE)
         shutil.copy(tmp_path / "office/venue.pem", tmp_path / "stick")
         set_up(machines, "ledger", "bar-a", "bar-b")
-        follow(machines, *FIRST_NIGHT)
+        follow(machines, FIRST_NIGHT)
         shutil.rmtree(tmp_path / "office/event")
-        follow(machines, "recovery")
+        follow(machines, RESTORE)
         replace_dead_reader(machines)
         machines.stop("bar-b")  # It is lost. If it ran, a heartbeat could follow the cutoff and fail the audit.
-        follow(machines, *AFTERWARDS)
+        follow(machines, AFTERWARDS)
         machines.stop("bar-a", "ledger")
     printed = "\n".join(machines.printed)
     assert printed.count("\nREADY\n") == 1
@@ -90,7 +121,8 @@ def test_manual_runs_from_setup_to_closing(
 
 
 def test_manual_covers_every_machine_and_no_block_is_skipped() -> None:
-    pages = {page.stem: blocks(page.read_text("utf-8")) for page in (DOCS / "operating").iterdir()}
-    followed = {*PREPARE, *FIRST_NIGHT, *AFTERWARDS, "by-hand", "broken-reader", "recovery"}
-    assert {name for name, found in pages.items() if found} == {*followed, POSTGRESQL_PAGE.stem}
-    assert {machine for name in followed for block in pages[name] for machine in block.machines} == set(ADDRESSES)
+    pages = [*DOCS.glob("guide/*.md"), *DOCS.glob("administration/*.md")]
+    written = [block for page in pages if page not in RUN_ELSEWHERE for block in blocks(page.read_text("utf-8"))]
+    followed = [*PREPARE, *BY_HAND, *FIRST_NIGHT, *RESTORE, *REPLACE, *AFTERWARDS]
+    assert Counter(written) == Counter(followed)
+    assert {machine for block in followed for machine in block.machines} == set(ADDRESSES)

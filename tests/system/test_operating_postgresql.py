@@ -1,4 +1,4 @@
-"""Run the labelled code blocks of docs/operating/postgresql.md, on a service that has a SQLite ledger with sales."""
+"""Run the labelled code blocks of docs/administration/postgresql.md, starting from a SQLite ledger with sales."""
 
 import shutil
 from dataclasses import dataclass, field

@@ -100,7 +100,7 @@ def test_readme_example_replicates(run_from_wheel, tmp_path):
 
 
 def test_noticeboard_converges_by_folder_and_phone_and_is_archived_once(run_from_wheel, tmp_path, require_program):
-    save_programs("docs/LIBRARY.md", tmp_path)
+    save_programs("docs/library/overview.md", tmp_path)
     assert len((tmp_path / "board.py").read_text().splitlines()) < 60
     with open_phone(require_program("chromium"), tmp_path / "profile") as phone:
         play_noticeboard(run_from_wheel, phone, tmp_path)
@@ -113,7 +113,7 @@ def test_type_checker_reads_the_annotations_in_the_wheel(built, tmp_path):
     program = "import gateway, reader; from mesh.node import open_node; reveal_type(open_node)"
     mypy = (sys.executable, "-m", "mypy", "--strict", "--python-executable=venv/bin/python")
     assert 'Revealed type is "def (' in output_of(*mypy, "-c", program, cwd=tmp_path)
-    save_programs("docs/LIBRARY.md", tmp_path)
+    save_programs("docs/library/overview.md", tmp_path)
     assert "no issues found in 3" in output_of(*mypy, "enrol.py", "board.py", "server.py", cwd=tmp_path)
 
 

@@ -1,6 +1,6 @@
 """The cluster in deploy/ keeps every confirmed write through network partitions, and after they heal.
 
-Each machine is a network namespace. `pytest -s` prints how long writes paused, for docs/PERFORMANCE.md.
+Each machine is a network namespace. `pytest -s` prints how long writes paused, for docs/design/performance.md.
 """
 
 import json

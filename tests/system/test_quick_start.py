@@ -1,4 +1,4 @@
-"""Follow docs/QUICKSTART.md on three blank Debian 13 machines without internet, through two events.
+"""Follow docs/tutorials/quick-start.md on three blank Debian 13 machines without internet, through two events.
 
 The commands and the devices come from that page. The machines run NetworkManager and timesyncd, and get only the
 archive and their join codes. Each board has an emulated PN532 on a serial port, but no display or browser: the test

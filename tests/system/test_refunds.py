@@ -18,11 +18,20 @@ from tests.support.browser.office import NIGHT_REPORT
 from tests.support.office import running_office
 from tests.support.processes.commands import TAPMESH
 from tests.support.processes.deployment import HOST
-from tests.support.processes.manual import plain_commands, read_pages
+from tests.support.processes.manual import plain_commands, read_sections
 from tests.support.processes.payouts import PAYOUTS, Festival, PageVisitor, audit, execute, tap
 from tests.support.processes.programs import eventually, run_ok
 from tests.support.supplier import random_code, supplier_list
 from tests.support.wording import ClaimStatus
+
+CHAPTER = "guide/paying-guests.md"
+COMMAND_SECTIONS = (
+    "Collect claims by command",
+    "Sign and export by command",
+    "Record the bank's results by command",
+    "Load a run after a restore",
+    "Erase claims by command",
+)
 
 pytestmark = pytest.mark.full
 CLOSED, BRITISH, GERMAN = "NL91ABNA0417164300", "GB29NWBK60161331926819", "DE89370400440532013000"
@@ -132,7 +141,7 @@ class Organiser:
 
     def __init__(self, festival):
         self.festival, self.values = festival, {}
-        self.pending = plain_commands(read_pages("claims", "payouts", "payout-problems", "retention"))
+        self.pending = plain_commands(read_sections(CHAPTER, *COMMAND_SECTIONS))
 
     def type(self, *beginnings):
         """Run the next commands, which must begin like these."""
@@ -149,7 +158,7 @@ class Organiser:
 
 
 def test_commands_of_the_manual_pay_every_guest(tmp_path, stack):
-    festival, text = Festival(tmp_path, stack), read_pages("claims")
+    festival, text = Festival(tmp_path, stack), read_sections(CHAPTER, "Import claims from a spreadsheet")
     festival.till.start(festival.peer)
     guests = "3f9a-77c2", "81d0-4be7", "c2a4-09f1", "contested", "late", "later", "last"
     numbers = {name: tap(festival.till, f"topup {n + 11}.00", name) for n, name in enumerate(guests)}

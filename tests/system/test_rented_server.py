@@ -18,14 +18,19 @@ from tests.support.machines.event import Event
 from tests.support.machines.nspawn import machines, router, unavailable_reason, wait_until
 from tests.support.machines.quick_start import Organiser, commands
 from tests.support.machines.register import Register
-from tests.support.processes.manual import plain_commands, read_pages
+from tests.support.processes.manual import plain_commands, read_sections
 from tests.support.processes.payouts import execute
 from tests.support.supplier import supplier_list
 from tests.support.wording import ClaimStatus, NightVerdict
 
 DOMAIN, CODE, IBAN = "balance.example.org", "K7M2-XW4Q-9B", "DE89370400440532013000"
 DEVICE, HOME = "/var/lib/tapmesh/device", "/home/organiser"
-SET_UP, PRINTED, MOVE = (plain_commands(read_pages(name)) for name in ("guest-page", "printed-codes", "server"))
+PAGE = "administration/server.md"
+SET_UP = plain_commands(read_sections(PAGE, "Prepare the guest page in the office", "Install the guest page"))
+PRINTED = plain_commands(read_sections("guide/hardware.md", "Import printed codes by command"))
+MOVE = plain_commands(
+    read_sections(PAGE, "If the ledger runs on a machine that was set up as a server", "Publish the ledger's address")
+)
 GUEST = f"""
 import sys, urllib.error, urllib.parse, urllib.request
 form = urllib.parse.urlencode(dict(word.split("=") for word in sys.argv[1:])).encode()

@@ -1,4 +1,4 @@
-"""Run the code blocks of docs/STALL.md, and test a stall's errors and merged reports.
+"""Run the code blocks of docs/tutorials/stall.md, and test a stall's errors and merged reports.
 
 A block's info string gives its type: `sh` runs to completion, `sh running` is the register, `typed` is its input,
 `stop` is Ctrl-C, and `sh elsewhere` runs on another machine. The test supplies a free port and a directory for
@@ -31,7 +31,7 @@ from tests.support.processes.nodes import LOOPBACK, stop, until_in_sync
 from tests.support.processes.programs import Program, run, run_ok, unwrap
 from tests.support.wording import Prompt
 
-PAGE: Final = TREE / "docs" / "STALL.md"
+PAGE: Final = TREE / "docs/tutorials/stall.md"
 REPORT: Final = "mesh.commands.report:report"
 _FENCE: Final = re.compile(r"^```(?P<words>\S[^\n]*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
 _ANSWERS: Final = {"float": Prompt.OPENING_FLOAT, "order": "take the payment", "cash": "GREEN", "count": "DIFFERENCE"}

@@ -21,7 +21,7 @@ from tests.support.browser.scanner import scan
 from tests.support.office import running_office
 from tests.support.processes.commands import SETTLEMENT, TAPMESH
 from tests.support.processes.deployment import HOST, Reader, create_office, enrol, load_bootstrap_bundle, peer_option
-from tests.support.processes.manual import plain_commands, read_pages
+from tests.support.processes.manual import plain_commands, read_sections
 from tests.support.processes.panel_clock import expire_panels, hold_panels
 from tests.support.processes.payouts import Festival, execute, tap
 from tests.support.processes.programs import eventually, run, run_ok
@@ -252,7 +252,9 @@ def test_commands_of_the_manual_run(tmp_path, stack):
     office, till = open_event(tmp_path, stack, [one._replace(product="Wristband credit") for one in order("PLAIN")])
     files = {"orders.xlsx": tmp_path / "orders.csv", "refunds.csv": tmp_path / "refunds.csv"}
     till.start()
-    for line in plain_commands(read_pages("tickets")):
+    during = read_sections("guide/prices-and-staff.md", "Manage ticket credit by command")
+    afterwards = read_sections("guide/paying-guests.md", "List unused ticket credit by command")
+    for line in plain_commands(during + afterwards):
         words = [files.get(word, word) for word in shlex.split(line)[1:]]
         uses_network = words[1] in {"import", "charge", "publish"}
         run_ok(TAPMESH, *words, *(syncing(office, till) if uses_network else ("--venue", office)))

@@ -1,6 +1,6 @@
 """What a site sends over its uplink, with real processes: IP bytes in both directions, counted by nftables.
 
-The figures in docs/operating/network.md are from the properties that these tests record with `--junit-xml`.
+The figures in docs/administration/network.md are from the properties that these tests record with `--junit-xml`.
 """
 
 import json

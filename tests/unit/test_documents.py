@@ -10,26 +10,27 @@ from typing import Final
 
 import pytest
 
+from gateway.office.manual import DEFAULT_TOPIC, TOPICS
 from tools.texts import extract, staff_sheets
 
 TREE: Final = Path(__file__).resolve().parents[2]
 COMMAND: Final = re.compile(r"<!-- (experiments/\S+\.py .*) -->\n")
 PRINTED: Final = [
     (path.name, found[1], path.read_text(encoding="utf-8")[found.end() :])
-    for path in sorted((TREE / "docs").glob("*.md"))
+    for path in sorted(TREE.glob("docs/design/*.md"))
     for found in COMMAND.finditer(path.read_text(encoding="utf-8"))
 ]
 
 
 @pytest.mark.proves("S2.9")
 def test_latency_budget_is_printed_by_a_command() -> None:
-    assert "PERFORMANCE.md" in {document for document, _, _ in PRINTED}
+    assert "performance.md" in {document for document, _, _ in PRINTED}
 
 
 @pytest.mark.parametrize(("document", "command", "below"), PRINTED, ids=[document for document, _, _ in PRINTED])
 def test_table_is_what_its_command_prints(document: str, command: str, below: str) -> None:
     done = subprocess.run([sys.executable, *command.split()], cwd=TREE, capture_output=True, text=True, check=True)
-    assert below.startswith(done.stdout), f"run {command} and put what it prints into docs/{document}"
+    assert below.startswith(done.stdout), f"run {command} and put what it prints into docs/design/{document}"
 
 
 PAGES: Final = sorted(
@@ -58,6 +59,21 @@ def test_links_lead_to_existing_files_and_headings():
     assert broken == []
 
 
+def test_office_links_to_existing_sections_of_the_guide():
+    topics = [topic.split("#") for topic in (DEFAULT_TOPIC, *TOPICS.values())]
+    assert [topic for topic in topics if topic[1] not in anchors(TREE / f"docs/guide/{topic[0]}.md")] == []
+
+
+def test_messages_units_and_examples_name_existing_pages():
+    files = [file for folder in ("deploy", "packaging") for file in (TREE / folder).rglob("*") if file.is_file()]
+    pattern = re.compile(r"(?:docs|doc/tapmesh)/([\w/-]+)\.(?:md|html)\b")
+    named = {
+        (file.name, page) for file in (*files, *SOURCES) for page in pattern.findall(file.read_text("utf-8", "replace"))
+    }
+    assert ("tapmesh-kiosk@.service", "guide/set-up") in named
+    assert sorted(pair for pair in named if not any(TREE.glob(f"docs/{pair[1]}.*"))) == []
+
+
 def test_paths_in_pages_and_source_exist():
     pattern = re.compile(r"[`( ]((?:mesh|reader|gateway|tests|tools|docs)/[\w/-]+\.(?:py|md|js))\b")
     named = {(file.name, path) for file in PAGES + SOURCES for path in pattern.findall(file.read_text("utf-8"))}
@@ -79,7 +95,9 @@ def test_sections_that_the_source_cites_exist():
 
 def test_every_public_module_exists():
     rows = re.findall(
-        r"^\| `((?:mesh|reader|gateway)[\w.]*)` \|(.+)", (TREE / "docs/API.md").read_text("utf-8"), re.MULTILINE
+        r"^\| `((?:mesh|reader|gateway)[\w.]*)` \|(.+)",
+        (TREE / "docs/library/python-api.md").read_text("utf-8"),
+        re.MULTILINE,
     )
     modules = [f"{package.replace('.', '/')}/{name}" for package, names in rows for name in re.findall(r"\w+", names)]
     assert modules

@@ -25,8 +25,8 @@ def test_help_appears_in_a_running_office(tmp_path, monkeypatch):
     trio.run(create_venue, tmp_path / "event", "manager", new_event_fields("Riverside", "EUR", ["north"], "50", None))
     with running_office(tmp_path / "event") as office:
         assert office.get("/lists").help is None
-        (site / "docs/operating").mkdir(parents=True)
-        (site / "docs/operating/prices.html").write_text("<p>About prices")
+        (site / "docs/guide").mkdir(parents=True)
+        (site / "docs/guide/prices-and-staff.html").write_text("<p>About prices")
         (site / "index.html").touch()
         assert office.get(office.get("/lists").help).text == "About prices"
 

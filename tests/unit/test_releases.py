@@ -10,7 +10,7 @@ from tests.support.releases import PREVIOUS_RELEASE, RELEASES, releases_since
 def test_previous_release_is_that_of_the_changelogs_second_section():
     """The first section describes this tree, whether it is called "Unreleased" or already has its number."""
     _, previous, *_ = re.findall(r"^## (.+)", (TREE / "CHANGELOG.md").read_text("utf-8"), re.MULTILINE)
-    upgrade_page = (TREE / "docs/operating/upgrading.md").read_text("utf-8")
+    upgrade_page = (TREE / "docs/administration/upgrade.md").read_text("utf-8")
     commits = dict(re.findall(r"^\| (\S+) \| `0\.\S+` \| (.+?) \|", upgrade_page, re.MULTILINE))
     assert commits[previous] == PREVIOUS_RELEASE
 

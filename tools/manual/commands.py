@@ -1,10 +1,11 @@
-"""The reference of commands, from their `--help`: an index, and a page for each of `tapmesh`'s subcommands."""
+"""The reference of commands, from their `--help`: an index with the common options, and a page for each group."""
 
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterator
-from typing import Final
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final, NamedTuple
 
 import click
 
@@ -12,9 +13,47 @@ from mesh.cli import main as tapmesh
 from mesh.commands.help import COMMANDS_BY_ROLE
 from tools.manual.markdown import code, escape, page, table
 
+_COMMON_FROM: Final = 4
+"""An option is described once, in the index, if this many commands have it with the same meaning."""
 _INTRODUCTION: Final = """\
 Every command prints the same with `--help`. `tapmesh completion bash` sets up completion, and
-[Troubleshooting](../../operating/troubleshooting.md#exit-codes) lists the exit codes."""
+[Troubleshooting](../../administration/troubleshooting.md#exit-codes) lists the exit codes."""
+_COMMON_OPTIONS: Final = """\
+Each command names those of these options that it takes. If it gives one another meaning, its own table has that."""
+
+
+class _Option(NamedTuple):
+    flags: str
+    meaning: str
+
+
+def _walk(context: click.Context) -> Iterator[click.Context]:
+    """Yield a command, and then its subcommands, except hidden ones."""
+    yield context
+    if isinstance(context.command, click.Group):
+        for name in context.command.list_commands(context):
+            if not (subcontext := _enter(context, name)).command.hidden:
+                yield from _walk(subcontext)
+
+
+def _enter(group: click.Context, name: str) -> click.Context:
+    command = group.command.get_command(group, name)
+    return click.Context(command, group, name, **command.context_settings)
+
+
+def _list_options(context: click.Context) -> list[_Option]:
+    records = [option.get_help_record(context) for option in context.command.params if isinstance(option, click.Option)]
+    return [_Option(*record) for record in records if record]
+
+
+def _find_common_options(commands: Iterable[click.Context]) -> list[_Option]:
+    """Return each common option with its most frequent meaning. A required one stays with its command."""
+    uses = Counter(option for command in commands for option in _list_options(command))
+    by_flags: dict[str, _Option] = {}
+    for option, count in uses.most_common():
+        if count >= _COMMON_FROM and not option.meaning.endswith("required]"):
+            by_flags.setdefault(option.flags, option)
+    return sorted(by_flags.values())
 
 
 def _paragraphs(text: str | None) -> Iterator[str]:
@@ -26,33 +65,37 @@ def _paragraphs(text: str | None) -> Iterator[str]:
             yield escape(paragraph)
 
 
-def _describe(context: click.Context) -> Iterator[str]:
-    """Describe a command, and then its subcommands."""
-    command = context.command
-    usage = " ".join((context.command_path, *command.collect_usage_pieces(context)))
-    yield f"```text\n{usage}\n```"
+def _option_table(options: Iterable[_Option]) -> str:
+    return table(("Option", "Meaning"), [(code(option.flags), escape(option.meaning)) for option in options])
+
+
+def _describe(context: click.Context, common: Collection[_Option]) -> Iterator[str]:
+    command, path = context.command, context.command_path
+    is_top_level = context.parent is context.find_root()
+    yield f"## {path}" if is_top_level else f"### {path}"
+    yield "```text\n{}\n```".format(" ".join((path, *command.collect_usage_pieces(context))))
     yield from _paragraphs(command.help)
-    options = [option.get_help_record(context) for option in command.params if isinstance(option, click.Option)]
-    if rows := [(code(flags), escape(text)) for flags, text in filter(None, options)]:
-        yield table(("Option", "Meaning"), rows)
+    options = _list_options(context)
+    if own := [option for option in options if option not in common]:
+        yield _option_table(own)
+    if shared := [f"`{option.flags}`" for option in options if option in common]:
+        yield f"[Common options](README.md#common-options): {', '.join(shared)}."
     yield from _paragraphs(command.epilog)
-    if isinstance(command, click.Group):
-        for name in command.list_commands(context):
-            if not (subcontext := _enter(context, name)).command.hidden:
-                yield f"## {subcontext.command_path}"
-                yield from _describe(subcontext)
-
-
-def _enter(group: click.Context, name: str) -> click.Context:
-    command = group.command.get_command(group, name)
-    return click.Context(command, group, name, **command.context_settings)
 
 
 def render() -> dict[str, str]:
     """Return the pages by file name."""
-    root, pages, index = click.Context(tapmesh, info_name="tapmesh"), {}, [_INTRODUCTION]
+    root = click.Context(tapmesh, info_name="tapmesh")
+    common = _find_common_options(_walk(root))
+    pages, groups = {}, []
     for role, summaries in COMMANDS_BY_ROLE.items():
-        rows = [(f"[{name}]({name}.md)", summary) for name, summary in summaries.items()]
-        index += [f"## {role}", table(("Command", "Purpose"), rows)]
-        pages |= {f"{name}.md": page(f"tapmesh {name}", *_describe(_enter(root, name))) for name in summaries}
-    return {"README.md": page("Commands", *index), **pages}
+        file = f"{role.lower().replace(' ', '-')}.md"
+        links = {name: f"[{name}]({file}#tapmesh-{name})" for name in summaries}
+        groups.append((f"[{role}]({file})", ", ".join(links.values())))
+        commands = [command for name in summaries for command in _walk(_enter(root, name))]
+        contents = table(("Command", "Purpose"), [(links[name], summary) for name, summary in summaries.items()])
+        descriptions = [part for command in commands for part in _describe(command, common)]
+        pages[file] = page(f"Commands: {role.lower()}", contents, *descriptions)
+    common_options = ("## Common options", _COMMON_OPTIONS, _option_table(common))
+    index = page("Commands", _INTRODUCTION, table(("Group", "Commands"), groups), *common_options)
+    return {"README.md": index, **pages}

@@ -28,11 +28,12 @@ METRIC_MODULES: Final = {
 }
 _RULES: Final = TREE / "deploy" / "prometheus" / "alerts.yml"
 _METRICS: Final = """\
-Programs serve these, and the usual `process_*` metrics, once you [open their port](../operating/monitoring.md#metrics).
+Programs serve these, and the usual `process_*` metrics, once you
+[open their port](../administration/monitoring.md#metrics).
 """
 _ALERTS: Final = """\
-These are the rules of `deploy/prometheus/alerts.yml`. [Monitor devices](../operating/monitoring.md#alerts) says how
-to install them."""
+These are the rules of `deploy/prometheus/alerts.yml`. [Monitor devices](../administration/monitoring.md#alerts) says
+how to install them."""
 
 
 def _defined_in(modules: tuple[str, ...]) -> Iterator[Metric]:

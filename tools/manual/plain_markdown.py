@@ -6,8 +6,10 @@ there becomes its child. The main index's last section is for contributors, and 
 
 from __future__ import annotations
 
+import posixpath
 import re
 import shutil
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -21,6 +23,7 @@ _HTML_LINK: Final = re.compile(r"\[([^]]+)\]\(([\w./-]+\.html)\)")
 _REDIRECT: Final = """\
 <!doctype html><meta charset="utf-8"><meta http-equiv="refresh" content="0; url={0}"><a href="{0}">The manual</a>
 """
+MOVED_PAGES: Final[dict[str, str]] = tomllib.loads(Path(__file__).with_name("moved_pages.toml").read_text("utf-8"))
 
 
 def _navigation(index: str, *, has_captions: bool) -> Iterator[str]:
@@ -49,15 +52,25 @@ def _limit_search(app: Sphinx, environment: BuildEnvironment) -> None:
         names += environment.toctree_includes.get(name, ())
 
 
+def _write_redirect(site: Path, name: str, target: str) -> None:
+    """Both are pages' names without a suffix. The target may have a fragment."""
+    page, hash_sign, fragment = target.partition("#")
+    address = posixpath.relpath(f"/{page}.html", posixpath.dirname(f"/{name}")) + hash_sign + fragment
+    file = site / f"{name}.html"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(_REDIRECT.format(address), encoding="utf-8")
+
+
 def _add_files(app: Sphinx, error: Exception | None) -> None:
-    """Copy the pages that are written in HTML, with their pictures, and add a page to open first."""
+    """Copy the pages that are written in HTML, with their pictures. Add a page to open first, and the redirects."""
     if error is None:
         for page in app.srcdir.rglob("*.html"):
             for name in (page.name, *re.findall(r'src="([^"]+)"', page.read_text("utf-8"))):
                 copy = Path(app.outdir, page.parent.relative_to(app.srcdir), name)
                 copy.parent.mkdir(exist_ok=True)
                 shutil.copyfile(page.parent / name, copy)
-        (app.outdir / "index.html").write_text(_REDIRECT.format(f"{app.config.root_doc}.html"), encoding="utf-8")
+        for name, target in {"index": app.config.root_doc, **MOVED_PAGES}.items():
+            _write_redirect(app.outdir, name, target)
 
 
 def setup(app: Sphinx) -> None:

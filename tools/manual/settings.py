@@ -17,13 +17,15 @@ from tools.manual.markdown import code, escape, page, table
 
 _EXAMPLE: Final = VenueConfig("", Currency("EUR", 2), (), 5000, b"", b"", b"", rules=RULES_LATEST)
 _VENUE: Final = """\
-Change these on the office's **Settings** page, or with [`tapmesh venue edit`](commands/venue.md#tapmesh-venue-edit).
+Change these on the office's **Settings** page, or with
+[`tapmesh venue edit`](commands/venue-office.md#tapmesh-venue-edit).
 The defaults are those of an event in euros with a per-tap cap of 50.00. Default amounts grow with the cap."""
 _LIMITS: Final = """\
-Change these on the same page, or with `tapmesh venue limits`. See [Choose limits](../operating/limits.md)."""
+Change these on the same page, or with `tapmesh venue limits`. See \
+[the guide](../guide/without-a-network.md#set-the-offline-limits)."""
 _DEVICE: Final = """\
 These are keys of `device.toml`. Most are also options of the programs, with dashes in place of underscores.
-[Set up a machine by hand](../operating/by-hand.md#settings) says which source wins."""
+[Install](../administration/install.md#change-a-devices-settings) says which source wins."""
 
 
 def _venue_table(settings: Iterable[Setting]) -> str:

@@ -72,4 +72,4 @@ def _print_suggestion(currency: Currency, venue: Path | None, options: dict[str,
     echo(
         f"  tapmesh venue limits --venue {directory} --ceiling {ceiling} --taps {limits.taps_max} --velocity {velocity}"
     )
-    echo("To estimate the resulting risk: tapmesh exposure --venue ... (docs/PLANNING.md)")
+    echo("To estimate the resulting risk: tapmesh exposure --venue ... (docs/guide/without-a-network.md)")

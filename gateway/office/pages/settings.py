@@ -147,7 +147,7 @@ def save_limits(form: Submission) -> Done:
 @routes.action("/settings/period", "Starting the next period")
 def next_period(form: Submission) -> Done:
     change_limits(form.venue, {}, end_period=_whole_number(form.text("period"), "The period"))
-    return Done("All registers get a new period, in which their offline limits start again.", _SENDING)
+    return Done("All registers get a new period, in which their caps start again.", _SENDING)
 
 
 @routes.action("/settings/venue", "Saving the settings")

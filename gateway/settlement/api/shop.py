@@ -1,4 +1,4 @@
-"""The stock API for an online shop, authenticated with a bearer token (docs/SHOP.md).
+"""The stock API for an online shop, authenticated with a bearer token (docs/administration/shop-api.md).
 
 ``PUT /v1/orders/ID`` reserves stock at a bar if enough is left, and ``DELETE /v1/orders/ID`` cancels the order.
 

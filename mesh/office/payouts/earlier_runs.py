@@ -23,7 +23,7 @@ NO_RUNS: Final = "none"
 _LOAD_ADVICE: Final = (
     "its guests could be paid twice, so no file was written. Restore a newer backup, or load the file "
     "payouts-RUN.entries from that export with 'tapmesh device load'. If both are lost, see "
-    "docs/operating/payout-problems.md"
+    "docs/guide/paying-guests.md"
 )
 
 

@@ -18,7 +18,7 @@ GOSSIP_S: Final = 0.25
 """Delay per gossip hop in a busy zone: one tick of the replication node. Announcements usually take tens of ms."""
 CONTACT_SETUP_S: Final = 2.0
 """Time from coming into range to being synchronised. mDNS discovery takes 1.1 to 1.3 s and the TLS handshake 5 ms. A
-link then transfers tens of thousands of entries a second (docs/PERFORMANCE.md).
+link then transfers tens of thousands of entries a second (docs/design/performance.md).
 """
 UPLINK_S: Final = 2.5
 """Assumed delay of an upload to the ledger, and of a download: half of the 5 s target for the path between sites."""

@@ -57,7 +57,7 @@ async function postToLedger(route, body, signal, processingMs = MOBILE_TIMEOUT_M
   return request.response;
 }
 
-// The figures are rounded up from docs/PERFORMANCE.md.
+// The figures are rounded up from docs/design/performance.md.
 function describeDataUse() {
   if (!here?.uplink?.needed) return "";
   if (here.metered) return _("At this bar, expect about 3 MB an hour, and more when it is busy.");

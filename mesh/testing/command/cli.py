@@ -57,8 +57,8 @@ class BadSimOptions(LocalError):
 def sim(scenario: str | None, *, lists: bool, in_json: bool, shrinks: bool, **options: object) -> None:
     """Simulate a venue with faults and adversaries, and check its invariants.
 
-    SCENARIO is a packaged scenario or a TOML file (see docs/SIMULATOR.md). The same scenario and seed always give the
-    same run. The exit code is 1 if an invariant is violated.
+    SCENARIO is a packaged scenario or a TOML file (see docs/design/simulator.md). The same scenario and seed always
+    give the same run. The exit code is 1 if an invariant is violated.
 
     \b
     Examples:

@@ -1,1 +1,1 @@
-"""Invariants of the venue simulator, described in docs/CHECKS.md. Start reading at `checks`."""
+"""Invariants of the venue simulator, described in docs/design/checks.md. Start reading at `checks`."""

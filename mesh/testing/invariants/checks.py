@@ -1,4 +1,4 @@
-"""The invariants checked at the end of every venue simulation. docs/CHECKS.md gives their rationale and exclusions.
+"""The invariants checked at the end of every venue simulation. docs/design/checks.md has their reasons and limits.
 
 Each checker compares the logs, views and ledger with the independently recorded
 :class:`mesh.testing.venue_sim.ground_truth.GroundTruth`, and yields one message per violation.

@@ -1,7 +1,7 @@
 """The liveness check: after all faults and operator actions, the venue must still sell, settle and acknowledge.
 
 Equal logs do not prove this: every device may store every acknowledgement and still treat nothing as settled. So a
-guest with a new wristband visits each bar, and the sale is followed to the ledger and back. See docs/CHECKS.md.
+guest with a new wristband visits each bar, and the sale is followed to the ledger and back. See docs/design/checks.md.
 """
 
 from __future__ import annotations

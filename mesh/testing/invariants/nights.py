@@ -1,4 +1,4 @@
-"""The night check: no device reports a night as complete while one of its sales is missing. See docs/CHECKS.md.
+"""The night check: no device reports a night as complete while one of its sales is missing. See docs/design/checks.md.
 
 Staff close the bars at the end of each night and restart them in between, while faults occur. Every running device is
 asked for its verdict each second, and the answer is compared with the order in which the bars committed their entries.

@@ -114,7 +114,7 @@ class Installation:
             return (
                 f"{old} was restored, but {self._describe(broken)}\n"
                 'The new version may have migrated its data. Delete nothing: see "If an upgrade fails" in '
-                "manual/docs/operating/upgrading.html."
+                "manual/docs/administration/upgrade.html."
             )
         return f"{old} is still installed{', and its services are running again' if self._restarted else ''}."
 

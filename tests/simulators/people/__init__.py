@@ -1,1 +1,4 @@
-"""A seeded search that checks the money against what people paid in, were served and took home (docs/SIMULATOR.md)."""
+"""A seeded search that checks the money against what people paid in, were served and took home.
+
+docs/design/simulator.md describes it.
+"""

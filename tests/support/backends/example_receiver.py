@@ -1,4 +1,4 @@
-"""Test helpers: a device with recorded sales, and the example receiver from docs/BACKENDS.md running on loopback."""
+"""A device with recorded sales, and the example receiver from docs/administration/backends.md running on loopback."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tests.support.paths import TREE
 from tests.support.processes.nodes import Enrolled
 from tests.support.rules import make_config
 
-PAGE: Final = TREE / "docs" / "BACKENDS.md"
+PAGE: Final = TREE / "docs/administration/backends.md"
 _RECORDER: Final = Path(__file__).with_name("request_recorder.py")
 BAR: Final = 'Bar "À côté" 東京 😀'
 """A name with quotes and non-ASCII characters."""

@@ -1,4 +1,4 @@
-"""The commands and the device table of docs/QUICKSTART.md, and an organiser who types those commands."""
+"""The commands and the device table of docs/tutorials/quick-start.md, and an organiser who types those commands."""
 
 import re
 from collections import defaultdict
@@ -8,7 +8,7 @@ from tests.support.machines.nspawn import wait_until
 from tests.support.office import OfficeBrowser
 from tests.support.processes.manual import DOCS, blocks
 
-PAGE = (DOCS / "QUICKSTART.md").read_text("utf-8")
+PAGE = (DOCS / "tutorials/quick-start.md").read_text("utf-8")
 DEVICES = dict(re.findall(r"^\| (.+) \| (.+) \|$", PAGE, re.MULTILINE)[1:])
 """The label of each device's kind, by its name."""
 

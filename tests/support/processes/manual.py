@@ -1,4 +1,4 @@
-"""Runs the commands of the operating manual on the machines of a virtual LAN."""
+"""Runs the commands of the manual on the machines of a virtual LAN."""
 
 from __future__ import annotations
 
@@ -15,12 +15,13 @@ from pathlib import Path
 from typing import Final
 
 from tests.support.deadline import DEADLINE_S
+from tests.support.manual_figures import read_section
 from tests.support.paths import TREE
 from tests.support.processes.programs import next_line
 from tests.support.wording import Prompt, ShiftNotice
 
 DOCS: Final = TREE / "docs"
-POSTGRESQL_PAGE: Final = DOCS / "operating" / "postgresql.md"
+POSTGRESQL_PAGE: Final = DOCS / "administration/postgresql.md"
 """It has its own machines, and tests/system/test_operating_postgresql.py runs it."""
 ADDRESSES: Final = {"office": "192.0.2.10", "ledger": "192.0.2.20", "bar-a": "192.0.2.31", "bar-b": "192.0.2.32"}
 NAMES: Final = {"ledger": "Laptop", "bar-a": "Bar A", "bar-b": "Bar B"}
@@ -49,8 +50,8 @@ class Block:
     text: str
 
 
-def read_pages(*names: str) -> str:
-    return "\n".join((DOCS / "operating" / f"{name}.md").read_text("utf-8") for name in names)
+def read_sections(page: str, *headings: str) -> str:
+    return "\n".join(read_section(page, heading) for heading in headings)
 
 
 def blocks(text: str) -> list[Block]:

@@ -7,7 +7,7 @@ import subprocess
 from decimal import Decimal
 from pathlib import Path
 
-MANUAL = Path(__file__).parents[3] / "docs/operating/journal.md"
+MANUAL = Path(__file__).parents[3] / "docs/guide/accounts.md"
 
 
 def hledger_balances(journal, *query):

@@ -1,4 +1,4 @@
-"""The assertions, which compare what the product shows with the ground truth (docs/SIMULATOR.md)."""
+"""The assertions, which compare what the product shows with the ground truth (docs/design/simulator.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The reasons for which a comparison may be inexact, and a record of how much each was used (docs/SIMULATOR.md).
+"""The reasons for which a comparison may be inexact, and a record of how much each was used (docs/design/simulator.md).
 
 A comparison's `Margin` is the sum of its excuses' bounds. An exact result counts for no excuse, however wide those are.
 A tolerated difference counts in full, for the narrowest excuse that covers it. If none does alone, the widest takes
@@ -20,7 +20,7 @@ from tests.simulators.people.truth import Bounds, Deal, margin
 
 
 class Excuse(Enum):
-    """docs/SIMULATOR.md defines each."""
+    """docs/design/simulator.md defines each."""
 
     # What the logs cannot show
     UNPROVEN_TAP = auto()

@@ -48,7 +48,7 @@ def action(function: _Action) -> _Action:
 
 
 class Assertion(IntEnum):
-    """docs/SIMULATOR.md defines each."""
+    """docs/design/simulator.md defines each."""
 
     GUEST_WHOLE = auto()
     DIFFERENCE_NAMED = auto()

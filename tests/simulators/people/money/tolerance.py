@@ -1,4 +1,4 @@
-"""By how much the books may differ from the truth, with each manager (docs/SIMULATOR.md). All else is exact."""
+"""By how much the books may differ from the truth, with each manager (docs/design/simulator.md). All else is exact."""
 
 from __future__ import annotations
 

@@ -14,8 +14,8 @@ from tests.support.paths import TREE
 @pytest.fixture
 def site(tmp_path, monkeypatch):
     site = tmp_path / "manual"
-    (site / "docs/operating").mkdir(parents=True)
-    for name in ("index", *(f"docs/operating/{topic}" for topic in ("office", *manual.TOPICS.values()))):
+    (site / "docs/guide").mkdir(parents=True)
+    for name in ("index", *(f"docs/guide/{chapter.stem}" for chapter in TREE.glob("docs/guide/*.md"))):
         (site / f"{name}.html").write_text(f"<p>About {name}")
     monkeypatch.setattr(manual, "DIRECTORIES", [tmp_path / "absent", site])
     return site
@@ -29,10 +29,15 @@ def venue(tmp_path):
 
 def test_pages_link_to_their_help(site, venue):
     with running_office(venue) as office:
-        for path, topic in {"/": "dashboard", "/sales/cashiers": "reports", "/lists?search=a/b": "prices"}.items():
-            assert office.get(office.get(path).help).text == f"About docs/operating/{topic}"
+        for path, (chapter, section) in {
+            "/": ("run-the-night", "see-how-much-you-have-sold"),
+            "/sales/cashiers": ("accounts", "read-the-sales-reports"),
+            "/lists?search=a/b": ("prices-and-staff", "set-prices"),
+        }.items():
+            link = office.get(path).help
+            assert (office.get(link).text, link.partition("#")[2]) == (f"About docs/guide/{chapter}", section)
         office.http.cookies.clear()
-        assert office.get(office.get("/lists").help).text == "About docs/operating/office"
+        assert office.get(office.get("/lists").help).text == "About docs/guide/set-up"
 
 
 def test_topics_name_existing_routes():
@@ -43,7 +48,7 @@ def test_there_is_no_link_without_a_site(site, venue):
     (site / "index.html").unlink()
     with running_office(venue) as office:
         assert office.get("/lists").help is None
-        assert office.get("/help/docs/operating/prices.html").status == 404
+        assert office.get("/help/docs/guide/prices-and-staff.html").status == 404
 
 
 def test_every_kind_of_picture_is_served_as_an_image(site):

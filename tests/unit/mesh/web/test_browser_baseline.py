@@ -1,4 +1,4 @@
-"""Served scripts and stylesheets avoid features that the oldest supported browsers lack (docs/operating/screen.md).
+"""Served scripts and stylesheets avoid features that the oldest supported browsers lack (docs/guide/run-the-night.md).
 
 No such browser is available to the tests, so this checks the source. The versions are from MDN's compatibility data.
 """

@@ -215,7 +215,7 @@ def test_invalid_path_error_suggests_a_valid_path(monkeypatch):
 
 def test_documented_usb_readers_have_udev_rules_that_are_installed():
     tree = Path(__file__).parents[4]
-    offered = re.findall(r"`usb:(\w{4}):(\w{4})`", (tree / "docs" / "CHIPS.md").read_text(encoding="utf-8"))
+    offered = re.findall(r"`usb:(\w{4}):(\w{4})`", (tree / "docs/guide/hardware.md").read_text(encoding="utf-8"))
     rules = (tree / "packaging" / "nfc" / "60-tapmesh-nfc.rules").read_text(encoding="utf-8")
     assert offered
     for vendor, product in offered:

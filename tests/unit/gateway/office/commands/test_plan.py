@@ -18,6 +18,7 @@ from mesh.office.planning.plan import CONTACT_SETUP_S, GOSSIP_S, CourierRoute, O
 from mesh.office.planning.plan_file import EXAMPLE, read_plan
 from mesh.office.planning.plot import terminal_plot
 from mesh.office.planning.report import explain, show
+from tests.support.manual_figures import read_section
 
 TREE = Path(__file__).resolve().parents[5]
 PAGE = TREE / "docs" / "spec" / "planning.md"
@@ -264,7 +265,7 @@ def test_manual_has_the_example_output_and_every_option(example):
     expected = Path(__file__).with_name("plan_example.txt").read_text("utf-8")
     assert _lines(printed) == _lines(expected)
     assert expected.startswith(shown[1])
-    reference = (TREE / "docs/reference/commands/plan.md").read_text("utf-8")
+    reference = read_section("reference/commands/venue-office.md", "tapmesh plan")
     options = [option for option in plan.params if isinstance(option, click.Option)]
     assert [option.opts[0] for option in options if option.opts[0] not in reference] == []
 

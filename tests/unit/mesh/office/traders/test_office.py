@@ -11,8 +11,8 @@ import pytest
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.payments.entries.night_mark import NightEvent
 from mesh.payments.entries.trader import Amounts, Assignment, Commission, IssuedStatement, Payment
+from tests.support.manual_figures import read_section
 from tests.support.night.closing import tapmesh
-from tests.support.paths import TREE
 from tests.support.settlement.trader_event import BEER, FRIES, Stall, TraderEvent
 
 
@@ -182,7 +182,12 @@ def test_commands_of_the_manual_work(tmp_path, monkeypatch):
     for bar in event.bars:
         bar.order(event.guest, BEER)
     monkeypatch.chdir(tmp_path)
-    commands = re.findall(r"^tapmesh (.*)", (TREE / "docs/operating/traders.md").read_text("utf-8"), re.MULTILINE)
+    sections = (
+        read_section("guide/set-up.md", "Assign bars to traders by command"),
+        read_section("guide/accounts.md", "Issue statements and record payments by command"),
+        read_section("guide/accounts.md", "Verify a statement as a trader"),
+    )
+    commands = re.findall(r"^tapmesh (.*)", "\n".join(sections), re.MULTILINE)
     for group, verb, *arguments in map(shlex.split, commands):
         printed = (
             tapmesh(group, verb, *arguments) if verb in {"root", "list", "verify"} else event.run(verb, *arguments)
