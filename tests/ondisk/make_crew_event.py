@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 from tests.ondisk.make_adjusted_event import REPORTS, save_output
 from tests.ondisk.make_disputed_event import save_postgres_ledger
 from tests.ondisk.make_event import save
-from tests.ondisk.make_reopened_event import DURING_WRITE, archive_night, interrupt_void, join
+from tests.ondisk.make_reopened_event import DURING_WRITE, archive_night, interrupt, join
 from tests.ondisk.make_team_event import TeamFestival
 from tests.support.office import OfficeBrowser
 from tests.support.processes.commands import TAPMESH
@@ -112,7 +112,7 @@ def sell(event, truck):
     event.tap("order fries", "deb")
     event.tap("refund 1 overcharged", "deb")
     truck.tap("order beer", "deb")
-    interrupt_void(truck, "deb", DURING_WRITE)
+    interrupt(truck, "void", "deb", DURING_WRITE)
 
 
 def lose_till(event, booth, truck):

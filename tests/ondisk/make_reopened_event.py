@@ -55,9 +55,9 @@ def join(event, device):
     return register
 
 
-def interrupt_void(register, guest, tear_option):
-    """The guest leaves before the register knows whether the void of the last sale was written."""
-    register.type("void")
+def interrupt(register, order, guest, tear_option):
+    """The guest leaves before the register knows whether the order was written."""
+    register.type(order)
     options = ("--port", register.nfc_port, "--image", register.directory / guest, "--json", tear_option)
     with Program(TAPMESH, "wristband", "run", *options, tree=register.tree) as wristband:
         wristband.until("torn")
@@ -69,14 +69,14 @@ def interrupt_void(register, guest, tear_option):
 def sell_at_two_bars(event, mobile):
     mobile.tap("sale 6", "ann")
     mobile.tap("sale 4", "bob")
-    interrupt_void(mobile, "bob", DURING_WRITE)
+    interrupt(mobile, "void", "bob", DURING_WRITE)
     event.publish("venue", "bars", "set", "Truck", "Mobile")
     mobile.bar.until("bar")
     mobile.tap("sale 9", "ann")
     mobile.tap("sale 5", "cem")
-    interrupt_void(mobile, "cem", AFTER_WRITE)
+    interrupt(mobile, "void", "cem", AFTER_WRITE)
     mobile.tap("sale 8", "deb")
-    interrupt_void(mobile, "deb", DURING_WRITE)
+    interrupt(mobile, "void", "deb", DURING_WRITE)
 
 
 def adjust(event):

@@ -15,9 +15,9 @@ TENT = {"pegs": 12, "kg": 2.5, "pitched": True, "owner": None, "report": "All dr
 VISITS = {"north": ["Monday"], "west": ["Monday"]}
 
 
-@pytest.fixture
-def mesh(tmp_path):
-    return unpack_event("ee4fa9aa-documents", tmp_path).directory
+@pytest.fixture(params=["ee4fa9aa", "457151c3"])
+def mesh(request, tmp_path):
+    return unpack_event(f"{request.param}-documents", tmp_path).directory
 
 
 async def test_document_opens_whole_and_merges_an_unsent_edit(mesh):

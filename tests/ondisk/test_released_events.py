@@ -18,8 +18,11 @@ from tests.support.processes.event import phone_address, unpack_event
 from tests.support.processes.programs import eventually
 from tests.support.settlement.postgres import postgres
 
+LATER_RELEASES = ("73e99c44", "183df5ac", "b224908f", "ee4fa9aa", "457151c3")
+"""These also stored fiscal exports, and itemised sales in their backend."""
 
-@pytest.fixture(params=["68aeeda", "73e99c44", "183df5ac", "b224908f", "ee4fa9aa"])
+
+@pytest.fixture(params=["68aeeda", *LATER_RELEASES])
 def event(request, tmp_path):
     with unpack_event(request.param, tmp_path) as unpacked:
         yield unpacked
@@ -63,7 +66,7 @@ def test_fiscal_store_is_upgraded_and_keeps_its_sales(event):
         assert outbox.sales() == [*stored[1], rejected]
 
 
-@pytest.mark.parametrize("event", ["73e99c44", "183df5ac", "b224908f", "ee4fa9aa"], indirect=True)
+@pytest.mark.parametrize("event", LATER_RELEASES, indirect=True)
 def test_fiscal_exports_pass(event):
     root = load_identity(event.directory / "settlement").root
     for archive_format in (2, 3):
@@ -121,7 +124,7 @@ def test_backend_table_keeps_its_rows_and_receives_new_ones(event, require_progr
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("event", ["73e99c44", "183df5ac", "b224908f", "ee4fa9aa"], indirect=True)
+@pytest.mark.parametrize("event", LATER_RELEASES, indirect=True)
 def test_backend_keeps_its_itemised_sales_and_receives_new_ones(event, require_program):
     with postgres(require_program) as backend:
         backend.execute((event.directory / "backend.sql").read_text(encoding="utf-8"))
