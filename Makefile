@@ -106,7 +106,7 @@ reference: environment ## Generate docs/reference from the commands, settings, m
 bench: environment ## Measure replication between two processes; docs/design/performance.md lists the other benchmarks
 	@$(BIN)/tapmesh bench sync $(or $(ARGS),--entries 200000 --logs 50)
 
-pictures: environment ## Take the screenshots in docs/pictures again; needs Chromium
+pictures: docs ## Take the screenshots in docs/pictures again; needs Chromium
 	@$(BIN)/python -m tests.pictures $(ARGS)
 
 soak: environment ## The long sweeps: every test, and each property with many more examples

@@ -14,7 +14,7 @@ from reader.display.panel_parts import Choice, Light, Panel
 from reader.screen.page_protocol import RegisterInfo
 from tests.support.browser.chromium import Chromium
 from tests.support.browser.festival_pictures import picture_crowd, picture_guide
-from tests.support.browser.manual_pictures import picture_checklist, picture_tasks
+from tests.support.browser.manual_pictures import picture_new_event, picture_outage, picture_tasks
 from tests.support.browser.scripted_page import still_page
 from tests.support.browser.staff_pictures import picture_staff_page
 from tests.support.browser.touch_screen import Fingers
@@ -58,8 +58,9 @@ def main(names: list[str]) -> None:
         "staff": lambda browser, place: picture_staff_page(browser, place, OUTPUT),
         "guest-page": lambda browser, place: picture_guest_page(browser, place, OUTPUT / "guest-page.png"),
         "guide": lambda browser, _: picture_guide(browser, OUTPUT),
-        "checklist": lambda browser, place: picture_checklist(browser, place, OUTPUT),
+        "new-event": lambda browser, place: picture_new_event(browser, place, OUTPUT),
         "office": lambda browser, _: picture_tasks(browser, OUTPUT),
+        "outage": lambda browser, _: picture_outage(browser, OUTPUT),
         "crowd": lambda browser, _: picture_crowd(browser, OUTPUT),
     }
     assert parts.keys() >= set(names), f"choose from {', '.join(parts)}"
@@ -87,7 +88,7 @@ def picture_register(browser: Chromium) -> None:
 
 def picture_guest_page(browser: Chromium, directory: Path, path: Path) -> None:
     with GuestEvent(directory, create_office(directory / "event")) as event, serving(event.open_page().server) as url:
-        page = browser.open(access_link(url, event.settings.access_key, event.band.card), 390, 844)
+        page = browser.open(access_link(url, event.settings.access_key, event.band.card), 390, 880)
         page.until("document.getElementById('history') && document.readyState === 'complete'")
         page.picture(path)
 

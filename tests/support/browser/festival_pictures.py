@@ -30,11 +30,15 @@ def visit(browser):
 
 
 def open_for_picture(page, address):
-    """Load one of the office's pages, without the notice that a real event lacks."""
     page.run("window.isLeft = true")
     page.navigate(address)
     page.until("!window.isLeft && document.readyState === 'complete' && !document.querySelector('#working')")
-    page.run("document.querySelector('#sample')?.remove()")
+    remove_sample_notices(page)
+
+
+def remove_sample_notices(page):
+    """A real event's office has no such notices."""
+    page.run("document.querySelectorAll('#sample, #claims p.note:has(> b)').forEach((notice) => notice.remove())")
 
 
 def picture_guide(browser, output):
@@ -73,10 +77,9 @@ def save_animation(frames, path):
 
 
 def picture_crowd(browser, output):
-    """Take the office once the crowd has filled its chart, and the dashboard once the south is silent again."""
+    """Take the office once the crowd has filled its chart."""
     with visit(browser) as visitor:
-        page, (office, dashboard, _) = visitor.page, visitor.links()
-        festival = page.run("location.href")
+        page, office = visitor.page, visitor.links()[0]
         assert "Courier" in visitor.play_guide()
         visitor.sees("[aria-label='Courier, done']")
         visitor.switch("network south", True)
@@ -87,11 +90,4 @@ def picture_crowd(browser, output):
         open_for_picture(page, office.partition("#")[0] + "overview")
         visitor.sees(".chart")
         page.picture(output / "office.png")
-        page.navigate(festival)
-        visitor.wait_until_ready()
-        visitor.switch("network south", False)
-        page.navigate(dashboard)
-        page.until("document.querySelector('.case') && document.querySelector('.map .silent')")
-        page.picture(output / "dashboard.png")
-    for name in ("office.png", "dashboard.png"):
-        assert (output / name).stat().st_size <= BYTES_MAX, f"{name} is too large for a README"
+    assert (output / "office.png").stat().st_size <= BYTES_MAX, "office.png is too large for a README"

@@ -1,21 +1,25 @@
 """The pictures of the manual's tasks, taken from the playable festival and its office."""
 
 import base64
+import time
 from io import BytesIO
+from urllib.parse import quote
 
 from PIL import Image
 
-from tests.support.browser.festival_pictures import open_for_picture, visit
-from tests.support.browser.office import CASE_LINK
+from tests.support.browser.festival_pictures import open_for_picture, remove_sample_notices, visit
+from tests.support.browser.office import CASE_LINK, REGISTER_LINK, OfficeUser
 from tests.support.office import running_office
-from tests.support.wording import Courier
+from tests.support.wording import Button, Courier
 
 BYTES_MAX = 60_000
-OFFICE_SIZE = 1120, 700
+CROWD_S = 30
+OFFICE_WIDTH = 1120
 """Just wide enough for the sidebar."""
+OFFICE_SIZE = OFFICE_WIDTH, 700
 OFFICE_PAGES = (
-    *("adjustments", "closing", "devices", "lists", "lists/person", "overview", "payouts", "sales", "settings"),
-    *("summary", "tickets", "traders"),
+    *("adjustments", "closing", "devices", "lists", "lists/person", "sales", "settings", "summary", "tickets"),
+    "traders",
 )
 LINKED_PAGES = {
     "case": ("cases", "/cases/show"),
@@ -23,6 +27,7 @@ LINKED_PAGES = {
     "device": ("devices", "?device="),
 }
 """By name, the page to open first, if any, and a part of the link to follow."""
+CASH_IN_DRAWERS = {"Till": "200", "Main Bar": "150", "Beach Bar": "150"}
 
 
 def save(data, path):
@@ -31,12 +36,12 @@ def save(data, path):
 
 
 def picture_element(page, selector, width, path):
-    box = page.run(f"document.querySelector({selector!r}).getBoundingClientRect().toJSON()")
+    box = page.until(f"document.querySelector({selector!r}).getBoundingClientRect().toJSON()")
     clip = {key: box[key] for key in ("x", "y", "width", "height")} | {"scale": width / box["width"]}
     save(page.call("Page.captureScreenshot", clip=clip)["data"], path)
 
 
-def picture_checklist(browser, directory, output):
+def picture_new_event(browser, directory, output):
     with running_office(directory / "new-event") as office:
         office.submit(office.get("/"), "/create", name="Riverside Festival")
         office.confirm(
@@ -45,8 +50,38 @@ def picture_checklist(browser, directory, output):
         office.wait_for("/", "The ledger is running")
         page = browser.open(f"{office.origin}/#{office.token}", *OFFICE_SIZE)
         page.call("Emulation.setScrollbarsHidden", hidden=True)
-        page.until("document.querySelector('#setup') && document.querySelector('#sync[data-age]')")
-        save(page.call("Page.captureScreenshot")["data"], output / "office-checklist.png")
+        page.call("Page.bringToFront")
+        user = OfficeUser(page)
+        user.see_element(REGISTER_LINK)
+        user.see_step("devices", "done")
+        bottom = page.run("document.querySelector('#this-computer').getBoundingClientRect().bottom")
+        page.resize(OFFICE_WIDTH, round(bottom) + 12)
+        save(page.screenshot(), output / "office-checklist.png")
+        page.resize(OFFICE_WIDTH, 480)
+        user.open("/backup")
+        save(page.screenshot(), output / "office-backup.png")
+        user.open("/devices")
+        user.submit("/devices/add", name="Main Bar 1", kind="bar")
+        user.see_element(".slips")
+        save(page.screenshot(), output / "office-join-code.png")
+        page.navigate("about:blank")
+
+
+def picture_outage(browser, output):
+    """Cut the south off while the crowd is buying."""
+    with visit(browser) as visitor:
+        page, (office, dashboard, _) = visitor.page, visitor.links()
+        visitor.switch("crowd", True)
+        time.sleep(CROWD_S)
+        visitor.switch("network south", False)
+        page.resize(*OFFICE_SIZE)
+        page.navigate(dashboard)
+        visitor.sees(".map .silent")
+        save(page.screenshot(), output / "dashboard.png")
+        page.navigate(office)
+        visitor.sees("#zones .cut-off")
+        remove_sample_notices(page)
+        save(page.screenshot(), output / "office-zones.png")
 
 
 def picture_tasks(browser, output):
@@ -60,9 +95,59 @@ def picture_tasks(browser, output):
         picture_element(page, "iframe[title=Till]", 800, output / "register-top-up.png")
         visitor.look = picture_phone
         assert "Settlement" in visitor.play_guide()
+        picture_dispute(visitor, output)
+        festival, origin = page.run("location.href"), office.partition("#")[0]
         page.navigate(office)
         visitor.sees(CASE_LINK)
-        picture_office_pages(page, office.partition("#")[0], output)
+        picture_office_pages(page, origin, output)
+        page.resize(1280, 800)
+        page.navigate(festival)
+        visitor.wait_until_ready()
+        close_registers(visitor)
+        picture_closing(page, origin, output)
+
+
+def picture_dispute(visitor, output):
+    visitor.present("tap", "Blue", "Till")
+    visitor.screen("Till").reads("No dispute")
+    visitor.page.until("document.getAnimations().every((one) => one.effect.getTiming().iterations === Infinity)")
+    picture_element(visitor.page, "iframe[title=Till]", 800, output / "register-dispute.png")
+
+
+def close_registers(visitor):
+    for name, cash in CASH_IN_DRAWERS.items():
+        staff = visitor.screen(name)
+        staff.touch(Button.MORE, Button.CASH_DRAWER, Button.COUNT_AND_CLOSE, *cash, "OK")
+        staff.reads("That is as expected.")
+        staff.touch(Button.END_SHIFT, "Continue")
+        staff.choose("Close night 1")
+        staff.reads("Night 1 is closed")
+
+
+def picture_closing(page, origin, output):
+    """Finish the event, whose registers have closed, and picture what follows from that."""
+    user = OfficeUser(page)
+    page.resize(*OFFICE_SIZE)
+    open_for_picture(page, origin + "closing")
+    user.see_step("bars", "done")
+    user.submit("/closing/end")
+    user.confirm()
+    user.submit("/closing/settle")
+    remove_sample_notices(page)
+    save(page.screenshot(), output / "office-open-items.png")
+    user.confirm()
+    open_for_picture(page, origin + "payouts")
+    user.see("Connected")
+    remove_sample_notices(page)
+    save(page.screenshot(), output / "office-payouts.png")
+    user.open("/traders")
+    user.submit("/traders/statements")
+    user.open("/traders")
+    statement = page.run("""fetch(document.querySelector('.trader a[href$=".html"]').href).then((r) => r.text())""")
+    page.resize(900, 635)
+    page.navigate(f"data:text/html;charset=utf-8,{quote(statement)}")
+    page.until("location.protocol === 'data:' && document.readyState === 'complete'")
+    save(page.screenshot(), output / "trader-statement.png")
 
 
 def picture_office_pages(page, origin, output):

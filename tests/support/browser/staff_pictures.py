@@ -1,4 +1,4 @@
-"""The pictures of docs/bar-staff.html, taken while a real reader is operated as that page says."""
+"""The pictures of a shift, taken while a real reader is operated as docs/bar-staff.html says."""
 
 import base64
 from contextlib import ExitStack
@@ -29,7 +29,7 @@ class Photographer(Fingers):
         self.page.call("Page.bringToFront")
         data = base64.b64decode(self.page.call("Page.captureScreenshot", clip={**area, "scale": 1})["data"])
         assert len(data) <= BYTES_MAX, f"{name} takes {len(data)} bytes"
-        (self._output / f"staff-{name}.png").write_bytes(data)
+        (self._output / f"{name}.png").write_bytes(data)
 
 
 def picture_staff_page(browser, directory, output):
@@ -62,20 +62,20 @@ def _start_shift(staff):
 def _sell(staff, bar):
     staff.sees("plain", Headline.READY)
     staff.touch("Beer", "Beer", "Fries")
-    staff.picture("order")
+    staff.picture("staff-order")
     staff.touch(Button.PAY)
     staff.sees("plain", Headline.TO_PAY)
-    staff.picture("to-pay", is_result=True)
+    staff.picture("staff-to-pay", is_result=True)
     bar.present()
     staff.sees("green", Headline.PAID)
-    staff.picture("paid", is_result=True)
+    staff.picture("staff-paid", is_result=True)
     bar.remove_wristband()
 
     staff.touch("3×", "Cider", Button.PAY)
     staff.sees("plain", Headline.TO_PAY)
     bar.present()
     staff.sees("red", Headline.DECLINED)
-    staff.picture("declined", is_result=True)
+    staff.picture("staff-declined", is_result=True)
     bar.wristband.kill()
     staff.choose(Button.CANCEL)
     staff.choose("Discard")
@@ -84,7 +84,7 @@ def _sell(staff, bar):
     staff.sees("plain", Headline.TO_PAY)
     bar.present("band", "--tear-after", "50")
     staff.sees("amber", Headline.TAP_AGAIN)
-    staff.picture("tap-again", is_result=True)
+    staff.picture("staff-tap-again", is_result=True)
     bar.wristband.wait()
     bar.present()
     staff.sees("green", Headline.PAID)
@@ -101,8 +101,12 @@ def _void(staff, bar):
 
 
 def _close(staff):
+    staff.sees("plain", Headline.READY)
     staff.touch(Button.MORE, Button.CASH_DRAWER, Button.COUNT_AND_CLOSE)
     staff.type("130")
-    staff.touch("OK", Button.END_SHIFT, "Continue")
+    staff.touch("OK")
+    staff.reads("That is as expected.")
+    staff.picture("register-count")
+    staff.touch(Button.END_SHIFT, "Continue")
     staff.choose("Close night 1")
     staff.sees("plain", Headline.NIGHT_CLOSED)
