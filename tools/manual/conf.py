@@ -7,7 +7,7 @@ from tools.version import SERIES
 project = "tapmesh"
 release = SERIES
 root_doc = "docs/README"
-extensions = ["myst_parser", "tools.manual.plain_markdown"]
+extensions = ["myst_parser", "tools.manual.plain_markdown", "tools.manual.search_sections"]
 
 myst_enable_extensions = ["html_image"]
 myst_heading_anchors = 4
