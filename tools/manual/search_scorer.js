@@ -2,28 +2,39 @@
 // section, ranks it by that section with a simple BM25, and adds an excerpt. search_sections.py provides SECTIONS.
 {
   const HEADING_WEIGHT = 1.5;
-  const TYPICAL_WORDS = 150;
+  const TYPICAL_WORDS = 100;
   const EXCERPT_CHARS = 160;
-  const PART_WEIGHTS = { guide: 1.25, administration: 1, tutorials: 1, library: 0.8 };
+  const PART_WEIGHTS = { guide: 1.25, administration: 1, tutorials: 1 };
   const OTHER_PART_WEIGHT = 0.6;
 
   const stems = new Map();
-  const stem = (word) => stems.get(word) ?? stems.set(word, new Stemmer().stemWord(word)).get(word);
-  const splitWords = (text) => text.toLowerCase().match(/\w+/g) ?? [];
-  const countTerm = (words, term) => words.filter((word) => stem(word) === term).length;
+  function stem(word) {
+    if (!stems.has(word)) stems.set(word, new Stemmer().stemWord(word));
+    return stems.get(word);
+  }
 
-  function rankSections() {
-    const query = splitWords(new URLSearchParams(location.search).get("q") ?? "");
-    const terms = new Set(query.filter((word) => !stopwords.has(word)).map(stem));
-    const sections = globalThis.SECTIONS.map((one) => ({ ...one, words: splitWords(one.text), score: 0 }));
-    for (const term of terms) {
-      const counts = sections.map((section) => countTerm(section.words, term));
+  // Each word counts as it is written, by its stem, and as a pair with the next. So "takings" prefers itself to "take",
+  // and "lost wristband" prefers that phrase, although nearly every section has its second word.
+  function listTerms(text) {
+    const words = (text.toLowerCase().match(/\w+/g) ?? []).filter((word) => !stopwords.has(word));
+    const pairs = words.slice(1).map((word, index) => `${stem(words[index])} ${stem(word)}`);
+    return { wordCount: words.length, terms: [...words.map((word) => `"${word}"`), ...words.map(stem), ...pairs] };
+  }
+
+  function rankSections(query) {
+    const sections = globalThis.SECTIONS.map((section) => ({
+      ...section,
+      inText: listTerms(section.text),
+      inHeading: listTerms(section.heading),
+      score: 0,
+    }));
+    for (const term of new Set(listTerms(query).terms)) {
+      const counts = sections.map(({ inText }) => inText.terms.filter((one) => one === term).length);
       const rarity = Math.log(1 + sections.length / (1 + counts.filter(Boolean).length));
       sections.forEach((section, index) => {
-        const inText = counts[index] / (counts[index] + 1 + section.words.length / TYPICAL_WORDS);
-        const heading = splitWords(section.heading);
-        const inHeading = countTerm(heading, term) ? HEADING_WEIGHT / Math.sqrt(heading.length) : 0;
-        section.score += rarity * (inText + inHeading);
+        const { inText, inHeading } = section;
+        section.score += (rarity * counts[index]) / (counts[index] + 1 + inText.wordCount / TYPICAL_WORDS);
+        if (inHeading.terms.includes(term)) section.score += (rarity * HEADING_WEIGHT) / Math.sqrt(inHeading.wordCount);
       });
     }
     return sections.sort((one, other) => other.score - one.score);
@@ -31,9 +42,10 @@
 
   let ranked;
   globalThis.Scorer.score = (result) => {
-    ranked ??= rankSections();
+    ranked ??= rankSections(new URLSearchParams(location.search).get("q") ?? "");
     const [page, , anchor] = result;
-    const section = ranked.find((one) => one.page === page && (!anchor || anchor === one.anchor));
+    const onPage = ranked.filter((section) => section.page === page);
+    const section = onPage.find((one) => one.anchor === anchor) ?? onPage[0];
     result[1] = section.title;
     result[2] = section.anchor;
     result[3] = `${section.text.slice(0, EXCERPT_CHARS)}…`;
