@@ -62,6 +62,18 @@ def test_search_works_from_a_disk_and_leaves_out_the_internals(site, browser):
     assert [path for path in found if "/adr/" in path or "/spec/" in path] == []
 
 
+@pytest.mark.parametrize(
+    ("words", "section"),
+    [
+        ("refund", "run-the-night.html#refund-a-sale"),
+        ("commission", "accounts.html#work-out-what-a-trader-is-due"),  # Only its text has the word.
+        ("stolen register", "lost-devices.html#revoke-a-stolen-device"),
+    ],
+)
+def test_search_leads_to_the_section_of_the_guide(site, browser, words, section):
+    assert search(browser.open((site / "index.html").as_uri()), words)[0].endswith(f"/guide/{section}")
+
+
 def test_office_shows_its_help_with_pictures_and_search(site, browser, tmp_path, monkeypatch):
     monkeypatch.setattr(manual, "DIRECTORIES", [site])
     trio.run(create_venue, tmp_path / "event", "manager", new_event_fields("Riverside", "EUR", ["north"], "50", None))

@@ -3,7 +3,6 @@
 {
   const HEADING_WEIGHT = 1.5;
   const TYPICAL_WORDS = 100;
-  const EXCERPT_CHARS = 160;
   const PART_WEIGHTS = { guide: 1.25, administration: 1, tutorials: 1 };
   const OTHER_PART_WEIGHT = 0.6;
 
@@ -48,7 +47,7 @@
     const section = onPage.find((one) => one.anchor === anchor) ?? onPage[0];
     result[1] = section.title;
     result[2] = section.anchor;
-    result[3] = `${section.text.slice(0, EXCERPT_CHARS)}…`;
+    result[3] = section.excerpt;
     return section.score * (PART_WEIGHTS[page.split("/")[1]] ?? OTHER_PART_WEIGHT);
   };
 }

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
+import textwrap
 from collections.abc import Iterator
 from typing import Final
 
 from docutils import nodes
 from sphinx.application import Sphinx
 
-_NOT_PROSE: Final = (nodes.section, nodes.title, nodes.raw, nodes.comment, nodes.image)
+_EXCERPT_CHARS: Final = 160
+_NOT_PROSE: Final = (nodes.section, nodes.title, nodes.raw, nodes.comment)
 
 
 def _list_sections(app: Sphinx, page: str) -> Iterator[dict[str, str]]:
@@ -25,6 +27,7 @@ def _list_sections(app: Sphinx, page: str) -> Iterator[dict[str, str]]:
             "heading": heading,
             "title": heading if heading == page_title else f"{page_title} > {heading}",
             "text": " ".join(text.split()),
+            "excerpt": textwrap.shorten(text, _EXCERPT_CHARS, placeholder=" …"),
         }
 
 
