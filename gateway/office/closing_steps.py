@@ -16,12 +16,13 @@ from mesh.messages import capitalise, join
 from mesh.office.closing.open_items import Risk
 from mesh.office.payouts.planning import event_config
 from mesh.office.payouts.runs import Run
+from mesh.payments.formatting.night import night_title
 from mesh.payments.service.night_archive import archived_figures
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.completeness import awaited_devices, measure_nights
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
-from mesh.payments.views.night.report import NightReport
+from mesh.payments.views.night.report import NightFigures, NightReport
 from mesh.shell.identity.authority import MANAGER_DIRECTORY
 
 TITLES: Final = {
@@ -56,13 +57,12 @@ def closing_steps(
     is_unconfirmed = any(progress.unsettled_decisions for progress in nights)
     are_bars_in = report.is_complete or (is_unconfirmed and all(bar.is_complete for bar in report.devices))
     incomplete = awaited if are_bars_in else [*awaited, report.night]
-    steps["bars"] = _nights_step(incomplete, "is not complete", "Every register is accounted for.")
+    steps["bars"] = _bars_step(incomplete)
     if incomplete and not awaited:  # Such as while wristbands show taps whose entries have not arrived.
         steps["bars"] = steps["bars"]._replace(text=f"Night {report.night} is not complete. {report.verdict}")
     steps["settle"] = Step(Status.WAITING, "Only the taps of lost devices can be settled so far.")
     if not incomplete and report.is_complete:
-        outdated = _nights_to_archive(venue, report)
-        steps["archive"] = _nights_step(outdated, "has no up-to-date archive here", "Every night is archived.")
+        steps["archive"] = _archive_step(_next_to_archive(venue, report))
     if last_night is not None:
         steps["end"] = Step(Status.DONE, f"The event ended with night {last_night}.")
         if not awaited:
@@ -96,14 +96,22 @@ def closing_steps(
 def closing_verdict(venue: Path, report: NightReport, journal: EventJournal) -> str:
     """Return the journal's verdict, unless only archives remain: the journal does not know about those."""
     verdict = journal_verdict(journal)
-    if verdict.startswith(FINISHED) and (outdated := _nights_to_archive(venue, report)):
-        return f"Still to do: archive night {min(outdated)}. The office has no up-to-date archive of it."
+    if verdict.startswith(FINISHED) and (outdated := _next_to_archive(venue, report)):
+        title = night_title(outdated.night, is_corrections=outdated.is_corrections)
+        return f"Still to do: archive {title}. Any earlier archive is out of date."
     return verdict
 
 
-def _nights_to_archive(venue: Path, report: NightReport) -> list[int]:
+def _next_to_archive(venue: Path, report: NightReport) -> NightFigures | None:
     archived = archived_figures(venue / MANAGER_DIRECTORY)
-    return [night.night for night in report.nights if archived.get(night.night) != night]
+    return next((night for night in report.nights if archived.get(night.night) != night), None)
+
+
+def _archive_step(outdated: NightFigures | None) -> Step:
+    if outdated is None:
+        return Step(Status.DONE, "Every night is archived.")
+    title = night_title(outdated.night, is_corrections=outdated.is_corrections)
+    return Step(Status.AVAILABLE, f"The office has no up-to-date archive of {title}.", outdated.night)
 
 
 def _backup_step(venue: Path, next_step: str | None) -> Step:
@@ -117,10 +125,10 @@ def _backup_step(venue: Path, next_step: str | None) -> Step:
     return Step(Status.WAITING, "After each archive and payout run.")
 
 
-def _nights_step(numbers: Collection[int], problem: str, done: str) -> Step:
-    if not numbers:
-        return Step(Status.DONE, done)
-    return Step(Status.AVAILABLE, f"Night {min(numbers)} {problem}.", min(numbers))
+def _bars_step(incomplete: Collection[int]) -> Step:
+    if not incomplete:
+        return Step(Status.DONE, "Every register is accounted for.")
+    return Step(Status.AVAILABLE, f"Night {min(incomplete)} is not complete.", min(incomplete))
 
 
 def _money_steps(views: DeviceViews, journal: EventJournal, verdict: str) -> dict[str, Step]:

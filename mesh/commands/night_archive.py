@@ -16,7 +16,7 @@ from mesh.core.certificate import parse_venue_root
 from mesh.payments.archive.archive import CheckedArchive, NightIncomplete, missing_lines, verify_archive
 from mesh.payments.entries.night import NIGHT_ENDERS
 from mesh.payments.formatting.labels import format_local_minute
-from mesh.payments.formatting.night import night_lines
+from mesh.payments.formatting.night import night_lines, night_title
 from mesh.payments.service.night import open_holdings
 from mesh.payments.service.night_archive import archive_night
 from mesh.payments.views.night.division import Night
@@ -102,7 +102,7 @@ def _choose_night(holdings: Holdings, nights: Sequence[Night]) -> int:
 
 
 def _title(night: Night) -> str:
-    return "the corrections" if night.is_corrections else f"night {night.number}"
+    return night_title(night.number, is_corrections=night.is_corrections)
 
 
 def _written_lines(path: Path, checked: CheckedArchive, night: Night) -> Iterator[str]:

@@ -24,7 +24,7 @@ from mesh.office.manager import as_manager
 from mesh.office.sign_off import end_event, resume_event
 from mesh.payments.archive.archive import missing_lines, read_stated_figures
 from mesh.payments.entries.night_mark import SignOffType
-from mesh.payments.formatting.night import STATE_LABELS, night_lines
+from mesh.payments.formatting.night import STATE_LABELS, night_lines, night_title
 from mesh.payments.remedies import BackUp, Caution
 from mesh.payments.service.night import open_holdings
 from mesh.payments.service.night_archive import archive_night, archived_figures
@@ -160,8 +160,9 @@ def archive(form: Submission) -> Done:
             review=review,
         )
     untrusted = archived.checked.untrusted
+    title = night_title(number, is_corrections=archived.checked.report.nights[number - 1].is_corrections)
     return Done(
-        f"Archived night {number}, with {archived.checked.entries:,} entries.",
+        f"Archived {title}, with {archived.checked.entries:,} entries.",
         f"Wrote {archived.path}.",
         BackUp().offer("Now back up the event: an archive cannot restore it."),
         *(f"Missing: {line}" for line in missing_lines(archived.checked.report)),

@@ -46,6 +46,11 @@ PLACE_LABELS: Final = {
 STATE_LABELS: Final = {BY_COURIER: "awaiting a courier"} | {state: state.replace("_", " ") for state in DeviceState}
 
 
+def night_title(number: int, *, is_corrections: bool) -> str:
+    """The corrections after the event have the next night's number, which means nothing to a reader."""
+    return "the corrections" if is_corrections else f"night {number}"
+
+
 def night_lines(report: NightReport) -> Iterator[str]:
     """Yield the verdict and the problems, followed by the details."""
     wording = Wording(Currency(report.currency, report.exponent), report.unix_ms)

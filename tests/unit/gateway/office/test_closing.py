@@ -282,6 +282,21 @@ def test_settled_books_are_not_finished_until_every_archive_is_up_to_date(ended,
         assert not is_finished()
 
 
+def test_corrections_are_not_called_a_further_night(event):
+    event.other.next_night()
+    event.guest.sell(event.other.log, 5_00)
+    event.logs.append(
+        acknowledgements(event.venue, *((bar.log, bar.log.head_seq, 0) for bar in (event.till, event.other)))
+    )
+    event.command("night", "write-off", "Till", "Bar A", "Bar B", "--night", "1")
+    event.command("night", "end-event", "--night", "1")
+    with running_office(event.home) as browser:
+        browser.confirm(browser.submit(browser.get("/closing"), "/closing/archive"))
+        closing = browser.get("/closing")
+        assert "no up-to-date archive of the corrections" in closing.text
+        assert "Archived the corrections" in browser.confirm(browser.submit(closing, "/closing/archive")).text
+
+
 @pytest.mark.parametrize("state", ["event", "ended"])
 def test_archiving_announces_a_next_night_only_until_the_event_has_ended(request, state):
     event = request.getfixturevalue(state)
