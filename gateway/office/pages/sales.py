@@ -202,7 +202,7 @@ def download_sales(visit: Visit) -> Download:
         name, rows = "sellers", sellers.seller_rows(sales.sellers.sales(report), sales.currency)
     else:
         name, rows = "takings", takings_report.takings_rows(report, sales.currency, format_local_minute)
-    marked = period.finality.mark_rows(period.scope.mark_rows(rows))
+    marked = takings_report.mark_export(rows, period.scope, period.finality)
     return csv_download(f"{name}-{period.scope.title.replace(' ', '-')}", marked, "decimal_comma" in visit.query)
 
 

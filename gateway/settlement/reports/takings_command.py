@@ -140,7 +140,7 @@ def show_takings(
             (to_csv, takings_report.takings_rows(report, currency, format_local_minute)),
         ):
             if file is not None:
-                write_new_file(file, encode(finality.mark_rows(scope.mark_rows(rows))))
+                write_new_file(file, encode(takings_report.mark_export(rows, scope, finality)))
         if to_wristbands is not None:
             balances = takings_report.wristband_rows(*source.balances(), source.config)
             write_new_file(to_wristbands, encode(find_finality(source.logs).mark_rows(balances)))

@@ -27,6 +27,7 @@ from mesh.payments.views.config.document import VenueConfig
 from mesh.payments.views.lists.staff import cashier_label
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.missing_money import unposted_changes
+from mesh.payments.views.night.provisional import Finality
 from mesh.payments.views.night.scope import Scope
 from mesh.payments.views.night.shifts import stored_shifts
 from mesh.payments.views.night.wristbands import TapReader, examine_wristbands
@@ -43,6 +44,7 @@ _EXTRA_COLUMNS: Final = ("deposits charged", "deposits returned", "tips", "round
 REFUNDS_NOTE: Final = "Note: Refunds are those to wristbands, including voided sales and returned deposits."
 NO_DEVICE: Final = "No bar or till"
 CREDITS_COLUMN: Final = "Credits"
+_CREDIT_HEADINGS: Final = (SALES_TITLE.lower(), CREDITS_TITLE.lower())
 _SALES_COUNT: Final = "No. of sales"
 
 
@@ -248,7 +250,7 @@ def takings_rows(
     has_credits = any(takings.credits_minor for takings in report.bar_hours.values())
     has_tickets = any(takings.ticket_top_ups_minor for takings in report.hours.values())
     extras = (*_EXTRA_COLUMNS, *["ticket credit"] * has_tickets, *["bar"] * bool(report.bars))
-    totals = (SALES_TITLE.lower(), CREDITS_TITLE.lower()) if has_credits else ()
+    totals = _CREDIT_HEADINGS if has_credits else ()
     yield (*_COLUMNS, *(method.name.lower() for method in methods), *extras, *totals)
 
     def name_of(serial: int | None) -> str:
@@ -273,6 +275,17 @@ def takings_rows(
         if has_credits:
             row += amount_cell(takings.turnover_minor), amount_cell(takings.credits_minor)
         yield row
+
+
+def mark_export(table: Iterable[Sequence[str | int]], scope: Scope, finality: Finality) -> Iterator[list[str | int]]:
+    """Add the columns "night" and "provisional" where they apply.
+
+    The columns of credits go behind them, because released scripts may read those two by their position.
+    """
+    header, *rows = finality.mark_rows(scope.mark_rows(table))
+    order = sorted(range(len(header)), key=lambda index: header[index] in _CREDIT_HEADINGS)
+    for row in (header, *rows):
+        yield [row[index] for index in order]
 
 
 def wristband_rows(posted: dict[bytes, int], unposted: dict[bytes, int], config: VenueConfig) -> Iterator[list[str]]:

@@ -195,6 +195,8 @@ def test_exports_of_the_takings(event, period, tmp_path):
     assert euros(fields["total"]["turnover_minor"], fields["total"]["credits_minor"]) == period[1:]
     assert added(row["sales, deposits and tips"] for row in hours) == period.sales
     assert added(row["credits and allowances"] for row in hours) == period.credits
+    assert list(hours[0])[-2:] == ["sales, deposits and tips", "credits and allowances"]  # No released column moves.
+    assert {row.get("night", "") for row in hours} == {period.night}
     for rows, name, amount in ((products, "product", "amount"), (sellers, "item", "gross")):
         assert added(row[amount] for row in rows if "receipt" not in row[name]) == period.sales
         assert added(row[amount] for row in rows if "receipt" in row[name]) == f"-{period.credits}"
