@@ -1,6 +1,7 @@
-// Sphinx finds the pages that have the query's words, but a chapter is long. This leads each result to the page's best
-// section, ranks it by that section with a simple BM25, and adds an excerpt. search_sections.py provides SECTIONS.
+// Sphinx finds only whole pages, and only those that have every word of the query. A chapter is too long for that, so
+// this ranks sections instead, with a simple BM25. search_sections.py provides SECTIONS.
 {
+  const RESULTS_MAX = 20;
   const HEADING_WEIGHT = 1.5;
   const TYPICAL_WORDS = 100;
   const PART_WEIGHTS = { guide: 1.25, administration: 1, tutorials: 1 };
@@ -36,18 +37,14 @@
         if (inHeading.terms.includes(term)) section.score += (rarity * HEADING_WEIGHT) / Math.sqrt(inHeading.wordCount);
       });
     }
-    return sections.sort((one, other) => other.score - one.score);
+    for (const section of sections) section.score *= PART_WEIGHTS[section.page.split("/")[1]] ?? OTHER_PART_WEIGHT;
+    return sections.filter((section) => section.score).sort((one, other) => other.score - one.score);
   }
 
-  let ranked;
-  globalThis.Scorer.score = (result) => {
-    ranked ??= rankSections(new URLSearchParams(location.search).get("q") ?? "");
-    const [page, , anchor] = result;
-    const onPage = ranked.filter((section) => section.page === page);
-    const section = onPage.find((one) => one.anchor === anchor) ?? onPage[0];
-    result[1] = section.title;
-    result[2] = section.anchor;
-    result[3] = section.excerpt;
-    return section.score * (PART_WEIGHTS[page.split("/")[1]] ?? OTHER_PART_WEIGHT);
-  };
+  // Sphinx displays the results in reverse order. Each is [page, title, anchor, description, score, file, kind].
+  Search._performSearch = (query) =>
+    rankSections(query)
+      .slice(0, RESULTS_MAX)
+      .map(({ page, title, anchor, excerpt, score }) => [page, title, anchor, excerpt, score, `${page}.md`, "text"])
+      .reverse();
 }
