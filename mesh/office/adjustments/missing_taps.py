@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -14,7 +14,7 @@ from mesh.office.adjustments.plan import AdjustmentPlan, make_plan
 from mesh.office.manager import append_entries, as_manager, manager_holdings
 from mesh.office.sign_off import SignedOff, check_reason, sign_off
 from mesh.office.traders.gap_nights import assign_nights
-from mesh.payments.entries.manager_adjustment import ManagerAdjustment
+from mesh.payments.entries.manager_adjustment import GapExtent, ManagerAdjustment
 from mesh.payments.entries.night_mark import SignOffType
 from mesh.payments.entries.rules import RULES_ADJUSTMENTS
 from mesh.payments.formats.rules_history import rules_of
@@ -129,7 +129,16 @@ def _with_earlier_choices(views: DeviceViews, find: _FindTaps, stated: _Choices)
         ever_signed = signed_adjustments(views.cards.account(card).claims)
         earlier = _infer_choices(views, find, [signed.body for signed in ever_signed if signed.body.gap == gap])
         choices = _Choices(bar=stated.bar or earlier.bar, count_as=stated.count_as or earlier.count_as)
-        yield from (found for found in find(choices) if found.draft.gap == gap)
+        # "Ticket" says who took the money for a credit, and "sales" what a debit was. One wristband can need both, so
+        # neither replaces the other in a gap about which it says nothing.
+        is_about_ticket = CountAs.TICKET in {stated.count_as, earlier.count_as}
+        if is_about_ticket and _in_gap(find(choices), gap) == _in_gap(find(choices._replace(count_as=None)), gap):
+            choices = choices._replace(count_as=earlier.count_as)
+        yield from _in_gap(find(choices), gap)
+
+
+def _in_gap(taps: Iterable[UnpostedTaps], gap: GapExtent | None) -> list[UnpostedTaps]:
+    return [found for found in taps if found.draft.gap == gap]
 
 
 def _infer_choices(views: DeviceViews, find: _FindTaps, adjustments: Collection[ManagerAdjustment]) -> _Choices:

@@ -20,6 +20,7 @@ from mesh.payments.entries.trader import Commission
 from mesh.payments.entries.transaction import HASH_PREFIX_BYTES
 from mesh.payments.entries.wristband_record import RECORD_BYTES, key_id, record_hash
 from mesh.payments.views.adjusting.unposted import Doubt, Verdict
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.wristbands.adjustments import adjustment_id
 from mesh.payments.views.wristbands.gap_split import CountAs
@@ -239,10 +240,10 @@ def _decide(festival: Festival, guest: Guest, band: Wristband) -> None:
         count_as = CountAs.DEPOSITS  # Only interrupted returns are in doubt.
     elif flows == {Flow.GOODS, Flow.MONEY}:
         count_as = _count_mixed_taps(festival, real, partial(plan, verdict=Verdict.ACCEPT, bar=bar))
-    told = f"adjust missing-taps {band.name} accept --bar {bar and bar.name} --count-as {count_as}"
-    signed = festival.adjust(told, partial(plan, verdict=Verdict.ACCEPT, bar=bar, count_as=count_as))
+    told = f"adjust missing-taps {band.name} accept --bar {bar and bar.name}"
+    signed = _accept(festival, told, partial(plan, verdict=Verdict.ACCEPT, bar=bar), count_as, taps)
     for adjustment in signed.adjustments if signed else ():
-        writes = _writes_of(adjustment, taps)
+        writes = writes_of(adjustment, taps)
         if adjustment.gap == UNFINISHED_TOP_UP:
             if torn := festival.counters.deals.get(adjustment.subject):  # A void's deposits have another subject.
                 festival.counters.credited.add(torn)
@@ -263,6 +264,24 @@ def _count_mixed_taps(festival: Festival, real: list[Deal], draft: Callable[...,
             if sum(body.sales_minor for body in draft(festival.office, count_as=count_as).adjustments) == sold:
                 return count_as
     return CountAs.CASH
+
+
+def _accept(
+    festival: Festival, told: str, draft: Callable[..., AdjustmentPlan], count_as: CountAs | None, taps: list[Deal]
+) -> AdjustmentPlan | None:
+    """Ticket credit that was spent in one sale takes two commands, because each states one kind of amount."""
+    chosen = partial(draft, count_as=count_as)
+    if count_as is CountAs.TICKET and _shows_sale_as_payout(festival, taps, chosen):
+        festival.adjust(f"{told} --count-as {CountAs.SALES}", partial(draft, count_as=CountAs.SALES))
+    return festival.adjust(f"{told} --count-as {count_as}", chosen)
+
+
+def _shows_sale_as_payout(festival: Festival, taps: list[Deal], draft: Callable[[Holdings], AdjustmentPlan]) -> bool:
+    """Return True if the preview guesses a cash payout where the guest bought goods with the whole balance."""
+    with suppress(LocalError):
+        payouts = (body for body in draft(festival.office).adjustments if body.top_ups_minor < 0)
+        return any({deal.flow for deal in writes_of(body, taps)} == {Flow.GOODS} for body in payouts)
+    return False
 
 
 def _check_ticket(festival: Festival, guest: Guest, band: Wristband, real: list[Deal], signed: AdjustmentPlan) -> None:
@@ -288,7 +307,7 @@ def _check_ticket(festival: Festival, guest: Guest, band: Wristband, real: list[
             deal.is_guessed = True
 
 
-def _writes_of(adjustment: ManagerAdjustment, taps: list[Deal]) -> list[Deal]:
+def writes_of(adjustment: ManagerAdjustment, taps: list[Deal]) -> list[Deal]:
     """Return the writes of the gap that an adjustment fills."""
     written = {record_hash(one.states[-1].data[:RECORD_BYTES])[:HASH_PREFIX_BYTES]: one for one in taps if one.states}
     deal, writes = written.get(adjustment.subject), []
