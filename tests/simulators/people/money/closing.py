@@ -19,7 +19,18 @@ from mesh.office.traders.book import TraderBook
 from mesh.office.traders.statement import Contents
 from mesh.payments.views.night.stale_adjustments import repeats_recovered_tap
 from mesh.payments.views.wristbands.number import wristband_number
-from tests.simulators.people.money import adjustments, cases, cups, devices, drawers, hurried, payouts, shop, treasurer
+from tests.simulators.people.money import (
+    adjustments,
+    cases,
+    crew,
+    cups,
+    devices,
+    drawers,
+    hurried,
+    payouts,
+    shop,
+    treasurer,
+)
 from tests.simulators.people.money.counter import Person
 from tests.simulators.people.money.desk import Desk
 from tests.simulators.people.money.festival import Festival, action
@@ -111,7 +122,7 @@ def _decide_cases_and_tickets(festival: Festival) -> None:
 
 
 def _correct_drawers(festival: Festival) -> None:
-    """Correct the missing tills' mistyped top-ups, and their replacements, which were posted as top-ups."""
+    """Correct the missing tills' mistyped top-ups, and the replacements and allowances posted as top-ups."""
     for deal in [deal for deal in festival.mistyped if not festival.unprovable([deal])]:
         adjustments.correct_top_up(festival, deal)
     for guest in festival.truth.guests:
@@ -121,6 +132,7 @@ def _correct_drawers(festival: Festival) -> None:
                 replaced = [band for band in guest.wristbands if band is not deal.wristband]
                 adjustments.repay_till(festival, guest, deal, deal.amount, replaced)
                 adjustments.move_remainder(festival, guest, deal)
+        crew.deduct_lost_allowances(festival, guest)
 
 
 def _confirm_corrections(festival: Festival) -> None:

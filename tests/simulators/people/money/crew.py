@@ -9,13 +9,15 @@ from mesh.core.kinds import Kind, Operation
 from mesh.office.adjustments.manual import Party, PartyType, plan_correction
 from mesh.payments.entries.adjustment import CreditReason
 from mesh.payments.entries.allowance_notice import NOTICE_BODY
+from mesh.payments.entries.manager_adjustment import Reason
 from reader.register.allowances import uninformed_tills
 from reader.tap.commands import NewOrder
+from tests.simulators.people.money.adjustments import repay_till, writes_of
 from tests.simulators.people.money.excuses import Excuse
 from tests.simulators.people.money.festival import Assertion, Festival, action
 from tests.simulators.people.money.guests import chip_for_credit
 from tests.simulators.people.money.steps import Step
-from tests.simulators.people.truth import SELLERS, Flow, Guest, Wristband, euros, total
+from tests.simulators.people.truth import SELLERS, Deal, Flow, Guest, Wristband, euros, total
 
 
 @action
@@ -52,9 +54,31 @@ def void_allowance(festival: Festival, step: Step) -> None:
         note=f"void {len(guest.allowances)}",
     )
     if cents and festival.adjust(f"adjust correct {euros(cents)} --from {band.name} --to {allowance.place}", plan):
-        void = festival.truth.add(guest, Flow.GOODS, office, -cents)
-        void.wristband, void.bar, void.night = band, allowance.bar, allowance.night
-        guest.allowances.append(void)
+        _record_void(festival, guest, band, allowance, cents)
+
+
+def deduct_lost_allowances(festival: Festival, guest: Guest) -> None:
+    """Follow the closing's warning: move the unspent part of each allowance that it took for a top-up to its till."""
+    for allowance in _posted_as_top_ups(festival, guest):
+        assert allowance.wristband is not None
+        current = _current(allowance.wristband)
+        bands = [band for band in guest.wristbands if _current(band) is current]
+        overlooked = _most_unspent(guest, bands) - sum(festival.payable(band).crew_allowance_minor for band in bands)
+        if (cents := min(allowance.cents, overlooked, festival.payable(current).amount_minor)) > 0:
+            repay_till(festival, guest, allowance, cents, [current])
+            _record_void(festival, guest, current, allowance, cents)
+
+
+def _posted_as_top_ups(festival: Festival, guest: Guest) -> list[Deal]:
+    posted = (signed.body for signed in festival.office.views.cards.adjustments(Reason.MISSING_TAPS))
+    writes = [deal for body in posted if body.top_ups_minor > 0 for deal in writes_of(body, guest.deals)]
+    return [deal for deal in guest.allowances if deal in writes]
+
+
+def _record_void(festival: Festival, guest: Guest, band: Wristband, allowance: Deal, cents: int) -> None:
+    void = festival.truth.add(guest, Flow.GOODS, festival.venue.office.name, -cents)
+    void.wristband, void.bar, void.night = band, allowance.bar, allowance.night
+    guest.allowances.append(void)
 
 
 def unspent(festival: Festival, guest: Guest) -> int:
@@ -97,10 +121,17 @@ def _returned(guest: Guest) -> int:
     return sum(max(0, deal.deposit) for deal in guest.deals)
 
 
-def _check_spent_first(festival: Festival, guest: Guest, bands: list[Wristband]) -> None:
+def _own_goods(guest: Guest, bands: list[Wristband]) -> list[Deal]:
+    return [deal for deal in guest.of(Flow.GOODS) if deal.by_owner and deal.wristband in {None, *bands}]
+
+
+def _most_unspent(guest: Guest, bands: list[Wristband]) -> int:
     """What is left is at most the allowances less the goods, counted from some moment to the end."""
-    deals = [deal for deal in reversed(guest.of(Flow.GOODS)) if deal.by_owner and deal.wristband in {None, *bands}]
-    most = max(accumulate((deal.cents - deal.deposit for deal in deals), initial=0))
+    return max(accumulate((deal.cents - deal.deposit for deal in reversed(_own_goods(guest, bands))), initial=0))
+
+
+def _check_spent_first(festival: Festival, guest: Guest, bands: list[Wristband]) -> None:
+    deals, most = _own_goods(guest, bands), _most_unspent(guest, bands)
     excused = Excuse.PAID_WITH_CUPS.up_to(_returned(guest))  # Returned cups pay for the goods of their own order.
     if festival.is_hurried and any(deal.is_after_report for deal in deals):  # A reimbursement restores the allowance.
         excused += Excuse.USE_AFTER_BLOCK.up_to(guest.promised_by_blocks(festival.venue.layout.copy_cap))
