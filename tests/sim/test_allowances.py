@@ -20,6 +20,7 @@ CREW = "top_up=10 give_allowance=30"
 OWN_TILLS = "place_register#3 place_register@B#3"
 STORIES = {
     "unspent_allowance_is_no_sale": f"{CREW} buy=5 Bob.top_up Bob.refund",
+    "torn_credit_is_no_refund": "top_up refund@B=50!dc",
     "voided_allowance_is_gone": f"{CREW} void_allowance=20 buy=5",
     "void_follows_a_replacement": f"{CREW} lose_wristband ask_at_till void_allowance pay_out",
     "allowance_is_spent_at_a_lost_bar": f"{CREW} partition@C buy@C=20 lose@C check_balance pay_out",
@@ -123,14 +124,9 @@ def test_partial_payout_explains_the_rest(story, remainder):
         assert till.present(festival.people[0, ""].chips[0])[-1].remainder == remainder
 
 
-@pytest.mark.parametrize(
-    ("story", "violation"),
-    [
-        (f"{CREW} partition@B give_allowance@B=20 lose@B buy write_off", "turned EUR 20.00 of an allowance into money"),
-        ("top_up refund@B=50!dc", "the sales should be EUR 0.00, and are EUR -5.00"),
-    ],
-    ids=["lost allowance is taken for a top-up", "torn credit is taken for a refund"],
-)
-def test_people_check_reports_the_credits_that_no_log_identifies(story, violation):
-    """The accounting rules cannot tell these apart, and the check does not excuse that."""
-    assert violation in str(run_history(parse_history(f"{OWN_TILLS} {story} hurried")))
+def test_lost_allowance_is_paid_out_unless_the_manager_deducts_it():
+    """No log tells it from a top-up. The closing warns of that, and the check does not excuse ignoring the warning."""
+    story = f"{OWN_TILLS} {CREW} partition@B give_allowance@B=20 lose@B buy write_off"
+    assert "turned EUR 20.00 of an allowance into money" in str(run_history(parse_history(f"{story} hurried")))
+    informed = run_history(parse_history(story))
+    assert not informed.violations, f"\n{informed}"

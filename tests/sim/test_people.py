@@ -25,6 +25,10 @@ EPISODES = {
     "allowance_is_never_paid_out": (
         "place_register#3 top_up=10 give_allowance=30 buy_cups@C lose_wristband ask_at_till pay_out buy_cups@C"
     ),
+    "lost_torn_allowance_is_deducted": "place_register#3 top_up give_allowance=2!acr steal revoke check_balance@C",
+    "lost_allowance_is_deducted_only_if_unspent": (
+        "place_register#3 top_up give_allowance=5 partition give_allowance=20 lose buy@C=12"
+    ),
     # Managers' refunds
     "refund_is_spent_after_a_balance_sync": "top_up buy_cups@C refund_purchase#1 refund_purchase ask_at_till buy=8",
     "refund_and_a_torn_offline_void": (
@@ -120,6 +124,8 @@ EPISODES = {
     "expiry_is_restored_to_the_replacement": "top_up@B partition lose_wristband ask_at_till end_event expire",
     "interrupted_first_top_up_is_paid": "top_up!bc",
     "interrupted_refunds_are_paid": "top_up=50 buy@C void_sale@C!bc refund@B!dc",
+    "interrupted_credit_lowers_no_sales": "place_register#3 top_up=50 buy refund=50!dc commission:10",
+    "traders_interrupted_credit_lowers_no_sales": "top_up=50 buy refund=50!dc commission:10",
     "wrong_debit_is_credited_back": "top_up=100 debit_wrong_guest=30#1 notice_mistakes partition@C buy@C check_balance",
     "kept_top_up_is_credited": "top_up top_up=20#4!bc top_up@B=20",
     "every_way_to_pay": (
@@ -182,6 +188,7 @@ EPISODES = {
     "dead_gate_loads_a_ticket_twice": f"{TICKET} partition load buy@C lose write_off load@B",
     "rejected_load_is_charged_to_the_replacement": f"{TICKET} partition load lose load@B lose_wristband ask_at_till@B",
     "spent_load_is_rejected": f"{TICKET} partition load load@B buy=30 lose pay_out@B",
+    "lost_load_is_spent_in_one_sale": f"{TICKET} partition load buy=30 lose check_balance@B commission:10",
     "interrupted_load_is_no_traders_cash": f"{TICKET} top_up load!bc",
     "till_that_was_found_blocks_no_refund": f"{TICKET} lose write_off find",
     "gate_rests_for_a_night": f"{TICKET} rest next_night end_event",
@@ -218,9 +225,6 @@ COVERING = (
 )
 """Between them, these episodes move money in every way."""
 
-TORN_GOODWILL = ("interrupted_refunds_are_paid", "credit_torn_after_the_event_is_listed")
-"""No entry tells a torn credit for goodwill from a refund, so its 1.00 lowers the sales. All else must hold."""
-
 
 def assert_no_violation(history):
     outcome = run_history(history)
@@ -230,9 +234,7 @@ def assert_no_violation(history):
 
 @cache
 def play(name):
-    outcome = run_history(parse_history(EPISODES[name]))
-    assert outcome.broken == ({Assertion.SALES_TRUE} if name in TORN_GOODWILL else set()), f"\n{outcome}"
-    return outcome
+    return assert_no_violation(parse_history(EPISODES[name]))
 
 
 @pytest.mark.parametrize("name", EPISODES)

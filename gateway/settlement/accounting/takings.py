@@ -20,7 +20,7 @@ from mesh.payments.entries.till import ClosingTotals
 from mesh.payments.formatting.labels import format_time
 from mesh.payments.views.config.bars import NO_BARS, Bars
 from mesh.payments.views.device_views import DeviceViews
-from mesh.payments.views.night.adjustments import adjusted_sales
+from mesh.payments.views.night.adjustments import adjusted_sales, adjusts_credits
 from mesh.payments.views.night.nights import find_nights
 from mesh.payments.views.night.shifts import RegisterShift
 from mesh.payments.views.register.day import AdjustmentGroup, BusinessDay, CashierTotal, sum_receipts
@@ -31,7 +31,6 @@ from mesh.payments.views.sales.postings import LINE_KINDS, Posting, Postings, Sa
 from mesh.payments.views.sales.takings import Takings, sum_takings
 from mesh.payments.views.sales.totals import SalesTotal, group_by_hour, merge_postings, sum_totals, tally
 from mesh.payments.views.workplaces import adjusted_bar
-from mesh.payments.views.wristbands.allowance import adjusts_allowance
 
 _WITHOUT_LINES: Final = {
     SalesAccount.UNITEMISED: OPEN_AMOUNT_LABEL,
@@ -71,6 +70,11 @@ class PlacedAdjustment(NamedTuple):
     device: DeviceCertificate | None
     night: int
     bar: str
+    is_credit: bool
+    """True if its `sales_minor` is for a credit without receipt, such as an allowance."""
+
+    def postings(self) -> Postings:
+        return adjusted_sales(self.body, is_credit=self.is_credit)
 
 
 def place_adjustments(adjustments: Iterable[ManagerAdjustment], views: DeviceViews) -> list[PlacedAdjustment]:
@@ -82,13 +86,14 @@ def place_adjustments(adjustments: Iterable[ManagerAdjustment], views: DeviceVie
         if adjustment.sales_minor or adjustment.top_ups_minor:
             device = devices.get(adjustment.serial)
             bar = adjusted_bar(views, device, adjustment) if device else ""
-            placed.append(PlacedAdjustment(adjustment, device, min(adjustment.night, latest), bar))
+            is_credit = adjusts_credits(views, adjustment)
+            placed.append(PlacedAdjustment(adjustment, device, min(adjustment.night, latest), bar, is_credit))
     return placed
 
 
-def _adjustment_takings(adjustment: ManagerAdjustment) -> Takings:
+def _adjustment_takings(adjustment: ManagerAdjustment, *, is_credit: bool) -> Takings:
     """Divide an adjustment's two signed amounts into sales, refunds, top-ups and payouts."""
-    if adjusts_allowance(adjustment):
+    if is_credit:
         return Takings(refunded_minor=-adjustment.sales_minor, credits_minor=-adjustment.sales_minor)
     takings = Takings()
     takings.sold_minor = max(0, adjustment.sales_minor)
@@ -174,18 +179,18 @@ class TakingsReport:
         """Add the sales and top-ups of a night's adjustments, or of all. They have no products."""
         selected = [placed for placed in adjustments if night is None or placed.night == night]
         self.placed.extend(selected)
-        for adjustment, device, _, bar in selected:
+        for adjustment, device, _, bar, is_credit in selected:
             serial = None
             if device is not None:
                 serial = device.serial
                 self.devices[serial] = device
-            takings = _adjustment_takings(adjustment)
+            takings = _adjustment_takings(adjustment, is_credit=is_credit)
             key = serial, None, bar
             self.adjusted[serial] = sum_takings([self.adjusted[serial], takings])
             self.bar_hours[key] = sum_takings([self.bar_hours[key], takings])
             if adjustment.sales_minor:
-                label = CREDITS_LABEL if adjusts_allowance(adjustment) else ADJUSTED_LABEL
-                for posting in adjusted_sales(adjustment):
+                label = CREDITS_LABEL if is_credit else ADJUSTED_LABEL
+                for posting in adjusted_sales(adjustment, is_credit=is_credit):
                     self.products.by_name[_REFUNDED_LABEL if adjustment.purchase else label].credit(posting)
                     self.products.by_rate[posting.rate].credit(posting)
 

@@ -31,7 +31,6 @@ from mesh.payments.entries.takings import CashAndCard
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.views.deposit_returns import unsold_returns_minor
-from mesh.payments.views.night.adjustments import adjusted_sales
 from mesh.payments.views.night.assemble import NightReporter
 from mesh.payments.views.night.drawers import DrawerShift
 from mesh.payments.views.night.holdings import Holdings
@@ -216,7 +215,7 @@ class _Builder:
         body = placed.body
         heading = self._draft.at_end(f"Adjustment: {body.reason.name.lower().replace('_', ' ')}", placed.night)
         holder = self._sellers.holder(body.serial, placed.night, placed.bar)
-        for item in adjusted_sales(body):
+        for item in placed.postings():
             self._draft.post_item(heading, item, holder)
         self._draft.post(heading, body.top_ups_minor, debit=self._top_up_account(body, holder), credit=Account.GUESTS)
 

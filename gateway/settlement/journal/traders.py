@@ -21,7 +21,6 @@ from mesh.office.traders.figures import Figures, amount_due, group_postings, nig
 from mesh.office.traders.lost_tills import LostTill
 from mesh.office.traders.top_up_credits import credit_adjustments
 from mesh.payments.entries.trader import ORGANISER, Commission
-from mesh.payments.views.night.adjustments import adjusted_sales
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.money import EventMoney
 from mesh.payments.views.sales.postings import Posting
@@ -44,9 +43,9 @@ class TraderEntries:
         """What commission is charged on, by seller and night."""
 
     def post(self, lost_tills: Iterable[LostTill]) -> None:
-        for body, _, night, bar in self._takings.placed:
-            holder = self._sellers.holder(body.serial, night, bar)
-            self._commission_base[holder, night].append(group_postings(Counter(adjusted_sales(body))))
+        for placed in self._takings.placed:
+            holder = self._sellers.holder(placed.body.serial, placed.night, placed.bar)
+            self._commission_base[holder, placed.night].append(group_postings(Counter(placed.postings())))
         if self._sellers.book.traders():
             for serial in self._takings.days:
                 self._reconcile_register(serial)
@@ -111,7 +110,7 @@ class TraderEntries:
         views = self._holdings.views
         credited = credit_adjustments(views, self._sellers.last_night)
         adjustments = (replace(credit.body, night=credit.night) for credit in credited)
-        for body, _, night, bar in place_adjustments(adjustments, views):
+        for body, _, night, bar, _ in place_adjustments(adjustments, views):
             holder = self._sellers.holder(body.serial, night, bar)
             if holder != ORGANISER:
                 heading = self._draft.at_end("Credited top-ups that the trader collected", night)

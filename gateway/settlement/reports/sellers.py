@@ -11,7 +11,6 @@ from mesh.office.traders.book import TraderBook
 from mesh.payments.entries.trader import ORGANISER
 from mesh.payments.formats.csv_export import NameCell, NumberCell
 from mesh.payments.formats.currency import Currency
-from mesh.payments.views.night.adjustments import adjusted_sales
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.nights import current_night, find_nights
 from mesh.payments.views.register.sales import format_plain_amount
@@ -61,7 +60,7 @@ class Sellers:
     def sales(self, report: TakingsReport) -> SellerSales:
         """Divide the sales less refunds of a report whose records have their nights. The organiser comes first."""
         parts = [((serial, key.night, key.bar), days[key]) for serial, days in report.days.items() for key in days]
-        parts += [((one.body.serial or 0, one.night, one.bar), adjusted_sales(one.body)) for one in report.placed]
+        parts += [((one.body.serial or 0, one.night, one.bar), one.postings()) for one in report.placed]
         totals, order = defaultdict[SellerItem, SalesTotal](SalesTotal), list(_ITEMS.values())
         for place, postings in parts:
             holder = self.holder(*place)

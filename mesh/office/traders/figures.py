@@ -96,7 +96,7 @@ class AppliedAdjustment:
     @classmethod
     def of(cls, adjustment: NightAdjustment) -> AppliedAdjustment:
         body = adjustment.body
-        refunded = group_postings(Counter(adjusted_sales(body))).lines if body.purchase else ()
+        refunded = group_postings(Counter(adjusted_sales(body, is_credit=False))).lines if body.purchase else ()
         return cls(
             log=adjustment.log_id.hex(),
             seq=adjustment.seq,

@@ -31,11 +31,11 @@ from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.rules_history import rules_of
 from mesh.payments.formatting.table import format_section, format_table, join_sections
 from mesh.payments.remedies import Caution, RecordTaken, SettleDoubts, advise
+from mesh.payments.views.night.adjustments import adjusts_credits
 from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.register.sales import format_plain_amount
 from mesh.payments.views.reports.labels import CREDITS_TITLE
 from mesh.payments.views.workplaces import bars_with_sales
-from mesh.payments.views.wristbands.allowance import adjusts_allowance
 from mesh.shell.system.output import Json
 
 DEPOSITS_NOTE: Final = "The organiser pays for every return. To check an excess, count that trader's cups."
@@ -140,8 +140,8 @@ class Overview:
         bars = (*accounts.own_bars, *(bar for account, _ in self._rows for bar in account.bars))
         self._excluded_minor = sum(bar.excluded_owed_minor for bar in bars)
         credited = (line for bar in bars for line in bar.figures.lines if line.item is Item.CREDITS)
-        allowances = (signed.body for signed in reader.adjustments if adjusts_allowance(signed.body))
-        self._credits_minor = -sum(line.gross_minor for line in credited) - sum(body.sales_minor for body in allowances)
+        adjusted = (one.body for one in reader.adjustments if adjusts_credits(reader.holdings.views, one.body))
+        self._credits_minor = -sum(line.gross_minor for line in credited) - sum(body.sales_minor for body in adjusted)
         self.contents = [contents for _, contents in self._rows]
         self._total = sum_amounts(contents.amounts for contents in self.contents)
 

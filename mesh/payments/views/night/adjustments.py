@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from mesh.core.kinds import Operation
 from mesh.payments.entries.adjustment import CreditReason
-from mesh.payments.entries.manager_adjustment import EXCEPT_EXPIRY, ManagerAdjustment, Reason
+from mesh.payments.entries.manager_adjustment import EXCEPT_EXPIRY, UNFINISHED_TOP_UP, ManagerAdjustment, Reason
 from mesh.payments.entries.payment_methods import PaymentMethod
 from mesh.payments.views.device_views import DeviceViews
 from mesh.payments.views.night.division import Night
-from mesh.payments.views.night.holdings import LogExtents
+from mesh.payments.views.night.holdings import Holdings
 from mesh.payments.views.night.registers import LogTotals
 from mesh.payments.views.night.report import AdjustedTotals
 from mesh.payments.views.register.vat import apportion, net_amount
@@ -40,21 +41,39 @@ def night_adjustments(views: DeviceViews, nights: Sequence[Night], *reasons: Rea
     )
 
 
-def adjusted_takings(logs: LogExtents, adjustments: Iterable[NightAdjustment]) -> Iterator[LogTotals]:
+def adjusts_credits(views: DeviceViews, body: ManagerAdjustment) -> bool:
+    """Return True if its `sales_minor` is for an allowance or another credit without receipt, and so is no sale.
+
+    An unfinished credit has the same adjustment as an unfinished void, so read the operation that its till listed.
+    Returned deposits are listed like credits, but their adjustment names no register.
+    """
+    if adjusts_allowance(body):
+        return True
+    if body.gap != UNFINISHED_TOP_UP or body.serial is None:
+        return False
+    listed = (tap for end in views.closes.shutdowns(body.serial) for tap in end.body.unfinished)
+    return any(tap.tap_id == body.subject and tap.operation is Operation.REFUND for tap in listed)
+
+
+def adjusted_takings(holdings: Holdings, adjustments: Iterable[NightAdjustment]) -> Iterator[LogTotals]:
     """Yield what each adjustment adds to a register's night. The organiser's have the serial 0."""
     for night, log_id, seq, _, body in adjustments:
-        credits_minor = -body.sales_minor if adjusts_allowance(body) else 0
+        credits_minor = -body.sales_minor if adjusts_credits(holdings.views, body) else 0
         totals = Totals(body.sales_minor, body.top_ups_minor, credits_minor=credits_minor)
-        is_settled = seq <= logs.settled_seq(log_id)
+        is_settled = seq <= holdings.settled_seq(log_id)
         settled = totals if is_settled else Totals()
         unsettled = Totals() if is_settled else totals
         yield LogTotals(body.serial or 0, night, settled, unsettled, Totals())
 
 
-def adjusted_sales(body: ManagerAdjustment) -> Postings:
-    """Return the credits for an adjustment's sales. The office posts returned deposits without a register."""
-    if adjusts_allowance(body):
-        return (Posting(SalesAccount.CREDITS, -body.sales_minor, PaymentMethod.WRISTBAND, reason=CreditReason.CREW),)
+def adjusted_sales(body: ManagerAdjustment, *, is_credit: bool) -> Postings:
+    """Return the postings of an adjustment's sales. `is_credit` comes from :func:`adjusts_credits`.
+
+    The office posts returned deposits without a register.
+    """
+    if is_credit:
+        reason = CreditReason.CREW if adjusts_allowance(body) else CreditReason.UNSTATED
+        return (Posting(SalesAccount.CREDITS, -body.sales_minor, PaymentMethod.WRISTBAND, reason=reason),)
     if body.purchase is None:
         is_return = body.reason is Reason.MISSING_TAPS and body.serial is None and body.sales_minor < 0
         account = SalesAccount.DEPOSITS_RETURNED if is_return else SalesAccount.UNITEMISED
@@ -67,7 +86,9 @@ def adjusted_sales(body: ManagerAdjustment) -> Postings:
     return tuple(postings)
 
 
-def sum_adjustments(adjustments: Sequence[NightAdjustment], night: int | None, expired_minor: int) -> AdjustedTotals:
+def sum_adjustments(
+    views: DeviceViews, adjustments: Sequence[NightAdjustment], night: int | None, expired_minor: int
+) -> AdjustedTotals:
     bodies = [adjustment.body for adjustment in adjustments]
     in_scope = [adjustment.body for adjustment in adjustments if night in {None, adjustment.night}]
     return AdjustedTotals(
@@ -76,5 +97,5 @@ def sum_adjustments(adjustments: Sequence[NightAdjustment], night: int | None, e
         paid_by_hand_minor=-sum(body.wristband_minor for body in bodies if body.reason is Reason.PAID_BY_HAND),
         expired_minor=expired_minor,
         traders_minor=sum(body.trader_minor for body in bodies),
-        credits_minor=-sum(body.sales_minor for body in in_scope if adjusts_allowance(body)),
+        credits_minor=-sum(body.sales_minor for body in in_scope if adjusts_credits(views, body)),
     )

@@ -132,7 +132,9 @@ class EventMoney:
             ),
             doubted=doubted,
             nights=tuple(_night_figures(night, event.stored) for night in self._nights),
-            adjusted=sum_adjustments(self.adjustments, number if night_only else None, wristbands.expired.total()),
+            adjusted=sum_adjustments(
+                holdings.views, self.adjustments, number if night_only else None, wristbands.expired.total()
+            ),
         )
 
     def _totals(self, amounts: _Amounts, places: MoneyPlaces) -> EventTotals:
