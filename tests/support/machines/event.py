@@ -27,10 +27,10 @@ class Event:
         self.name, self.office = name, office
         self.wristbands, self.balances, self.sold, self.topped_up = {}, Counter(), Counter(), 0
 
-    def create(self, be_register=None):
+    def create(self, *, keep_ledger="on", be_register=None):
         """Fill in the office's forms, and return the join codes by device name."""
         office = self.office
-        office.submit(office.get("/"), "/create", name=self.name, be_register=be_register)
+        office.submit(office.get("/"), "/create", name=self.name, keep_ledger=keep_ledger, be_register=be_register)
         assert office.get("/backup/download").status == 200
         office.submit(office.get("/backup"), "/backup/confirm", stored="on")
         lists = office.get("/lists")
