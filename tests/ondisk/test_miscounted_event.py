@@ -91,9 +91,10 @@ def test_office_reports_have_the_correct_totals_and_rewrite_no_entry(event, tmp_
     rows = {
         name: [row.split(",") for row in path.read_text("utf-8-sig").splitlines()[1:]] for name, path in files.items()
     }
+    assert [rows["csv"][0].pop(), rows["csv"][0].pop()] == ["3.00", "76.40"], "new columns follow the released ones"
     assert {row.pop() for table in rows.values() for row in table} == {"waiting for Bar A"}, "it never closed"
     ((_, _, *takings),) = rows["csv"]
-    assert takings == "5 19.00 8.00 18.00 80.00 0.00 31.00 24.40 7.00 8.00 12.00 1.00 0.00 0.00 76.40 3.00".split()
+    assert takings == "5 19.00 8.00 18.00 80.00 0.00 31.00 24.40 7.00 8.00 12.00 1.00 0.00 0.00".split()
     assert {name: totals for name, *totals in rows["products"]} == {
         "Beer": ["3", "15.00", "12.50", "2.50"],
         "Cup": ["-2", "-4.00", "-3.33", "-0.67"],
