@@ -255,9 +255,11 @@ def test_files_of_released_versions_are_read_whole(tmp_path, fixture):
         shutil.copytree(fixture, tmp_path / "old")
     else:
         subprocess.run(["tar", "-xzf", fixture, "-C", tmp_path], check=True)
-    root = read_device_certificates(next(tmp_path.rglob("own.db")).parent)[0]
+    first_store = min(tmp_path.rglob("own.db"))
     counts = {"own.db": "sum(last_seq - first_seq + 1) FROM run", "settlement.db": "count(*) FROM entry"}
     for path in (path for name in counts for path in tmp_path.rglob(name)):
+        # A laptop may also hold a rehearsal, so each device is read as part of its own event.
+        root = read_device_certificates((path if path.name == "own.db" else first_store).parent)[0]
         with closing(SourceFile(path, pytest.fail)) as source:
             found = sum(1 for log in source.logs(root) for _ in log.entries)
         with closing(apsw.Connection(str(path))) as db:
