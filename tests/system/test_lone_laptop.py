@@ -78,7 +78,9 @@ def back_up(browser, stick):
 
 
 def close_night(browser, number, stick):
-    page = browser.wait_for("/closing", f"Next The office has no up-to-date archive of night {number}.")
+    page = browser.wait_for(
+        "/closing", f"Archive the nights Next The office has no up-to-date archive of night {number}."
+    )
     page = browser.confirm(browser.submit(page, "/closing/archive"))
     assert "Back up the event Next" in page.text
     overview = browser.get("/").text
