@@ -105,6 +105,7 @@ async def serve(
         device.surroundings.monotonic_us,
         lambda: _is_linked(program) or device.site.has_phone(clock.current_time()),
         is_metered=program.options.metered,
+        connection=lambda: device.site.connection,
     )
     device.heard = venue.on_batch_received
     device.site.on_connected = venue.on_connected
@@ -255,7 +256,6 @@ class _ReaderApp:
             info = PageInfo(
                 self._program.device,
                 self._equipment.register,
-                partial(_is_online, self._program),
                 self._abilities,
                 prints=self._equipment.printing is not None,
                 courier_by=self._fiscal.courier_by,
@@ -335,10 +335,6 @@ def _report_missing_seller(program: Program) -> None:
     program.device.alerts.add_source(alerts)
     for alert in alerts():
         program.emit("note", f"WARNING: {alert.text}", text=alert.text)
-
-
-def _is_online(program: Program) -> bool:
-    return _is_linked(program) or program.device.site.is_relayed(trio.current_time())
 
 
 def _is_linked(program: Program) -> bool:

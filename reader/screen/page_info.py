@@ -14,6 +14,7 @@ import trio
 
 from mesh.core.entry import Entry
 from mesh.core.kinds import Kind, Role
+from mesh.payments.device.connection import Connection
 from mesh.payments.entries.catalogue import Catalogue
 from mesh.payments.entries.sale import LineKind, SaleBody, decode_sale
 from mesh.payments.formatting.labels import format_local_time
@@ -49,7 +50,6 @@ class PageInfo:
         self,
         device: Device,
         register: Register,
-        has_network: Callable[[], bool],
         abilities: Callable[[], Abilities],
         *,
         prints: bool = False,
@@ -57,7 +57,7 @@ class PageInfo:
         backlog: Callable[[], Backlog | None] = lambda: None,
     ) -> None:
         self._courier_by, self._backlog = courier_by, backlog
-        self._device, self._register, self._has_network = device, register, has_network
+        self._device, self._register = device, register
         self._abilities, self._prints, self._reporter = abilities, prints, StatusReporter(device)
         self._here_only_minor = 0
         self._best_sellers: tuple[int, ...] = ()
@@ -79,10 +79,12 @@ class PageInfo:
         self._polled.set()
         backlog, abilities, config = self._backlog(), self._abilities(), self._device.venue.document()
         has_pin = config is not None and bool(config.override_pin)
+        connection = self._device.site.connection
         return RegisterInfo(
             name=self._device.certificate.name,
             minute=self._register.clock.minute(),
-            has_network=self._has_network(),
+            has_network=connection is not Connection.NO_NETWORK,
+            lacks_ledger=connection is Connection.NO_LEDGER,
             here_only_minor=self._here_only_minor,
             cashier=self._register.cashiers.name_at(screen),
             needs_sign_in=self._register.cashiers.needs_sign_in(screen),

@@ -233,6 +233,8 @@ class RegisterInfo:
     has_open_drawer: bool = False
     is_trader: bool = False
     """True if the register sells for a trader. The page reloads prices when it changes."""
+    lacks_ledger: bool = False
+    """True if the register reaches other devices, but unexpectedly not the ledger."""
 
     def fields(self) -> dict[str, object]:
         return {
@@ -262,6 +264,7 @@ class RegisterInfo:
             "is_trader": self.is_trader,
             "takes_cash": self.takes_cash,
             "has_open_drawer": self.has_open_drawer,
+            "lacks_ledger": self.lacks_ledger,
         }
 
 

@@ -12,8 +12,9 @@ export function drawStatus(about) {
   setText(clock, [Math.floor(about.minute / 60), about.minute % 60].map((part) => String(part).padStart(2, "0")).join(":"));
   setText(test, TEXTS.isTest);
   test.hidden = !about.is_test;
-  setText(alone, about.courier_by ? TEXTS.courierBy(about.courier_by) : TEXTS.noNetwork);
-  alone.hidden = about.has_network && !about.courier_by;
+  const outage = about.has_network ? TEXTS.noLedger : TEXTS.noNetwork;
+  setText(alone, about.courier_by ? TEXTS.courierBy(about.courier_by) : outage);
+  alone.hidden = about.has_network && !about.lacks_ledger && !about.courier_by;
   alone.classList.toggle("due", !!about.courier_by);
   // Both do not fit, and a courier resolves both.
   setText(here, about.here_only_minor && !about.courier_by ? TEXTS.hereOnly(money(about.here_only_minor)) : "");

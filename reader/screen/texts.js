@@ -41,6 +41,7 @@ export const TEXTS = {
 
   // Status line
   noNetwork: _("Offline"),
+  noLedger: _("No ledger"),
   isTest: _("TEST"),
   courierBy: (time) => _("Sync by {time}", { time }),
   catchingUp: (percent) => _("Catching up: {percent}%", { percent }),

@@ -11,6 +11,7 @@ from typing import Final
 from mesh.core.chain import EntryBatch
 from mesh.core.kinds import Role
 from mesh.messages import _, join_with_word
+from mesh.payments.device.connection import Connection
 from mesh.payments.entries.card_refund import CardRefund
 from mesh.payments.entries.sighting import logs_sightings
 from mesh.payments.entries.wristband_record import (
@@ -74,12 +75,17 @@ class VenueViews:
         has_peers: Callable[[], bool] = lambda: True,
         *,
         is_metered: bool = False,
+        connection: Callable[[], Connection] | None = None,
     ) -> None:
-        """`now_us` is a monotonic clock. `has_peers` tells whether an online check could be sent now."""
+        """`now_us` is a monotonic clock. `has_peers` tells whether an online check could be sent now.
+
+        `connection` tells whether it would reach the ledger. By default, it would whenever it can be sent.
+        """
         self._views = views
         self.name_of = name_of
         self._now_us = now_us
         self._has_peers = has_peers
+        self._connection = connection or (lambda: Connection.ONLINE if has_peers() else Connection.NO_NETWORK)
         self._is_metered = is_metered
         self._velocity = VelocityTracker()
         self._checks = OnlineCheckTracker()
@@ -153,7 +159,8 @@ class VenueViews:
 
     def settlement_status(self, card: bytes, record: WristbandRecord | None) -> SettlementStatus:
         if record is None:
-            return SettlementStatus(presumed_verdict=self._presumed_verdict(card, 0, BLANK_HASH))
+            verdict = self._presumed_verdict(card, 0, BLANK_HASH)
+            return SettlementStatus(connection=self._connection(), presumed_verdict=verdict)
         cards = self._views.cards
         digest = record_hash(record.encode())
         written_at = cards.writer_of(card, digest)
@@ -165,6 +172,7 @@ class VenueViews:
         status = SettlementStatus(
             settled=is_acknowledged and is_funded,
             is_reachable=self._has_peers() and not self._checks.is_unresponsive(self._views.checks.count),
+            connection=self._connection(),
             recent_taps=self._count_recent_taps(card, record),
             account_minor=account_minor,
             unsettled_in_record_minor=partial(unsettled_in_record_minor, cards, record, is_settled),

@@ -8,11 +8,12 @@ from typing import Final, assert_never
 
 from mesh.core.kinds import Operation
 from mesh.messages import _, sentences
+from mesh.payments.device.connection import Connection
 from mesh.payments.formats.currency import Currency
 from mesh.payments.formats.offline_limits import Caps, Limit
 from mesh.payments.formats.online_check import CheckVerdict
 from mesh.payments.views.wristbands.caps import TillCap, TillTotals
-from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
+from reader.wristbands.offline_limits import CheckCause, Doubt, OnlineCheckState, SettlementStatus
 
 GO_TO_TILL: Final = _("Please take your wristband to a till for help.").vary(at_till="One moment, please.")
 
@@ -87,18 +88,21 @@ def void_above_cap(cap: str) -> DeclineText:
     return DeclineText(staff.format(cap=cap), _("One moment, please."))
 
 
-_LIMITS: Final[Mapping[Limit, str]] = {
+_CAUSES: Final[Mapping[CheckCause, str]] = {
     Limit.CEILING: _("This wristband has reached its offline spending limit"),
     Limit.TAPS: _("This wristband has reached its limit of offline payments"),
     Limit.PERIOD: _("This wristband has been offline for too long"),
     Limit.VELOCITY: _("This wristband was used too often in a few minutes"),
+    Doubt.BLOCKED: _("This wristband was reported as copied"),
+    Doubt.OUTDATED: _("This wristband may be out of date"),
+    Doubt.BALANCE: _("This reader cannot confirm the balance"),
 }
 _CEILINGS: Final[Mapping[Operation, str]] = {
-    Operation.TOP_UP: _("The balance would be above the offline spending limit"),
+    Operation.TOP_UP: _("This top-up could not be spent offline"),
     Operation.PAYOUT: _("This payout needs an online check").vary(for_void="This void needs an online check"),
     Operation.REISSUE: _("This transfer needs an online check"),
 }
-"""Variants of the `Limit.CEILING` text for operations other than a sale."""
+"""The texts for operations other than a sale, in place of those for `Limit.CEILING` and for doubts."""
 
 
 _VERDICTS: Final[Mapping[CheckVerdict, str]] = {
@@ -151,25 +155,30 @@ UNCONFIRMED_BALANCE: Final = DeclineText(
 )
 
 
-def check_pending(operation: Operation, limit: Limit) -> DeclineText:
+def check_pending(operation: Operation, cause: CheckCause) -> DeclineText:
     return DeclineText(
-        _("Tap the same wristband again in a moment. {limit}.").format(limit=_limit_text(operation, limit)),
+        _("Tap the same wristband again in a moment. {limit}.").format(limit=_describe_cause(operation, cause)),
         _("One moment, please: your wristband is being checked."),
     )
 
 
-def check_unanswered(operation: Operation, limit: Limit, settlement: SettlementStatus) -> DeclineText:
+def check_unanswered(operation: Operation, cause: CheckCause, settlement: SettlementStatus) -> DeclineText:
     advice = _UNANSWERED.get(operation, _SALE)
     action, attendee = advice.staff, advice.attendee
     if settlement.check_state is OnlineCheckState.UNKNOWN_THERE:
         problem = _("{limit}, and some of its transactions have not synced.")
         action = advice.unknown
         attendee = _("Some of your transactions have not synced yet. Please ask at the office.")
-    elif settlement.is_reachable:
-        problem = _("{limit}, and the server has not responded.")
-    else:
+    elif settlement.connection is Connection.NO_NETWORK:
         problem = _("{limit}, and there is no connection.")
-    reason = problem.format(limit=_limit_text(operation, limit))
+    elif settlement.connection in {Connection.NO_LEDGER, Connection.COURIER}:
+        problem = _("{limit}, and the ledger is unreachable.")
+    else:
+        problem = _("{limit}, and the server has not responded.")
+    if operation is Operation.TOP_UP and settlement.connection is Connection.NO_LEDGER:  # No till here is online.
+        action = _("Take no money. Try again later.")
+        attendee = _("Your wristband was not topped up. Please keep your money and come back later.")
+    reason = problem.format(limit=_describe_cause(operation, cause))
     if settlement.reserved_minor:
         reason = _("Another reader has reserved part of its balance.")
     return DeclineText(sentences(action, reason), attendee)
@@ -208,5 +217,7 @@ def reserved_elsewhere(reserved: str) -> DeclineText:
     return DeclineText(staff.format(amount=reserved), attendee.format(amount=reserved), remedy)
 
 
-def _limit_text(operation: Operation, limit: Limit) -> str:
-    return _CEILINGS.get(operation, _LIMITS[limit]) if limit is Limit.CEILING else _LIMITS[limit]
+def _describe_cause(operation: Operation, cause: CheckCause) -> str:
+    if cause is Limit.CEILING or isinstance(cause, Doubt):
+        return _CEILINGS.get(operation, _CAUSES[cause])
+    return _CAUSES[cause]

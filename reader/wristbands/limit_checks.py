@@ -6,20 +6,25 @@ The limits themselves are in :mod:`reader.wristbands.offline_limits`.
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Final
 
 from mesh.core.kinds import Operation
 from mesh.messages import _
+from mesh.payments.device.connection import Connection
 from mesh.payments.entries.transaction import CREDITS
 from mesh.payments.entries.wristband_record import WristbandRecord, decode_record, record_hash
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest, CheckVerdict
 from reader.card import FIRST_SEQ
+from reader.orders.operations import TOP_UPS
 from reader.wristbands import decline_text, offline_limits
-from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
+from reader.wristbands.offline_limits import CheckCause, Doubt, OnlineCheckState, SettlementStatus
 from reader.wristbands.order_checks import TapRequest
 from reader.wristbands.presented import PresentedWristband
 from reader.wristbands.refusal import DeclineReason, TapRefusal
 from reader.wristbands.terms import VenueTerms
+
+_OUTAGES: Final = frozenset({Connection.NO_LEDGER, Connection.NO_NETWORK})
 
 
 def check_offline_limits(
@@ -36,8 +41,8 @@ def check_offline_limits(
         return _outdated(tap, settlement.presumed_verdict)
     if tap.operation is Operation.REISSUE:
         return _check_reissue(tap, presented, terms)
-    if current is None:  # A blank wristband can only be credited.
-        return None
+    if current is None:
+        return _check_first_credit(tap, record, settlement, terms)
 
     response = settlement.response
     if response is not None and response.verdict is CheckVerdict.ALLOWED:
@@ -46,20 +51,33 @@ def check_offline_limits(
         approved_minor = offline_limits.approved_minor(response, current.balance, settlement)
         return _check_approved_amount(tap, approved_minor, settlement, terms)
 
-    limit = _blocking_limit(tap, current, record, settlement, terms)
-    if limit is None:
+    cause = _find_check_cause(tap, current, record, settlement, terms)
+    if cause is None:
         return None
     if response is not None:
         return _refused_by_service(tap, response.verdict)
-    return _require_online_check(tap, settlement, CheckRequest(current.card, record_hash(current.encode()), limit))
+    return _require_online_check(tap, settlement, current.encode(), cause)
 
 
-def _blocking_limit(
+def _check_first_credit(
+    tap: TapRequest, record: WristbandRecord, settlement: SettlementStatus, terms: VenueTerms
+) -> TapRefusal | None:
+    """Decline a blank wristband's top-up if the limits allow nothing offline. It has no record to ask about."""
+    if tap.operation not in TOP_UPS or not tap.amount_minor or settlement.connection not in _OUTAGES:
+        return None
+    cause = offline_limits.limit_blocking_top_up(record, tap.amount_minor, settlement, terms.limits)
+    if cause is None:
+        return None
+    text = decline_text.check_unanswered(Operation.TOP_UP, cause, settlement)
+    return TapRefusal(DeclineReason.CHECK_UNANSWERED, text.staff, text.attendee, cause=cause)
+
+
+def _find_check_cause(
     tap: TapRequest, current: WristbandRecord, record: WristbandRecord, settlement: SettlementStatus, terms: VenueTerms
-) -> Limit | None:
-    """Return the limit that keeps a tap without an approval from replacing `current` by `record`."""
+) -> CheckCause | None:
+    """Return what keeps a tap without an approval from replacing `current` by `record`."""
     if settlement.presumed_verdict is not None:  # Even a credit would fork the history, and block the original.
-        return Limit.CEILING  # A request must name a limit, and has no other value for this.
+        return Doubt.OUTDATED
     if tap.operation is Operation.TOP_UP:
         # A till takes no money that the guest could not spend, either after an online check or offline.
         if _can_check_online(current, settlement):
@@ -71,13 +89,16 @@ def _blocking_limit(
         return _limit_blocking_last_part(tap, record, settlement, terms)
     is_cash = tap.operation is Operation.PAYOUT
     if is_cash and _needs_check_after_event(tap, settlement):
-        return Limit.CEILING
+        return Doubt.BALANCE
     return offline_limits.limit_blocking_debit(record, tap.amount_minor, settlement, terms.limits, is_cash=is_cash)
 
 
 def _can_check_online(current: WristbandRecord, settlement: SettlementStatus) -> bool:
     """Return True if a later online check would be answered: the service is reachable and knows the whole balance."""
     if settlement.is_offline:
+        return False
+    # A peer is no path to the ledger. But where couriers come, they renew the limits and so free the top-up.
+    if settlement.connection not in {Connection.ONLINE, Connection.COURIER}:
         return False
     was_refused = settlement.response is not None and not settlement.is_approved
     if was_refused and not settlement.settled:
@@ -90,7 +111,7 @@ def _can_check_online(current: WristbandRecord, settlement: SettlementStatus) ->
 
 def _limit_blocking_last_part(
     tap: TapRequest, first: WristbandRecord, settlement: SettlementStatus, terms: VenueTerms
-) -> Limit | None:
+) -> CheckCause | None:
     """Return the limit that a split sale would have exceeded by its last tap, if nothing is settled meanwhile."""
     last = replace(
         first,
@@ -129,7 +150,7 @@ def _check_reissue(tap: TapRequest, presented: PresentedWristband, terms: VenueT
         return None
     response = old_status.response
     if response is None:
-        return _require_online_check(tap, old_status, CheckRequest(old_card, record_hash(tap.about), Limit.CEILING))
+        return _require_online_check(tap, old_status, tap.about, Doubt.BALANCE)
     if response.verdict in {CheckVerdict.HELD, CheckVerdict.NOT_COUNTED}:
         # Only an older service, without approvals, responds so to a reissue. Such wristbands are the ones to replace.
         return None
@@ -170,19 +191,25 @@ def _outdated(tap: TapRequest, presumed_verdict: CheckVerdict) -> TapRefusal:
     """Decline on the strength of a standing update. It is no proof, so the reason is the missing check."""
     text = decline_text.check_refused(tap.operation, presumed_verdict)
     detail = "the ledger's latest update says that this record is outdated"
-    return TapRefusal(DeclineReason.CHECK_UNANSWERED, text.staff, text.attendee, detail=detail)
+    return TapRefusal(DeclineReason.CHECK_UNANSWERED, text.staff, text.attendee, detail=detail, cause=Doubt.OUTDATED)
 
 
-def _require_online_check(tap: TapRequest, settlement: SettlementStatus, request: CheckRequest) -> TapRefusal:
-    """Decline a tap that lacks a response. Send the request once, even if the service seems unreachable."""
+def _require_online_check(
+    tap: TapRequest, settlement: SettlementStatus, record: bytes, cause: CheckCause
+) -> TapRefusal:
+    """Decline a tap that lacks a response about `record`. Ask once, even if the service seems unreachable."""
+    limit = cause if isinstance(cause, Limit) else Limit.CEILING  # A request has no value for a doubt.
+    request = CheckRequest(decode_record(record).card, record_hash(record), limit)
     new_request = request if settlement.check_state is OnlineCheckState.NOT_YET else None
 
     def decline(reason: DeclineReason, text: decline_text.DeclineText) -> TapRefusal:
-        return TapRefusal(reason, text.staff, text.attendee, check=new_request)
+        return TapRefusal(reason, text.staff, text.attendee, check=new_request, cause=cause)
 
     is_pending = settlement.check_state in {OnlineCheckState.NOT_YET, OnlineCheckState.WAITING}
-    if is_pending and settlement.is_reachable:
-        return decline(DeclineReason.CHECK_NEEDED, decline_text.check_pending(tap.operation, request.limit))
+    # A debit waits even in an outage: a takeover may answer it, and its timeout can waive a check (`is_offline`).
+    is_hopeless = tap.operation is Operation.TOP_UP and settlement.connection in _OUTAGES
+    if is_pending and settlement.is_reachable and not is_hopeless:
+        return decline(DeclineReason.CHECK_NEEDED, decline_text.check_pending(tap.operation, cause))
 
     if settlement.presumed_verdict is not None:
         return replace(_outdated(tap, settlement.presumed_verdict), check=new_request)
@@ -195,5 +222,5 @@ def _require_online_check(tap: TapRequest, settlement: SettlementStatus, request
     if tap.operation is Operation.SALE and settlement.may_be_forged and is_above_account:
         return decline(DeclineReason.UNVOUCHED, decline_text.UNCONFIRMED_BALANCE)
 
-    unanswered = decline_text.check_unanswered(tap.operation, request.limit, settlement)
+    unanswered = decline_text.check_unanswered(tap.operation, cause, settlement)
     return decline(DeclineReason.CHECK_UNANSWERED, unanswered)

@@ -24,12 +24,13 @@ from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from typing import Final
+from typing import Final, TypeAlias
 
 from mesh.core.chain import EntryBatch, Fields
 from mesh.core.kinds import Kind
 from mesh.errors import PeerError
 from mesh.limits import VELOCITY_SAMPLES_MAX, VELOCITY_WINDOW_S_MAX
+from mesh.payments.device.connection import Connection
 from mesh.payments.entries.tap_body import decode_tap
 from mesh.payments.entries.wristband_record import RECORD_BYTES, WristbandRecord, decode_record
 from mesh.payments.formats.approval import Approval
@@ -37,6 +38,20 @@ from mesh.payments.formats.offline_limits import Limit, OfflineLimits
 from mesh.payments.formats.online_check import CheckResponse, CheckVerdict
 
 _US_PER_S: Final = 1_000_000
+
+
+class Doubt(Enum):
+    """A reason to check a tap online that is within all the limits."""
+
+    BLOCKED = "blocked"
+    """The service has announced a double spend that is unknown here (spec/check.md, "Block notices")."""
+    OUTDATED = "outdated"
+    """A standing update says that the record has been replaced."""
+    BALANCE = "balance"
+    """The entries here do not prove that the money is still in the account."""
+
+
+CheckCause: TypeAlias = Limit | Doubt
 
 
 class OnlineCheckState(Enum):
@@ -57,7 +72,9 @@ class SettlementStatus:
     response: CheckResponse | None = None
     check_state: OnlineCheckState = OnlineCheckState.NOT_YET
     is_reachable: bool = True
-    """True if an online check can be expected to get a prompt response."""
+    """True if an online check is worth waiting for: it can be sent, and the last one did not time out."""
+    connection: Connection = Connection.ONLINE
+    """Whether a path to the service is known. It can only restrict, so :attr:`is_offline` ignores it."""
     recent_taps: int = 0
     """Earlier taps within the velocity window."""
     account_minor: int | None = None
@@ -164,10 +181,12 @@ def exceeded_limit(record: WristbandRecord, limits: OfflineLimits, recent_taps: 
     return None
 
 
-def _exceeded_account_limit(amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits) -> Limit | None:
+def _exceeded_account_limit(
+    amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits
+) -> CheckCause | None:
     """Return the first limit that a debit would exceed together with the account's unsettled debits."""
-    if settlement.is_blocked_elsewhere:  # Any debit needs a check (spec/check.md, "Block notices").
-        return Limit.CEILING
+    if settlement.is_blocked_elsewhere:
+        return Doubt.BLOCKED
     if settlement.unsettled_minor + amount_minor > limits.ceiling_minor:
         return Limit.CEILING
     if settlement.unsettled_taps + 1 > limits.taps_max:
@@ -235,24 +254,24 @@ def _unsettled_beyond_record_minor(settlement: SettlementStatus) -> int:
 
 def limit_blocking_debit(
     record: WristbandRecord, amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits, *, is_cash: bool
-) -> Limit | None:
+) -> CheckCause | None:
     """Apply rules 3 to 6 to a debit that would write `record`."""
     limit = exceeded_limit(record, limits, settlement.recent_taps)
     if limit is not None:
         return limit
-    limit = _exceeded_account_limit(amount_minor, settlement, limits)
-    if limit is not None:
-        return limit
+    cause = _exceeded_account_limit(amount_minor, settlement, limits)
+    if cause is not None:
+        return cause
     balance_before_minor = record.balance + amount_minor
     if exceeds_account(amount_minor, balance_before_minor, settlement, limits, is_cash=is_cash):
-        return Limit.CEILING
+        return Doubt.BALANCE
     return None
 
 
 def limit_blocking_top_up(
     record: WristbandRecord, amount_minor: int, settlement: SettlementStatus, limits: OfflineLimits
-) -> Limit | None:
-    """Return the limit that would keep even the first cent of a top-up from being spent offline.
+) -> CheckCause | None:
+    """Return what would keep even the first cent of a top-up from being spent offline.
 
     `record` includes the top-up, and older money is spent first. With a ceiling of 30.00, a guest who has spent 20.00
     offline can spend 10.00 more. A top-up is then declined if the wristband already has 10.00, but not if it has 9.99.
@@ -265,6 +284,11 @@ def limit_blocking_top_up(
     limit = exceeded_limit(after_next_tap, limits, recent_taps=0)
     if limit is not None:
         return limit
+    if settlement.account_minor is not None:
+        # A top-up raises an overdrawn account too, but perhaps not far enough for any sale under rule 4.
+        topped_up = replace(settlement, account_minor=settlement.account_minor + amount_minor, is_reachable=False)
+        if exceeds_account(1, record.balance, topped_up, limits, is_cash=False):
+            return Doubt.BALANCE
     return _exceeded_account_limit(smallest_sale_minor, settlement, limits)
 
 

@@ -10,6 +10,7 @@ from mesh.payments.formats.online_check import CheckRequest
 from mesh.payments.views.wristbands.standing import TapRef
 from reader.messages import NOT_CHARGED
 from reader.wristbands.decline_text import GO_TO_TILL
+from reader.wristbands.offline_limits import CheckCause
 
 
 class DeclineReason(Enum):
@@ -72,6 +73,8 @@ class TapRefusal:
     """The effect on the guest's money. Empty if `explanation` already covers it."""
     detail: str = ""
     """Evidence or advice for the operator. It goes to the log and to JSON, and is never shown on a screen."""
+    cause: CheckCause | None = None
+    """Why the tap needs an online check, if it is declined for want of one."""
 
     @property
     def staff(self) -> str:

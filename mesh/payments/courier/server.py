@@ -214,7 +214,7 @@ class PhoneServer(Endpoints):
             if self._is_metered:
                 updates = [update for update in updates if self._may_be_only_here(update, now_s)]
             survey = survey_venue(device.views, observer, visits, peer_zones=zones, updates=updates, holders=holders)
-        if self._is_metered and device.site.needs_relay(now_s) and device.site.reaches_ledger(now_s):
+        if self._is_metered and device.site.depends_on_phone(now_s):
             # No heartbeat or confirmation comes from other zones, so the relaying phone would always be sent there.
             return limit_to_zone(survey, device.node.zone)
         return survey

@@ -14,6 +14,8 @@ from typing import Final, NamedTuple
 from mesh.core.certificate import DeviceCertificate
 from mesh.core.kinds import Lane, Role
 from mesh.core.log_flags import is_acknowledgement_log
+from mesh.core.zone import plain_zone
+from mesh.payments.device.connection import Connection, classify_connection
 from mesh.payments.entries.wristband_record import key_id
 from mesh.payments.running.settlement_progress import SettlementProgress
 from mesh.payments.running.upstreams import Uplink
@@ -50,6 +52,10 @@ class Site:
         self.carriers: set[bytes] = set()
         """The key ids of the devices, of any site, that report a working uplink."""
         self.progress = SettlementProgress(views)
+        self.connection = Connection.NO_NETWORK
+        """The state at the last review. Any thread may read it."""
+        self._reached_at_s: float | None = None
+        """When the ledger was last reached, or else the time of the first review."""
         self.acknowledged_at_s = -math.inf
         """When the newest acknowledgement arrived."""
         self.stalled_at_s = math.inf
@@ -80,7 +86,18 @@ class Site:
 
     def reaches_ledger(self, now_s: float) -> bool:
         """Return True if the ledger is reached by this device, by a carrier of its site, or through a phone."""
-        if self.is_relayed(now_s) or not self.needs_relay(now_s):
+        if not self.needs_relay(now_s) or self._has_relay(now_s):
+            return True
+        # A slow or undecidable check also makes a carrier a suspect. Only entries that do not settle disprove it.
+        return not self._is_overdue(now_s) and any(self.find_paths(self.find_members(now_s)))
+
+    def depends_on_phone(self, now_s: float) -> bool:
+        """Return True if the site reaches the ledger, but only through a phone's mobile data."""
+        return self.needs_relay(now_s) and self._has_relay(now_s)
+
+    def _has_relay(self, now_s: float) -> bool:
+        """Return True if a phone relays for this device or another of its site, and entries settle."""
+        if self.is_relayed(now_s):
             return True
         is_settling = now_s < self.progress.waiting_since_s + _RELAY_STALL_S
         return is_settling and any(log.newest.is_relayed for log in self.find_members(now_s))
@@ -90,9 +107,12 @@ class Site:
         if self._is_carrying():
             return False
         paths = [path.serial for path in self.find_paths(self.find_members(now_s))]
-        if now_s >= self.progress.waiting_since_s + STALL_S:  # That a suspicion has expired does not make a path work.
+        if self._is_overdue(now_s):  # That a suspicion has expired does not make a path work.
             return all(serial in self._suspects for serial in paths)
         return all(self.is_suspect(serial, now_s) for serial in paths)
+
+    def _is_overdue(self, now_s: float) -> bool:
+        return now_s >= self.progress.waiting_since_s + STALL_S
 
     def count_unsettled(self) -> int:
         """Count the money entries on this device that the ledger has not acknowledged."""
@@ -134,7 +154,20 @@ class Site:
         if self.progress.update(now_s) or has_new_carrier:
             self.stalled_at_s = self._stall_due_s = math.inf
         self._detect_stall(members, now_s)
+        self._update_connection(now_s)
         return members
+
+    def _update_connection(self, now_s: float) -> None:
+        is_reached = self.reaches_ledger(now_s)
+        if is_reached or self._reached_at_s is None:
+            self._reached_at_s = now_s
+        config = self._views.venue.document()
+        courier_zones = () if config is None else (plain_zone(zone) for zone, _ in config.courier_zones)
+        self.connection = classify_connection(
+            None if is_reached else now_s - self._reached_at_s,
+            has_peers=bool(self._node.links),
+            has_couriers=plain_zone(self._node.zone) in courier_zones,
+        )
 
     def _detect_stall(self, members: Iterable[LogHeartbeats], now_s: float) -> None:
         self._stall_due_s = min(self._stall_due_s, now_s + STALL_S) if self.progress.has_new_entries else math.inf

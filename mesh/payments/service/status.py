@@ -94,7 +94,8 @@ class StatusReporter:
             "open": open_bars,
             "carried": _courier_loads(device.views),
             "upstreams": await self._upstreams(),
-            "relayed": device.site.needs_relay(now_s) and device.site.reaches_ledger(now_s),
+            "connection": device.site.connection.value,
+            "relayed": device.site.depends_on_phone(now_s),
             "own": own,
             "warnings": alerts_json([*alerts, *ledger_alerts]),
             "faults": [

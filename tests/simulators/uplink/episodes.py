@@ -4,6 +4,7 @@ import trio
 
 from mesh.core.kinds import SELLING, Kind, Lane
 from mesh.limits import ACK_BATCH_BURST_MAX
+from mesh.payments.device.connection import Connection
 from mesh.payments.formats.approval import Approval
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest
@@ -229,16 +230,19 @@ async def single_path(venue, choices):
     carrier.receive(sale := venue.make_log(1))
     await trio.sleep(RECOVERY_S)
     await require_status(None)
+    await venue.expect_connection(venue.main, Connection.NO_LEDGER, 0)
     carrier.router.is_up = True
     await venue.expect("the sale settles", RECOVERY_S, lambda: is_settled(venue.main, sale))
     await trio.sleep(TAKEOVER_S)
     await require_status(carrier.name, remaining=0)
+    await venue.expect_connection(venue.main, Connection.ONLINE, 0)
     # A late response makes the carrier a suspect, and no acknowledgement follows to clear it.
     latency_s, carrier.router.latency_s = carrier.router.latency_s, 1.5
     await venue.expect_online_check(next(filter(_sells, others)), RECOVERY_S)
     carrier.router.latency_s = latency_s
     await trio.sleep(URGENT_S)
     await require_status(carrier.name)
+    await venue.expect_connection(venue.main, Connection.ONLINE, 0)
 
 
 async def cancelled_resend(venue, choices):

@@ -8,16 +8,20 @@ from unittest.mock import patch
 
 import trio
 
+from mesh.payments.device.connection import Connection
 from mesh.shell.system.runtime import first_error
 from mesh.testing.virtual.signatures import cheap_signatures
-from tests.simulators.uplink.episodes import EPISODES, RECOVERY_S
+from tests.simulators.uplink.episodes import EPISODES, RECOVERY_S, outage, single_path
 from tests.simulators.uplink.internet import SimHttpClient
 from tests.simulators.uplink.layout import ScriptedVenue
+from tests.simulators.uplink.site_episodes import hung_path_needs_a_phone, phones_during_an_outage
 from tests.simulators.uplink.venue import SimVenue, Violation
 from tests.support.choices import RandomChoices, ScriptedChoices
 from tests.support.determinism import run_deterministically
 
 MEMORY_DISK = Path("/dev/shm")
+OUTAGES = (outage, single_path, phones_during_an_outage, hung_path_needs_a_phone)
+"""The episodes in which a site really loses the ledger. In the others, no device may say so."""
 
 
 async def _inline(work, *arguments, **options):
@@ -29,13 +33,18 @@ def episode_of(seed):
     return EPISODES[seed % len(EPISODES)]
 
 
+async def _play(episode, venue, choices):
+    async with venue.without_alarm(() if episode in OUTAGES else venue.machines):
+        await episode(venue, choices)
+
+
 def check_uplinks(seed, tell=None):
     """Return the violation as text, or None. `tell` receives the lines of a trace."""
     episode = episode_of(seed)
 
     async def play_episode(venue):
         venue.tell(episode.__name__)
-        await episode(venue, RandomChoices(venue.rng))
+        await _play(episode, venue, RandomChoices(venue.rng))
 
     return _check(seed, SimVenue, play_episode, tell)
 
@@ -46,7 +55,7 @@ def check_script(episode, layout, answers, seed=1, tell=None):
     async def play_episode(venue):
         choices = ScriptedChoices()
         with choices.answering(answers):
-            await episode(venue, choices)
+            await _play(episode, venue, choices)
 
     return _check(seed, partial(ScriptedVenue, layout), play_episode, tell)
 
@@ -74,6 +83,7 @@ def _check(seed, make_venue, play_episode, tell):
             await venue.expect_one_carrier([venue.main, venue.camp], RECOVERY_S)
             await play_episode(venue)
             await venue.expect_convergence(RECOVERY_S)
+            await venue.expect_connection(venue.machines, Connection.ONLINE, RECOVERY_S)
             await venue.expect_one_carrier([venue.main, venue.camp], RECOVERY_S)
             nursery.cancel_scope.cancel()
 

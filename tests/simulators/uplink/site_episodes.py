@@ -4,6 +4,7 @@ import math
 
 import trio
 
+from mesh.payments.device.connection import Connection
 from tests.simulators.uplink.episodes import PROMPT_S, RECOVERY_S, TAKEOVER_S, URGENT_S
 from tests.simulators.uplink.internet import FAST, SLOW
 from tests.simulators.uplink.venue import POLL_S, Violation, is_settled
@@ -87,6 +88,7 @@ async def phones_during_an_outage(venue, choices):
     for bar in bars[:2]:
         bar.device.site.on_relayed(math.inf)
     await _expect_site(venue, venue.main, 5, needs_relay=True, reaches_ledger=True, lasting_s=RECOVERY_S)
+    await venue.expect_connection(venue.main, Connection.ONLINE, 0)
     gateway.receive(sale := venue.make_log(1))
     await _expect_site(venue, venue.main, RECOVERY_S, needs_relay=True, reaches_ledger=False)
     gateway.router.is_up = True
@@ -101,6 +103,7 @@ async def hung_path_needs_a_phone(venue, choices):
     path.hangs = True
     bars[0].receive(sale := venue.make_log(1))
     await _expect_site(venue, bars, URGENT_S + PROMPT_S, needs_relay=True, reaches_ledger=False, lasting_s=100)
+    await venue.expect_connection(bars, Connection.NO_LEDGER, 0)
     await path.stop(is_clean=True)
     await venue.start(path)
     await venue.expect("the sale settles", RECOVERY_S, lambda: is_settled(bars, sale))

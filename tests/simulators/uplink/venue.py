@@ -1,6 +1,7 @@
 """Two sites that share only the ledger, and the promises that the check holds them to."""
 
 import random
+from contextlib import asynccontextmanager
 from functools import partial
 
 import trio
@@ -8,6 +9,7 @@ import trio
 from mesh.core.entry import Position
 from mesh.core.kinds import Kind, Lane, Role
 from mesh.core.log_flags import LogFlag
+from mesh.payments.device.connection import Connection
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckRequest
@@ -170,6 +172,28 @@ class SimVenue:
         machines = [machine for site in sites for machine in site]
         for log in await self.expect_settled([self.main, self.camp], seconds):
             await self.expect("a sale reaches all sites", 10, lambda log=log: has_arrived(machines, log))
+
+    async def expect_connection(self, machines, connection, seconds):
+        def is_shown():
+            return all(machine.device.site.connection is connection for machine in machines)
+
+        await self.expect(f"the connection is {connection.value}", seconds, is_shown)
+
+    @asynccontextmanager
+    async def without_alarm(self, machines):
+        """Require that none of the machines reports the ledger as lost while the block runs."""
+
+        async def watch():
+            while True:
+                for machine in machines:
+                    if machine.device is not None and machine.device.site.connection is Connection.NO_LEDGER:
+                        raise Violation(f"{machine.name} says that it has no ledger")
+                await trio.sleep(POLL_S)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watch)
+            yield
+            nursery.cancel_scope.cancel()
 
     async def watch_claims(self):
         while True:

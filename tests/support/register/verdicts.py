@@ -9,6 +9,7 @@ from babel.messages.extract import extract_from_file
 
 from mesh.core.kinds import Operation
 from mesh.messages import _, capitalise, render, sentences
+from mesh.payments.device.connection import Connection
 from mesh.payments.formats.offline_limits import Limit
 from mesh.payments.formats.online_check import CheckVerdict
 from reader.display.panel_parts import Choice, Light, Panel
@@ -18,7 +19,7 @@ from reader.payments.abilities import Abilities
 from reader.payments.handler import Pay
 from reader.tap.events import Amber
 from reader.wristbands import decline_text
-from reader.wristbands.offline_limits import OnlineCheckState, SettlementStatus
+from reader.wristbands.offline_limits import Doubt, OnlineCheckState, SettlementStatus
 from tests.support.paths import TREE
 from tests.support.register.checkout import EUR, Counter, World
 from tests.support.register.orders import BEER, CASH, order, ring
@@ -113,16 +114,17 @@ def _of_notices():
 def _of_online_checks():
     statuses = (
         SettlementStatus(),
-        SettlementStatus(is_reachable=False),
+        *(SettlementStatus(is_reachable=False, connection=connection) for connection in Connection),
         SettlementStatus(check_state=OnlineCheckState.UNKNOWN_THERE),
         SettlementStatus(reserved_minor=1),
     )
+    causes = (*Limit, *Doubt)
     yield _decline(*_texts(decline_text.reserved_elsewhere(AMOUNT)))
     for operation in (Operation.SALE, Operation.TOP_UP, Operation.PAYOUT, Operation.REISSUE):
         texts = [
             decline_text.above_ledger_balance(operation, AMOUNT),
-            *(decline_text.check_pending(operation, limit) for limit in Limit),
-            *(decline_text.check_unanswered(operation, *case) for case in itertools.product(Limit, statuses)),
+            *(decline_text.check_pending(operation, cause) for cause in causes),
+            *(decline_text.check_unanswered(operation, *case) for case in itertools.product(causes, statuses)),
             *(decline_text.check_refused(operation, one) for one in CheckVerdict if one in decline_text._VERDICTS),
         ]
         yield from (_decline(*_texts(text)) for text in texts)

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from mesh.core.chain import validate_batch
 from mesh.core.kinds import Operation, Role
 from mesh.limits import CHECK_TIMEOUT_S, VELOCITY_SAMPLES_MAX
+from mesh.payments.device.connection import Connection
 from mesh.payments.entries.wristband_record import record_hash
 from mesh.payments.formats.offline_limits import ConfiguredLimits, Limit
 from mesh.payments.formats.online_check import CheckResponse, CheckVerdict
@@ -149,7 +150,10 @@ def test_refused_online_check_ends_the_order_with_its_reason(world, bar, verdict
 @pytest.mark.parametrize(
     ("backing", "message"),
     [
-        (SettlementStatus(is_reachable=False), "there is no connection"),
+        (SettlementStatus(is_reachable=False, connection=Connection.NO_NETWORK), "there is no connection"),
+        (SettlementStatus(is_reachable=False, connection=Connection.NO_LEDGER), "the ledger is unreachable"),
+        (SettlementStatus(is_reachable=False, connection=Connection.COURIER), "the ledger is unreachable"),
+        (SettlementStatus(is_reachable=False), "the server has not responded"),
         (SettlementStatus(check_state=OnlineCheckState.UNANSWERED), "the server has not responded"),
     ],
 )
